@@ -53,6 +53,7 @@ fn samples() -> Vec<Event> {
         ClusterCreated { cluster: ClusterId::from_bytes([12; 16]), generation: 1, heartbeat_millis: 60_000 }
             .into(),
         Tick {}.into(),
+        events::vocabulary::LevelRaised { level: 11 }.into(),
         CheckpointSigned { generation: 1, size: 4711, root: [34; 32], signature: vec![35; 107] }.into(),
         MemberAdded {
             node: 4,

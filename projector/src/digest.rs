@@ -85,6 +85,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
         stamp,
         cluster,
         generation,
+        raised_level,
         quiet_until,
         heartbeat_millis,
         heartbeats,
@@ -145,6 +146,7 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
     ];
     pages.iter().for_each(|page| all.update(page));
     let rest = (
+        raised_level,
         lots,
         stations,
         buckets,

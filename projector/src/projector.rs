@@ -86,6 +86,12 @@ impl Projector {
         self.state.generation
     }
 
+    /// Whether the rules of this level are in force: the log says that every member knows them.
+    #[must_use]
+    pub fn has_level(&self, level: u16) -> bool {
+        self.state.has_level(level)
+    }
+
     /// The heartbeat interval that devices are granted by default.
     #[must_use]
     pub fn heartbeat_millis(&self) -> u32 {

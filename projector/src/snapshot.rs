@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const MAGIC: &[u8; 8] = b"MUSTSNAP";
 /// The level of the state: its encoding, and the rules by which it is folded, numbers included. A change of any of
 /// them that affects existing logs raises it.
-pub const VERSION: u16 = 10;
+pub const VERSION: u16 = 11;
 /// The bytes at the beginning of a snapshot that contain its level.
 pub const LEVEL_BYTES: usize = 8 + 2;
 const HEADER: usize = LEVEL_BYTES + 32;

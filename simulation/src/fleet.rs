@@ -12,7 +12,9 @@ use events::ids::{ClusterId, CodeBatchId, LogIndex};
 use events::keyring::Keyring;
 use events::license::ActivationCode;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{ClusterCreated, CodesIssued, Event, PoliciesAdopted, ScenariosAdopted};
+use events::vocabulary::{
+    ClusterCreated, CodesIssued, Event, LevelRaised, PoliciesAdopted, ScenariosAdopted,
+};
 use projector::{Outcome, Projector, policy, scenario};
 use std::sync::Arc;
 
@@ -87,6 +89,7 @@ impl Base {
         let cluster = self.keyring.cluster;
         let mut events: Vec<Event> = vec![
             ClusterCreated { cluster, generation: 1, heartbeat_millis: HEARTBEAT_MILLIS }.into(),
+            LevelRaised { level: projector::SNAPSHOT_VERSION }.into(),
             PoliciesAdopted { text: policy::SHIPPED.to_owned(), by: by.clone(), reason: reason.clone() }
                 .into(),
             ScenariosAdopted { text: scenario::shipped().text(), by, reason }.into(),

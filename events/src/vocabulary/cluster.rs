@@ -13,6 +13,13 @@ pub struct ClusterCreated {
     pub heartbeat_millis: u32,
 }
 
+/// Every member knows this level of the state. From this event on the fold follows the rules of that level. Entries
+/// before it keep their meaning.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LevelRaised {
+    pub level: u16,
+}
+
 /// Time passed without other events. Timers depend on the log's time.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Tick {}

@@ -30,7 +30,9 @@ pub mod update;
 pub use activation::DeviceActivated;
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
-pub use cluster::{CheckpointSigned, ClusterCreated, MemberAdded, MemberPlace, MemberRemoved, Tick};
+pub use cluster::{
+    CheckpointSigned, ClusterCreated, LevelRaised, MemberAdded, MemberPlace, MemberRemoved, Tick,
+};
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
 pub use license::{
@@ -143,6 +145,7 @@ vocabulary! {
     3 => CheckpointSigned,
     4 => MemberAdded,
     5 => MemberRemoved,
+    6 => LevelRaised,
     10 => LotCreated,
     11 => StationCertified,
     12 => StationRevoked,

@@ -69,3 +69,13 @@ pub(super) fn refuse_unless_known(state: &ApiState, level: u16, meanwhile: &str)
     );
     Err(Refused::new(RefusalCode::Unavailable, why, what_to_do))
 }
+
+/// Refuses unless the rules of this level are in force.
+pub(super) fn refuse_unless_raised(state: &ApiState, level: u16, what: &str) -> Result<(), Refused> {
+    if state.deps.projector.read(|fold| fold.has_level(level)) {
+        return Ok(());
+    }
+    let why = format!("{what} needs state level {level}, and not every member is known to have it");
+    let what_to_do = "upgrade all members (`muster cluster status` shows their levels), then send it again";
+    Err(Refused::new(RefusalCode::Unavailable, why, what_to_do))
+}

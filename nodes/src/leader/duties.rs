@@ -63,7 +63,7 @@ impl Duties {
         let (mut rewrap_from, mut rewrap_at) = (0, Instant::now());
         // Polled, since a task that waits for the applied index is woken for each entry.
         let (mut applied, mut quiet_since) = (self.applied(), Instant::now());
-        let mut founded = !self.adopt_shipped;
+        let mut founded = false;
         let mut look = interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -105,14 +105,16 @@ impl Duties {
         self.propose(vec![created.into()]).await;
     }
 
-    /// Adopts the shipped scenarios and policies in a new cluster; true once there is nothing left to do.
+    /// Raises the level, and adopts the shipped rules in a new cluster; true once there is nothing left to do.
     async fn found(&self) -> bool {
         let levels = &self.checkpoint_signer.levels;
-        let events = self.projector.read(|fold| founding_events(fold, levels));
+        let events = self.projector.read(|fold| founding_events(fold, levels, self.adopt_shipped));
         if !events.is_empty() {
             self.propose(events).await;
         }
-        self.projector.read(|fold| fold.policies().is_some())
+        self.projector.read(|fold| {
+            fold.has_level(projector::SNAPSHOT_VERSION) && (!self.adopt_shipped || fold.policies().is_some())
+        })
     }
 
     async fn tick(&self) {

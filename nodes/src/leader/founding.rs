@@ -1,9 +1,10 @@
-//! Adopts the shipped scenarios and policies in a new cluster. The configuration decides it (`limits.adopt_shipped`,
-//! written by `cluster init`), so that an older cluster keeps its behaviour until an operator adopts some.
+//! Raises the level once every member knows it, and adopts the shipped scenarios and policies in a new cluster. The
+//! configuration decides the second (`limits.adopt_shipped`, written by `cluster init`), so that an older cluster keeps its
+//! behaviour until an operator adopts some.
 
 use super::levels::MemberLevels;
-use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
-use projector::{Projector, policy};
+use events::vocabulary::{Event, LevelRaised, PoliciesAdopted, ScenariosAdopted};
+use projector::{Projector, SNAPSHOT_VERSION, policy};
 
 /// The level of state with which members know policies and cases.
 pub const LEVEL_THAT_KNOWS_POLICIES: u16 = 10;
@@ -16,16 +17,19 @@ const SCENARIOS_REASON: &str =
 
 /// The events that are still to be proposed, if all members know them.
 #[must_use]
-pub fn founding_events(fold: &Projector, levels: &MemberLevels) -> Vec<Event> {
-    if fold.cluster().is_none() || levels.below(LEVEL_THAT_KNOWS_POLICIES).is_some() {
+pub fn founding_events(fold: &Projector, levels: &MemberLevels, adopt_shipped: bool) -> Vec<Event> {
+    if fold.cluster().is_none() || levels.below(SNAPSHOT_VERSION).is_some() {
         return Vec::new();
     }
     let mut events = Vec::new();
-    if fold.policies().is_none() {
+    if !fold.has_level(SNAPSHOT_VERSION) {
+        events.push(LevelRaised { level: SNAPSHOT_VERSION }.into());
+    }
+    if adopt_shipped && fold.policies().is_none() {
         let (by, reason) = (BY.to_owned(), REASON.to_owned());
         events.push(PoliciesAdopted { text: policy::SHIPPED.to_owned(), by, reason }.into());
     }
-    if fold.scenarios().is_none() {
+    if adopt_shipped && fold.scenarios().is_none() {
         let (by, reason) = (BY.to_owned(), SCENARIOS_REASON.to_owned());
         events.push(ScenariosAdopted { text: projector::scenario::shipped().text(), by, reason }.into());
     }

@@ -14,7 +14,7 @@ use events::vocabulary::license::Plan;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{
-    ClusterCreated, CodesIssued, Event, LotCreated, RejectionSummary, StationCertified,
+    ClusterCreated, CodesIssued, Event, LevelRaised, LotCreated, RejectionSummary, StationCertified,
 };
 use nodes::bus::subject::UpKind;
 use nodes::bus::{Bus, MemBus, Message, QUEUE_GROUP};
@@ -177,6 +177,7 @@ impl World {
         let cluster = self.keyring.cluster;
         self.commit(&[
             ClusterCreated { cluster, generation: 1, heartbeat_millis: HEARTBEAT_MILLIS }.into(),
+            LevelRaised { level: projector::SNAPSHOT_VERSION }.into(),
             LotCreated {
                 lot: LOT,
                 sku: "box".into(),

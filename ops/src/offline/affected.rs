@@ -50,6 +50,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         Event::StepRejected(event) => device_of_case(event.case, projector),
         Event::PoliciesAdopted(_)
         | Event::ClusterCreated(_)
+        | Event::LevelRaised(_)
         | Event::Tick(_)
         | Event::CheckpointSigned(_)
         | Event::MemberAdded(_)

@@ -178,6 +178,7 @@ const AFTER_LEVEL_9: &[&str] = &[
     "SourceUnbanned",
     "AbilitiesSeen",
     "ChallengeOrdered",
+    "LevelRaised",
 ];
 
 #[test]

@@ -6,7 +6,7 @@ use crate::outcome::{Decline, Outcome};
 use crate::signal::Noted;
 use crate::view::CheckpointView;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
-use events::vocabulary::{CheckpointSigned, ClusterCreated};
+use events::vocabulary::{CheckpointSigned, ClusterCreated, LevelRaised};
 
 /// For this time after a restore refusals count against nobody (protocol.md rule 7), in milliseconds.
 const QUIET_AFTER_RESTORE_MILLIS: u64 = 600_000;
@@ -32,6 +32,15 @@ impl Step<'_> {
         }
         self.state.generation = event.generation;
         self.state.heartbeat_millis = event.heartbeat_millis;
+        Outcome::Accepted
+    }
+
+    /// The level only rises, so a new leader may repeat this event.
+    pub(crate) fn level_raised(&mut self, event: &LevelRaised) -> Outcome {
+        if self.state.has_level(event.level) {
+            return Outcome::Duplicate;
+        }
+        self.state.raised_level = event.level;
         Outcome::Accepted
     }
 

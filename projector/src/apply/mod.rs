@@ -41,7 +41,7 @@ use crate::projector::ApplyError;
 use crate::state::State;
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
-use events::vocabulary::{Event, OperationOrdered, PoliciesAdopted};
+use events::vocabulary::{Event, EventError, OperationOrdered, PoliciesAdopted};
 use request::Keyed;
 use step::Step;
 
@@ -63,6 +63,10 @@ pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Resul
     let batch = access(bytes).map_err(unreadable)?;
     let events: Vec<Event> =
         batch.decode_events().collect::<Result<_, _>>().map_err(|e| unreadable(e.into()))?;
+    // A level that this version does not know stops it like a kind that it does not know.
+    if let Some(later) = events.iter().find(|event| is_later_level(event)) {
+        return Err(unreadable(EventError::UnknownKind(later.kind()).into()));
+    }
 
     let mut step = Step::begin(state, index, stamp);
     let duplicate = step.state.batches.came_before(batch.batch_id());
@@ -82,6 +86,10 @@ pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Resul
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };
     let noted = step.take_notes();
     Ok(Applied { outcomes, effects: step.effects, changes: step.changes, noted })
+}
+
+fn is_later_level(event: &Event) -> bool {
+    matches!(event, Event::LevelRaised(raised) if raised.level > crate::snapshot::VERSION)
 }
 
 /// An order at the last entry that is in no log.
@@ -113,6 +121,7 @@ impl Step<'_> {
         }
         match event {
             Event::ClusterCreated(event) => self.cluster_created(&event),
+            Event::LevelRaised(event) => self.level_raised(&event),
             Event::Tick(_) => Outcome::Accepted,
             Event::CheckpointSigned(event) => self.checkpoint_signed(event),
             Event::MemberAdded(event) => self.state.members.add(event),

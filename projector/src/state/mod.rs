@@ -82,6 +82,8 @@ pub(crate) struct State {
     pub stamp: Timestamp,
     pub cluster: Option<ClusterId>,
     pub generation: Generation,
+    /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
+    pub raised_level: u16,
     /// Until then no bucket counts, since failures are normal after a restore (protocol.md rule 7).
     pub quiet_until: Timestamp,
     pub heartbeat_millis: u32,
@@ -138,4 +140,11 @@ pub(crate) struct State {
     /// Not part of the state: set if this fold is a back-test that gets notes instead of a log.
     #[serde(skip)]
     pub trial: Option<Box<Trial>>,
+}
+
+impl State {
+    /// Whether the rules of this level are in force. Logs begin with those of level 10.
+    pub(crate) fn has_level(&self, level: u16) -> bool {
+        level <= self.raised_level.max(10)
+    }
 }

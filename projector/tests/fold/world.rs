@@ -11,7 +11,7 @@ use events::vocabulary::operation::{Cause, OperationOrdered};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, RejectionSummary};
 use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind, Wrapped};
 use events::vocabulary::{
-    ClusterCreated, CodesIssued, DeviceProvisioned, Event, LotCreated, StationCertified, Tick,
+    ClusterCreated, CodesIssued, DeviceProvisioned, Event, LevelRaised, LotCreated, StationCertified, Tick,
 };
 use projector::view::{FlagSubject, FlagView};
 use projector::{Applied, Change, Effect, HeartbeatOutcome, Outcome, Projector, WantOperation};
@@ -46,10 +46,16 @@ impl World {
         }
     }
 
-    /// A cluster with a lot, a certified station and 1000 codes.
+    /// A cluster of this version with a lot, a certified station and 1000 codes.
     pub(crate) fn new() -> Self {
+        World::of_level(projector::SNAPSHOT_VERSION)
+    }
+
+    /// As [`World::new`], with the rules of this level.
+    pub(crate) fn of_level(level: u16) -> Self {
         let mut world = World::empty();
-        world.accept(ClusterCreated { cluster: CLUSTER, generation: 1, heartbeat_millis: INTERVAL });
+        let created = ClusterCreated { cluster: CLUSTER, generation: 1, heartbeat_millis: INTERVAL };
+        world.commit(&[created.into(), LevelRaised { level }.into()]);
         world.accept(lot(LOT));
         world.accept(station(STATION, 10_000));
         world.accept(codes(0..1000));
