@@ -114,6 +114,7 @@ impl Api {
             .tls_backend_rustls()
             .tls_certs_only([authority])
             .https_only(true)
+            .user_agent(nodes::USER_AGENT)
             .no_proxy()
             .connect_timeout(CONNECT_WITHIN)
             .build()

@@ -86,6 +86,12 @@ impl Projector {
         self.state.generation
     }
 
+    /// The level whose rules are in force.
+    #[must_use]
+    pub fn level_in_force(&self) -> u16 {
+        self.state.level_in_force()
+    }
+
     /// Whether the rules of this level are in force: the log says that every member knows them.
     #[must_use]
     pub fn has_level(&self, level: u16) -> bool {

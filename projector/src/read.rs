@@ -65,7 +65,7 @@ impl Projector {
         self.state.judge_code(slot, code)
     }
 
-    /// Whether this activation would be granted: its code is valid, or its re-key is not too early. A repetition is
+    /// Whether this activation would be granted: its code is valid, and neither a code nor a re-key is too early. A repetition is
     /// granted again.
     pub fn judge_activation(
         &self,
@@ -77,6 +77,9 @@ impl Projector {
         let known = |record: &Record| record.transcripts().contains(&Sha256::digest(transcript).into());
         match self.state.records.get(slot) {
             Some(record) if known(record) => Ok(()),
+            _ if code.is_some_and(|code| self.state.code_must_wait(slot, code)) => {
+                Err(RejectionReason::RateExceeded)
+            }
             Some(_) | None => self.state.judge_root(slot, code, boot),
         }
     }

@@ -4,7 +4,7 @@ use crate::ids::{CodeDigest, DeviceId, NodeId, SourceId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// Existing codes that one node refused in one window, and who tried them. Unknown codes are not listed, so that
-/// guessing cannot grow the log; `RejectionSummary` counts them.
+/// guessing cannot grow the log; `RejectionSummary` counts them. Before level 11 it counts the existing ones, too.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CodesRefused {
     pub node: NodeId,

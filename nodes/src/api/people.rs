@@ -76,6 +76,6 @@ pub(super) fn refuse_unless_raised(state: &ApiState, level: u16, what: &str) -> 
         return Ok(());
     }
     let why = format!("{what} needs state level {level}, and not every member is known to have it");
-    let what_to_do = "upgrade all members (`muster cluster status` shows their levels), then send it again";
+    let what_to_do = "upgrade all members (`muster cluster status` names the older ones), then send it again";
     Err(Refused::new(RefusalCode::Unavailable, why, what_to_do))
 }

@@ -14,6 +14,8 @@ use super::standings::standings;
 use super::write::{commit, signed};
 use axum::Json;
 use axum::extract::{Extension, State};
+use axum::http::HeaderMap;
+use axum::http::header::USER_AGENT;
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
 use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed};
@@ -28,8 +30,16 @@ const LEVEL_THAT_KNOWS_SCENARIOS: u16 = 10;
 /// The scenarios in force, how often they find something, and how often a person found them wrong.
 #[utoipa::path(get, path = "/v1/scenarios", tag = "scenarios",
     responses((status = 200, body = ScenariosInForce), (status = "default", body = Refusal)))]
-pub(super) async fn in_force(State(state): State<ApiState>) -> Result<Json<ScenariosInForce>, Refused> {
-    Ok(Json(state.deps.projector.read(standings)))
+pub(super) async fn in_force(State(state): State<ApiState>, heads: HeaderMap) -> Json<ScenariosInForce> {
+    Json(state.deps.projector.read(|fold| {
+        let mut standings = standings(fold);
+        if let (true, Some(adopted), Some(set)) =
+            (is_older_client(&heads), &mut standings.adopted, fold.scenarios())
+        {
+            adopted.text = set.for_level_10().text();
+        }
+        standings
+    }))
 }
 
 /// What these scenarios would change if they were adopted now: who answers them, and what would follow at once because of
@@ -39,9 +49,10 @@ pub(super) async fn in_force(State(state): State<ApiState>) -> Result<Json<Scena
     responses((status = 200, body = ScenarioReport), (status = "default", body = Refusal)))]
 pub(super) async fn check(
     State(state): State<ApiState>,
+    heads: HeaderMap,
     Write { body, .. }: Write<ScenarioText>,
 ) -> Result<Json<ScenarioReport>, Refused> {
-    let set = read(&state, &body.text)?;
+    let set = read(&state, &heads, &body.text)?;
     let (answered_by, unknown_names, policies, copy) = state.deps.projector.read(|fold| {
         let answered_by = set.iter().map(|scenario| (scenario.name.clone(), fold.policies_for(scenario)));
         let unknown = set.iter().map(|scenario| (scenario.name.clone(), fold.unknown_names_in(scenario)));
@@ -63,11 +74,15 @@ pub(super) async fn check(
     operation_id = "adopt_scenarios", params(("Idempotency-Key" = Option<String>, Header)),
     responses((status = 200, body = Done), (status = "default", body = Refusal)))]
 pub(super) async fn adopt(
+    heads: HeaderMap,
     State(state): State<ApiState>,
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state)?;
-    let set = read(&state, &adopt.text)?;
+    let set = read(&state, &heads, &adopt.text)?;
+    if set.needs_level_11() {
+        super::people::refuse_unless_raised(&state, 11, "a field of these scenarios")?;
+    }
     if set.is_empty() {
         let why = "the set names no scenario: nothing would be found any more";
         return Err(Refused::new(RefusalCode::Malformed, why, "name those that are to be in force"));
@@ -83,9 +98,10 @@ pub(super) async fn adopt(
 pub(super) async fn back_test(
     State(state): State<ApiState>,
     Extension(place): Extension<LargePlace>,
+    heads: HeaderMap,
     Write { body: tried, .. }: Write<TryScenarios>,
 ) -> Result<Json<BackTestReport>, Refused> {
-    let scenarios = tried.text.as_deref().map(|text| read(&state, text)).transpose()?;
+    let scenarios = tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?;
     if let Some(text) = &tried.policies {
         let mut there = state.deps.projector.read(Projector::selectable);
         if let Some(set) = &scenarios {
@@ -157,9 +173,21 @@ pub(super) async fn allow(
 }
 
 /// Scenarios that are in force already may stay as they are.
-fn read(state: &ApiState, text: &str) -> Result<ScenarioSet, Refused> {
+fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<ScenarioSet, Refused> {
     let in_force = state.deps.projector.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
-    ScenarioSet::read_beside(text, &in_force).map_err(|error| Refused::malformed(format!("`text`: {error}")))
+    let malformed = |error| Refused::malformed(format!("`text`: {error}"));
+    match is_older_client(heads) {
+        true => {
+            ScenarioSet::read_beside(text, &in_force.for_level_10()).map(|set| set.completed_from(&in_force))
+        }
+        false => ScenarioSet::read_beside(text, &in_force),
+    }
+    .map_err(malformed)
+}
+
+/// The command line of release `8917827` sends no `User-Agent`. It reads the text in force, so it gets one that it can read.
+fn is_older_client(heads: &HeaderMap) -> bool {
+    !heads.contains_key(USER_AGENT)
 }
 
 /// A member that does not know an event halts at it.

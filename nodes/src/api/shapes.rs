@@ -157,6 +157,14 @@ pub struct Status {
     #[serde(default)]
     pub held_steps: u32,
     pub clock: ClockView,
+    /// Rules in force that harm honest customers, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub harmful_rules: Vec<String>,
+    /// The state level that this node knows, and the one whose rules are in force. None from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level_in_force: Option<u16>,
     pub members: Vec<MemberView>,
     /// A digest of the webhook receivers that this node is configured with; it should be the same on every node. 0
     /// without receivers; none from an older node.

@@ -20,7 +20,7 @@ use events::ids::NodeId;
 use events::vocabulary::MemberPlace;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
-use projector::RegionTerminals;
+use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
 
 /// What this node says of itself and its cluster.
@@ -60,6 +60,9 @@ pub(super) async fn status(State(state): State<ApiState>) -> Json<Status> {
         stopped_parts,
         held_steps,
         clock: clock(deps.clock_guard.verdict()),
+        harmful_rules: deps.projector.read(Projector::harmful_rules),
+        level: Some(projector::SNAPSHOT_VERSION),
+        level_in_force: Some(deps.projector.read(Projector::level_in_force)),
         members: members(&state, &reports, applied),
         webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
         distance: Some(distance(&state, &reports)),

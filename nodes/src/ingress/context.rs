@@ -202,12 +202,18 @@ impl IngressContext {
         }
     }
 
-    /// Records who tried an existing code. Only after scenarios were adopted, since before some members may not know
-    /// the event.
-    pub fn note_refused_code(&self, code: CodeDigest, device: DeviceId, source: SourceId) {
-        let exists = |fold: &Projector| fold.scenarios().is_some() && fold.code(&code) != CodeState::Unknown;
-        if self.projector.read(exists) {
-            self.reused.lock().note(RefusedCode { code, device, source, count: 1 });
+    /// Counts a refused code. From level 11 on the log tells codes that exist from guesses: only guesses are in the
+    /// summary. Before, an existing code is recorded besides, once adopted scenarios show that all members know that event.
+    pub fn charge_code(&self, code: CodeDigest, device: DeviceId, source: SourceId) {
+        let (exists, is_apart, is_besides) = self.projector.read(|fold| {
+            (fold.code(&code) != CodeState::Unknown, fold.has_level(11), fold.scenarios().is_some())
+        });
+        if exists && (is_apart || is_besides) {
+            self.reused.lock().note(RefusedCode { code, device, source: source.clone(), count: 1 });
+        }
+        match exists && is_apart {
+            true => self.counters.refuse(RejectionReason::CodeRefused),
+            false => self.charge(source, RejectionReason::CodeRefused, Some(device)),
         }
     }
 

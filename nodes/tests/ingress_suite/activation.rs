@@ -1,14 +1,15 @@
 //! Activation: from a code to a session, through three gates and P-384.
 
 use crate::terminal::digests;
-use crate::world::{World, answered, limits, reason, rng};
+use crate::world::{World, answered, limits, reason, rng, source_id};
 use events::envelope::{ActivationBody, Answer, SuiteSet, Ticket, seal_activation};
 use events::keyring::TicketKey;
 use events::license::code::ActivationCode;
 use events::license::token;
-use events::vocabulary::Event;
-use events::vocabulary::rejection::RejectionReason;
+use events::time::Timestamp;
+use events::vocabulary::rejection::{RejectionCount, RejectionReason};
 use events::vocabulary::shared::{ComponentKind, FlagKind};
+use events::vocabulary::{Event, RejectionSummary, Tick};
 use nodes::bus::subject::UpKind;
 use nodes::ingress::IngressLimits;
 
@@ -169,7 +170,34 @@ async fn rule_16_every_refused_code_is_refused_in_the_same_words_and_counted() {
     world.until_refused(&guesser.source, RejectionReason::CodeRefused, 2).await;
     assert_eq!(activations(&world), 1, "a refused code does not grow the log");
     let entries = world.summaries().into_iter().flat_map(|summary| summary.entries);
-    assert!(entries.into_iter().all(|entry| entry.device == Some(guesser.id)));
+    let guesses: Vec<_> = entries.map(|entry| (entry.device, entry.count)).collect();
+    assert_eq!(guesses, [(Some(guesser.id), 1)], "the code that exists is no guess");
+}
+
+#[tokio::test]
+async fn a_guess_that_had_to_wait_still_counts_and_a_valid_code_works_after_the_wait() {
+    let mut world = World::new().await;
+    let (guesser, neighbour) = (world.burn(), world.burn());
+    let (source, reason) = (source_id(&guesser.source), RejectionReason::CodeRefused);
+    let entries = vec![RejectionCount { source, reason, device: Some(guesser.id), count: 12 }];
+    let (from, until) = (Timestamp::ZERO, Timestamp::ZERO);
+    world.commit(&[RejectionSummary { node: 1, from, until, entries, overflow: 0 }.into()]);
+    let _ = neighbour.activate(&mut world).await;
+
+    for is_valid in [false, true] {
+        let code = if is_valid { world.sell_code() } else { ActivationCode::generate(&mut rng()) };
+        world.log.advance(100_000);
+        world.commit(&[Tick {}.into()]);
+        let ticket = guesser.hello(&world).await;
+        let prepared = guesser.seal_activation(&world, &ticket, &guesser.activation_body(Some(code)));
+        let (_, early) = guesser.ask_activation(&world, &prepared).await;
+        assert_eq!(early, Answer::Refused(RejectionReason::RateExceeded));
+        world.log.advance(20_000);
+        world.commit(&[Tick {}.into()]);
+        let (_, later) = guesser.ask_activation(&world, &prepared).await;
+        assert_eq!(matches!(later, Answer::Granted(_)), is_valid, "{later:?}");
+        world.until_refused(&guesser.source, reason, 13).await;
+    }
 }
 
 /// Rule 17: what a thief of the bytes, or an agent whose answers get lost, sends again is the same guess.

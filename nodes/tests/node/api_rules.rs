@@ -3,6 +3,7 @@
 use crate::support::device::Device;
 use crate::support::served::{Served, served, served_with};
 use events::ids::{DeviceId, LogIndex};
+use events::vocabulary::LevelRaised;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Done, FlagPage, RefusalCode, ScenarioReport, ScenarioStanding, ScenariosInForce};
 use projector::scenario::Status;
@@ -53,6 +54,30 @@ async fn a_policy_for_a_scenario_that_is_not_in_force_is_refused_with_line_and_t
         assert!(message.contains("line 3") && message.contains("did you mean `card-farm`?"), "{message}");
     }
     let _: Done = served.done("/v1/policies", &signed(&own("card-farm"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_command_line_reads_the_scenarios_and_keeps_new_fields_when_it_adds_one() {
+    let mut served = served().await;
+    let projector = served.members.core(1).projector().clone();
+    let _: Done = served.done("/v1/scenarios", &signed(&scenario("old", "stable"))).await;
+    served.members.core(1).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await.unwrap();
+    let status: nodes::api::shapes::Status = served.get("/v1/status").await;
+    assert!(status.harmful_rules[0].starts_with("scenario old takes voided"), "{:?}", status.harmful_rules);
+
+    let guesses = scenario("guesses", "stable") + "except = { known = true }\n";
+    let _: Done = served.done("/v1/scenarios", &signed(&guesses)).await;
+    let text = |said: ScenariosInForce| said.adopted.unwrap().text;
+    assert!(text(served.get("/v1/scenarios").await).contains("known"));
+
+    let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
+    let nameless = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
+    served.http = nameless.build().unwrap();
+    let read = text(served.get("/v1/scenarios").await);
+    assert!(read.contains("[scenario.guesses]") && !read.contains("known"), "{read}");
+    let _: Done = served.done("/v1/scenarios", &signed(&(read + &scenario("more", "experimental")))).await;
+    let in_force = projector.read(|fold| fold.adoption().unwrap().text);
+    assert!(in_force.contains("[scenario.more]") && in_force.contains("known = [true]"), "{in_force}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

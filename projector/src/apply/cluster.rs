@@ -41,6 +41,7 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         self.state.raised_level = event.level;
+        self.note(|| Noted::LevelRaised(event.level));
         Outcome::Accepted
     }
 

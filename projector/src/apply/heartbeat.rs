@@ -120,11 +120,10 @@ impl Step<'_> {
     }
 
     fn count_heartbeat(&mut self, slot: Slot, source: u32) {
-        if let Some(row) = self.state.rows.get_mut(slot) {
-            row.heartbeats += 1;
-        }
+        let Some(row) = self.state.rows.get_mut(slot) else { return };
+        row.heartbeats += 1;
         if let Some(source) = self.state.sources.get_mut(source) {
-            source.heartbeats += 1;
+            source.hear(self.now, row.is_licensed());
         }
         self.state.heartbeats += 1;
     }

@@ -16,13 +16,14 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         }
         for entry in &event.entries {
-            self.refused(entry);
+            self.refused(entry, false);
         }
         Outcome::Accepted
     }
 
-    /// Always counted for the source. Detectors ignore refusals for a while after a restore.
-    fn refused(&mut self, entry: &RejectionCount) {
+    /// Always counted for the source. Detectors ignore refusals for a while after a restore. `known` says
+    /// that the refused code exists, so that it is no guess.
+    fn refused(&mut self, entry: &RejectionCount, known: bool) {
         let at = self.source(&entry.source);
         if let Some(source) = self.state.sources.get_mut(at) {
             *source.refused.entry(entry.reason).or_default() += u64::from(entry.count);
@@ -31,12 +32,12 @@ impl Step<'_> {
         if self.now < self.state.quiet_until || entry.count == 0 {
             return;
         }
-        self.signal_refused(entry);
+        self.signal_refused(entry, known);
         // From the first adoption on these are scenarios.
         let counts_itself = self.state.index.scenarios.is_none();
         match entry.reason {
             RejectionReason::Replayed if counts_itself => replay::refused(self, entry),
-            RejectionReason::CodeRefused if counts_itself => code_bruteforce::refused(self, entry),
+            RejectionReason::CodeRefused if counts_itself && !known => code_bruteforce::refused(self, entry),
             RejectionReason::Replayed | RejectionReason::CodeRefused => {}
             RejectionReason::Malformed
             | RejectionReason::NotAuthentic
@@ -52,7 +53,7 @@ impl Step<'_> {
     }
 
     /// A device is named only where its own key or signature verified.
-    fn signal_refused(&mut self, entry: &RejectionCount) {
+    fn signal_refused(&mut self, entry: &RejectionCount, known: bool) {
         let kind = match entry.reason {
             RejectionReason::Replayed => SignalKind::Replayed,
             RejectionReason::NotAuthentic => SignalKind::NotAuthentic,
@@ -69,10 +70,10 @@ impl Step<'_> {
             | RejectionReason::NotLicensed => return,
         };
         let device = entry.device.filter(|device| self.state.slot_of(device).is_some());
-        self.signal(Signal { device, ..Signal::of_source(kind, entry.source.clone(), entry.count) });
+        self.signal(Signal { device, known, ..Signal::of_source(kind, entry.source.clone(), entry.count) });
     }
 
-    /// Existing codes that devices tried without a right to them.
+    /// Existing codes that devices tried without a right to them. From level 11 on no summary counts them.
     pub(crate) fn codes_refused(&mut self, event: &CodesRefused) -> Outcome {
         if event.entries.len() > REFUSED_CODES_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -81,6 +82,13 @@ impl Step<'_> {
             let Some(code) = self.state.code(&entry.code).copied() else { continue };
             if self.state.slot_of(&entry.device).is_none() {
                 continue;
+            }
+            if self.state.has_level(11) {
+                let (source, device, count) = (entry.source.clone(), Some(entry.device), entry.count);
+                self.refused(
+                    &RejectionCount { source, reason: RejectionReason::CodeRefused, device, count },
+                    true,
+                );
             }
             let trouble = match code.fate {
                 Fate::Used(_) => CodeTrouble::Used,

@@ -71,10 +71,9 @@ impl Step<'_> {
         }
         row.heartbeats += 1;
         row.last_heard = self.now;
-        let source = row.source;
+        let (source, is_licensed) = (row.source, row.is_licensed());
         if let Some(source) = self.state.sources.get_mut(source) {
-            source.heartbeats += 1;
-            source.last_heard = self.now;
+            source.hear(self.now, is_licensed);
         }
         self.state.heartbeats += 1;
         true
@@ -96,10 +95,9 @@ impl Step<'_> {
         let condition_before = std::mem::replace(&mut row.condition, heard.condition);
         let (source, lease_is_due) = (row.source, row.has(marks::LICENSED) && row.lease_due <= self.now);
         let (directed, was_silent) = (row.has(marks::DIRECTED), row.has(marks::SILENT));
-        let legitimacy = row.legitimacy;
+        let (legitimacy, is_licensed) = (row.legitimacy, row.is_licensed());
         if let Some(source) = self.state.sources.get_mut(source) {
-            source.heartbeats += 1;
-            source.last_heard = self.now;
+            source.hear(self.now, is_licensed);
         }
         self.state.heartbeats += 1;
         if was_silent {

@@ -19,7 +19,14 @@ impl Step<'_> {
         self.open_ask(climb.flag, &policy.name, rung, until);
         let holds = |at: &usize| {
             let before = policy.ladder.get(*at);
-            before.is_some_and(|rung| rung.takes() && rung.approvals == 0 && self.state.fits(&key.0, rung))
+            before.is_some_and(|rung| {
+                rung.takes()
+                    && rung.approvals == 0
+                    && match self.state.has_level(11) {
+                        true => self.may_enter(&key.0, rung),
+                        false => self.state.fits(&key.0, rung),
+                    }
+            })
         };
         let asks = Some(climb.rung);
         let held =

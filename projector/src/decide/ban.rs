@@ -5,6 +5,7 @@ use super::view::{PART_STOPPED, STOPPED};
 use crate::apply::step::Step;
 use crate::effects::WantBan;
 use crate::outcome::Decline;
+use crate::policy::Rung;
 use crate::projector::Projector;
 use crate::state::State;
 use crate::state::row::Row;
@@ -19,6 +20,8 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 pub(crate) const SHARED_BY_MAX: usize = 3;
 /// A terminal that was not heard for so long uses its connection no more, in milliseconds.
 const IN_USE_MILLIS: u64 = 24 * 3_600_000;
+/// The same for a terminal with a license. It is longer than a shop is closed for a holiday.
+const LICENSED_USE_MILLIS: u64 = 7 * IN_USE_MILLIS;
 
 /// A guard that keeps automation from banning a source now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,21 @@ impl State {
     pub(crate) fn uses_its_source(&self, row: &Row) -> bool {
         matches!(row.legitimacy, Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect)
             && self.stamp.millis_since(row.last_heard) < IN_USE_MILLIS
+    }
+
+    /// Whether a terminal with a license was heard on this connection lately, or has this name at the gate.
+    pub(crate) fn is_licensed(&self, source: &SourceId) -> bool {
+        if let Some(trial) = &self.trial {
+            return trial.licensed_sources.contains(source);
+        }
+        if let Some(device) = FlagSubject::Source(source.clone()).device() {
+            return self.slot_of(&device).and_then(|slot| self.rows.get(slot)).is_some_and(Row::is_licensed);
+        }
+        let heard = self.index.sources.get(source).and_then(|at| self.sources.get(*at));
+        heard.is_some_and(|source| {
+            source.licensed_heard > Timestamp::ZERO
+                && self.stamp.millis_since(source.licensed_heard) < LICENSED_USE_MILLIS
+        })
     }
 
     /// Of each source, by its index, whether too many use it. Looks at every device.
@@ -130,15 +148,31 @@ impl Projector {
 }
 
 impl Step<'_> {
+    /// Whether the step applies to the subject, and automation may take it or ask for it.
+    pub(super) fn may_enter(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
+        self.state.fits(subject, rung) && !self.needs_person(subject, rung)
+    }
+
+    /// Whether this step would cut off a connection that is for people to cut off: many terminals use it, or one with a
+    /// license does. A step that asks people first is their decision.
+    pub(super) fn needs_person(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
+        let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, rung.kind) else {
+            return false;
+        };
+        if !self.state.has_level(11) {
+            return self.is_shared(source);
+        }
+        rung.approvals == 0 && (self.state.is_licensed(source) || self.is_shared(source))
+    }
+
     /// Whether more terminals use this connection than automation cuts off at once. The first such question of an entry
     /// looks at every device.
-    pub(super) fn is_shared(&mut self, subject: &FlagSubject) -> bool {
-        let FlagSubject::Source(source) = subject else { return false };
+    fn is_shared(&mut self, source: &SourceId) -> bool {
         if let Some(trial) = &self.state.trial {
             return trial.fleet.shares(source);
         }
         // At the gate each terminal has a name of its own.
-        if subject.device().is_some() {
+        if FlagSubject::Source(source.clone()).device().is_some() {
             return false;
         }
         let Some(&at) = self.state.index.sources.get(source) else { return false };
@@ -147,7 +181,7 @@ impl Step<'_> {
         shared.get(at as usize).copied().unwrap_or(false)
     }
 
-    /// More terminals use the connection than when the ban came up, so that it is left to people.
+    /// Other terminals use the connection than when the ban came up, so that it is left to people.
     fn pass_ban_over(&mut self, key: &ClimbKey) {
         let policy = self.state.policy(&key.1).cloned();
         if let (Some(policy), Some(climb)) = (policy, self.state.reactions.climbs.get(key).cloned()) {
@@ -176,7 +210,7 @@ pub(crate) fn admit_ban(
     if step.state.is_let_alone(&key.0) {
         return Err(Decline::CauseNotOpen);
     }
-    if step.is_shared(&key.0) {
+    if step.state.rung_of(key).cloned().is_some_and(|rung| step.needs_person(&key.0, &rung)) {
         step.pass_ban_over(key);
         return Err(Decline::PersonOnly);
     }

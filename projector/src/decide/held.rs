@@ -45,7 +45,8 @@ impl State {
         }
         let FlagSubject::Device(device) = &key.0 else { return self.breaker_holds_ban(&key.0) };
         let is_stopped = |slot| self.breaker.is_open() || self.part_is_stopped(slot);
-        self.slot_of(device).is_some_and(|slot| is_stopped(slot) && super::may_take(self, slot, kind).is_ok())
+        self.slot_of(device)
+            .is_some_and(|slot| is_stopped(slot) && super::may_enter(self, slot, kind).is_ok())
     }
 
     /// The positions whose steps a breaker holds. Nearly always no breaker is open, and nothing is searched.

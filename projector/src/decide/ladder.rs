@@ -68,15 +68,12 @@ impl Step<'_> {
         (from, repeats): (usize, u8),
         reached: Option<(u8, u8)>,
     ) {
-        let mut later = policy.ladder.iter().skip(from);
-        let is_shared = later.any(|rung| rung.kind == OperationKind::BanSource) && self.is_shared(&key.0);
-        let fits = |at: &usize| {
-            let rung = policy.ladder.get(*at).filter(|rung| self.state.fits(&key.0, rung));
-            rung.is_some_and(|rung| rung.kind != OperationKind::BanSource || !is_shared)
-        };
-        let Some(at) = (from..policy.ladder.len()).find(fits) else {
+        let Some(at) = (from..policy.ladder.len()).find(|at| self.may_enter(&key.0, &policy.ladder[*at]))
+        else {
             let left_out = policy.ladder.get(from..).unwrap_or_default();
-            if is_shared || self.state.spares_license(&key.0, left_out) {
+            if left_out.iter().any(|rung| self.needs_person(&key.0, rung))
+                || self.state.spares_license(&key.0, left_out)
+            {
                 self.point_at(policy, flag);
             }
             return self.rest(policy, key);

@@ -8,6 +8,7 @@ mod asking;
 pub(crate) mod ban;
 pub(crate) mod breaker;
 pub(crate) mod climb;
+mod harmful;
 pub(crate) mod held;
 mod ladder;
 mod outlived;
@@ -62,7 +63,7 @@ pub(crate) fn wanted_for(state: &State, subject: &FlagSubject) -> Option<WantOpe
     let wanted = state.settings.restrict_clones
         && !ordered
         && !state.breaker.is_open()
-        && may_take(state, slot, OperationKind::Restrict).is_ok();
+        && may_enter(state, slot, OperationKind::Restrict).is_ok();
     wanted.then_some(WantOperation {
         kind: OperationKind::Restrict,
         device,
@@ -72,7 +73,7 @@ pub(crate) fn wanted_for(state: &State, subject: &FlagSubject) -> Option<WantOpe
 }
 
 /// Whether the device's state allows automation to take this step.
-fn may_take(state: &State, slot: Slot, kind: OperationKind) -> Result<(), Decline> {
+fn may_enter(state: &State, slot: Slot, kind: OperationKind) -> Result<(), Decline> {
     let (Some(row), Some(record)) = (state.rows.get(slot), state.records.get(slot)) else {
         return Err(Decline::UnknownDevice);
     };
@@ -87,9 +88,9 @@ fn may_take(state: &State, slot: Slot, kind: OperationKind) -> Result<(), Declin
     if state.stamp < record.incidents.hands_off_until { Err(Decline::CoolingDown) } else { Ok(()) }
 }
 
-/// As [`may_take`], for a step of a policy. What people allowed after they decided for the device is taken at once.
+/// As [`may_enter`], for a step of a policy. What people allowed after they decided for the device is taken at once.
 fn may_step(state: &State, slot: Slot, kind: OperationKind, is_approved: bool) -> Result<(), Decline> {
-    match may_take(state, slot, kind) {
+    match may_enter(state, slot, kind) {
         Err(Decline::CoolingDown) if is_approved => Ok(()),
         other => other,
     }
@@ -124,7 +125,7 @@ pub(crate) fn admit(
     if !flag.is_some_and(is_cause) {
         return Err(Decline::CauseNotOpen);
     }
-    may_take(step.state, slot, OperationKind::Restrict)?;
+    may_enter(step.state, slot, OperationKind::Restrict)?;
     pass_breaker(step)?;
     Ok(Admitted { by_policy: None })
 }

@@ -3,7 +3,7 @@
 
 use super::ban::BanGuard;
 use super::climb::{Climb, ClimbKey, Phase};
-use super::may_take;
+use super::may_enter;
 use crate::apply::step::Step;
 use crate::frozen::without_index;
 use crate::policy::{Policy, answering, takes};
@@ -180,7 +180,7 @@ impl State {
         // A person decided a moment ago, and automation leaves it alone.
         let is_let_alone = |kind| match &key.0 {
             FlagSubject::Source(source) => matches!(self.ban_guard(source), Some(BanGuard::CoolDown(_))),
-            _ => slot.is_some_and(|slot| may_take(self, slot, kind).is_err()),
+            _ => slot.is_some_and(|slot| may_enter(self, slot, kind).is_err()),
         };
         let now = kind_at(climb.rung).and_then(|kind| {
             let how = match climb.phase {

@@ -107,6 +107,10 @@ impl Step<'_> {
         let Ok(set) = ScenarioSet::read_adopted(&event.text) else {
             return Outcome::Declined(Decline::Malformed);
         };
+        // Older members cannot read it, and all members must agree. A back-test may try it on any past.
+        if set.needs_level_11() && !self.state.has_level(11) && self.state.trial.is_none() {
+            return Outcome::Declined(Decline::Malformed);
+        }
         if self.state.trial.as_ref().is_some_and(|trial| trial.scenarios_are_given) {
             return Outcome::Accepted;
         }

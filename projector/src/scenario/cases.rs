@@ -316,6 +316,7 @@ impl Signal {
             Field::Directed => self.directed = yes()?,
             Field::First => self.first = yes()?,
             Field::NewAddress => self.new_address = yes()?,
+            Field::Known => self.known = yes()?,
             Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
                 self.kind.read(field, text)?;
                 self.detail = detail(field, text);

@@ -87,6 +87,8 @@ pub(crate) struct Trial {
     pub answers: BTreeSet<Slot>,
     /// Devices with a license, among those that scenarios counted.
     pub licensed: BTreeSet<DeviceId>,
+    /// Sources that a terminal with a license used at their last signal.
+    pub licensed_sources: BTreeSet<SourceId>,
     /// Devices whose owner was proven.
     pub settled: BTreeSet<Slot>,
     /// Devices that were challenged in the log because of such a finding, and did not answer yet.
@@ -100,6 +102,14 @@ pub(crate) struct Trial {
 }
 
 impl Trial {
+    pub(super) fn note_source(&mut self, signal: &Signal) {
+        match &signal.source {
+            Some(source) if signal.source_is_licensed => drop(self.licensed_sources.insert(source.clone())),
+            Some(source) => drop(self.licensed_sources.remove(source)),
+            None => {}
+        }
+    }
+
     /// Adds the lot of the record that a signal names. Nodes find it in the factory's data.
     pub(super) fn fill_lot(&mut self, signal: &mut Signal) {
         match (signal.record, signal.lot) {

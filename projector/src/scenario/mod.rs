@@ -14,6 +14,7 @@ mod changed;
 pub(crate) mod counts;
 mod judge;
 pub(crate) mod known;
+mod level_10;
 mod loops;
 pub(crate) mod noted;
 mod reactions;

@@ -110,6 +110,8 @@ pub enum Noted {
         device: Box<Known>,
         to: LicenseState,
     },
+    /// The rules of this level are in force from now on.
+    LevelRaised(u16),
 }
 
 /// A finding that needs no counting.

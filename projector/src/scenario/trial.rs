@@ -144,6 +144,9 @@ impl Step<'_> {
                 if let Some(known) = known.filter(|known| self.state.slot_of(&known.device).is_some()) {
                     self.meet(&known);
                 }
+                if let Some(trial) = &mut self.state.trial {
+                    trial.note_source(&signal);
+                }
                 self.signal(*signal);
             }
             Noted::Proven(proof) => self.take_proof(*proof),
@@ -208,6 +211,7 @@ impl Step<'_> {
                 self.meet(&device);
                 self.switch_known_license(&device.device, to);
             }
+            Noted::LevelRaised(level) => self.state.raised_level = self.state.raised_level.max(level),
             Noted::BreakerReset => drop(self.breaker_reset()),
             Noted::BreakerTripped => drop(self.breaker_tripped()),
             Noted::Restored => {

@@ -56,6 +56,9 @@ impl State {
         if let Some(slot) = signal.device.and_then(|device| self.slot_of(&device)) {
             self.fill_from_device(slot, &mut signal);
         }
+        if self.keeps_signals {
+            signal.source_is_licensed = signal.source.as_ref().is_some_and(|source| self.is_licensed(source));
+        }
         signal
     }
 

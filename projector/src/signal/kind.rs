@@ -114,6 +114,8 @@ words! {
         Kind => "kind",
         /// What the flag is on.
         Subject => "subject",
+        /// Whether the refused code exists. It is false before level 11.
+        Known => "known",
     }
 }
 
@@ -134,7 +136,10 @@ impl SignalKind {
             SignalKind::CodeReused => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Code, Reason]
             }
-            SignalKind::CodeRefused | SignalKind::LicenseMoved | SignalKind::LicenseSuspended => {
+            SignalKind::CodeRefused => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Known]
+            }
+            SignalKind::LicenseMoved | SignalKind::LicenseSuspended => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour]
             }
             SignalKind::RateExceeded => &[Device, Source, Region, Address, Lot, Station, Reseller, Batch],
@@ -202,6 +207,7 @@ impl Field {
             | Field::Reason
             | Field::Operation
             | Field::Factor
+            | Field::Known
             | Field::Kind => false,
         }
     }
@@ -209,6 +215,6 @@ impl Field {
     /// Whether its values are true and false.
     #[must_use]
     pub const fn is_yes_or_no(self) -> bool {
-        matches!(self, Field::Mismatched | Field::Directed | Field::First | Field::NewAddress)
+        matches!(self, Field::Mismatched | Field::Directed | Field::First | Field::NewAddress | Field::Known)
     }
 }

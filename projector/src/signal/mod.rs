@@ -50,11 +50,14 @@ pub struct Signal {
     pub directed: bool,
     pub first: bool,
     pub new_address: bool,
+    pub known: bool,
     pub detail: Option<Detail>,
     pub subject: Option<FlagSubject>,
     /// Whether the device has a license that has not ended, and answers challenges; for back-tests.
     pub licensed: bool,
     pub answers: bool,
+    /// Whether a terminal with a license uses the source; for back-tests.
+    pub source_is_licensed: bool,
 }
 
 /// Fields of single kinds.
@@ -135,10 +138,12 @@ impl Signal {
             directed: false,
             first: false,
             new_address: false,
+            known: false,
             detail: None,
             subject: None,
             licensed: false,
             answers: false,
+            source_is_licensed: false,
         }
     }
 

@@ -76,6 +76,7 @@ impl Signal {
             Field::Directed => return Some(Value::YesNo(self.directed)),
             Field::First => return Some(Value::YesNo(self.first)),
             Field::NewAddress => return Some(Value::YesNo(self.new_address)),
+            Field::Known => return Some(Value::YesNo(self.known)),
             Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
                 return self.detail.map(|detail| Value::Word(detail.as_str().to_owned()));
             }
@@ -119,7 +120,7 @@ impl SignalKind {
             Field::Subject => text.parse()?,
             Field::From => return id::<RegionName>(text).map(|region| Value::Word(region.to_string())),
             Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount => return number(text),
-            Field::Mismatched | Field::Directed | Field::First | Field::NewAddress => {
+            Field::Mismatched | Field::Directed | Field::First | Field::NewAddress | Field::Known => {
                 return text.parse().map(Value::YesNo).map_err(|_| "it is true or false".to_owned());
             }
             Field::Reason | Field::Operation | Field::Factor | Field::Kind => {

@@ -143,8 +143,13 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Whether the rules of this level are in force. Logs begin with those of level 10.
+    /// Logs begin with the rules of level 10.
+    pub(crate) fn level_in_force(&self) -> u16 {
+        self.raised_level.max(10)
+    }
+
+    /// Whether the rules of this level are in force.
     pub(crate) fn has_level(&self, level: u16) -> bool {
-        level <= self.raised_level.max(10)
+        level <= self.level_in_force()
     }
 }

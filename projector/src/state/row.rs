@@ -104,6 +104,12 @@ impl Row {
         self.marks & mark != 0
     }
 
+    /// Whether the device has an active license, and was not written off.
+    #[must_use]
+    pub(crate) fn is_licensed(&self) -> bool {
+        self.has(marks::LICENSED) && !matches!(self.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+    }
+
     pub(crate) fn set(&mut self, mark: u8, on: bool) {
         self.marks = if on { self.marks | mark } else { self.marks & !mark };
     }

@@ -12,6 +12,8 @@ pub(crate) struct Source {
     pub name: SourceId,
     pub first_heard: Timestamp,
     pub last_heard: Timestamp,
+    /// When a terminal with a license was heard here last; zero if none was.
+    pub licensed_heard: Timestamp,
     pub heartbeats: u64,
     pub refused: BTreeMap<RejectionReason, u64>,
 }
@@ -19,6 +21,17 @@ pub(crate) struct Source {
 impl Source {
     #[must_use]
     pub(crate) fn new(name: SourceId, now: Timestamp) -> Self {
-        Source { name, first_heard: now, last_heard: now, heartbeats: 0, refused: BTreeMap::new() }
+        let (licensed_heard, refused) = (Timestamp::ZERO, BTreeMap::new());
+        Source { name, first_heard: now, last_heard: now, licensed_heard, heartbeats: 0, refused }
+    }
+
+    /// Counts a heartbeat.
+    #[inline]
+    pub(crate) fn hear(&mut self, now: Timestamp, is_licensed: bool) {
+        self.heartbeats += 1;
+        self.last_heard = now;
+        if is_licensed {
+            self.licensed_heard = now;
+        }
     }
 }

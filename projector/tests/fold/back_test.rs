@@ -101,6 +101,19 @@ fn by_what_was_in_force_everything_comes_out_as_it_was() {
 }
 
 #[test]
+fn a_back_test_leaves_the_connection_of_a_paying_terminal_alone_as_the_cluster_would() {
+    let mut world = World::new();
+    let (by, reason) = ("ada".to_owned(), "a test".to_owned());
+    world.accept(ScenariosAdopted { text: shipped().text(), by, reason });
+    let _ = Terminal::alive(&mut world, 1);
+    for source in ["home-1", "garage-9"] {
+        world.refuse(source, RejectionReason::Replayed, None, 50);
+    }
+    world.wait(HOUR);
+    assert_eq!(tried(&world, policies(SHIPPED)).reactions.banned, devices(0, 1, 1, 0));
+}
+
+#[test]
 fn other_policies_are_judged_as_if_the_log_had_adopted_them() {
     let mut world = World::new();
     let mut fleet: Vec<_> = (1..4).map(|unit| Terminal::alive(&mut world, unit)).collect();

@@ -107,9 +107,8 @@ fn automation_leaves_a_source_alone_after_each_decision_for_it() {
 #[test]
 fn automation_does_not_cut_off_the_connection_of_a_device_that_a_person_reinstated() {
     let mut world = with_policy("replay", "{ ban_source = \"1h\" }");
-    let mut terminal = Terminal::alive(&mut world, 1);
+    let mut terminal = Terminal::burned(&mut world, 1);
     terminal.source = format!("eu.gate.{}", terminal.id).parse().unwrap();
-    let _ = terminal.beat(&mut world);
     let _ = world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     let _ = world.by_hand(OperationKind::Reinstate, terminal.id, "found");
     world.refuse(terminal.source.as_str(), RejectionReason::Replayed, None, 50);

@@ -121,7 +121,8 @@ const BANS: &str = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ b
 #[test]
 fn a_device_whose_connection_is_refused_is_cut_off_until_a_time_and_under_a_number() {
     for connection in ["eu.gate.", "eu.shop-7"] {
-        let mut world = World::new();
+        // At this level automation cuts off a terminal with a license, too.
+        let mut world = World::of_level(10);
         let mut terminal = Terminal::burned(&mut world, 1);
         let own = if connection.ends_with('.') { terminal.id.to_string() } else { String::new() };
         terminal.source = source(&format!("{connection}{own}"));

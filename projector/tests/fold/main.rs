@@ -16,6 +16,7 @@ mod clones;
 mod cool_downs;
 mod explain;
 mod factory;
+mod guessed_codes;
 mod heartbeats;
 mod honest;
 mod licenses;

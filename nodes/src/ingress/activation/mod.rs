@@ -208,11 +208,13 @@ impl ActivationWaiter {
     /// Refuses with a sealed answer. It counts against source and device, since the device signed the request.
     fn refuse(self, context: &IngressContext, reason: RejectionReason) -> Vec<Outgoing> {
         // The transcript identifies an activation (rule 17), so a repetition, by the agent or by an attacker who
-        // captured it, does not count as another guess.
-        if context.refused_transcripts.lock().insert(&self.verified.transcript) {
-            context.charge(self.received.charged_id(), reason, Some(self.verified.device));
-            if let Some(code) = self.code.filter(|_| reason == RejectionReason::CodeRefused) {
-                context.note_refused_code(code, self.verified.device, self.received.charged_id());
+        // captured it, does not count as another guess. A guess that had to wait first still counts once.
+        let refusal = [&self.verified.transcript[..], &[reason as u8]].concat();
+        if context.refused_transcripts.lock().insert(&refusal) {
+            let (source, device) = (self.received.charged_id(), self.verified.device);
+            match self.code.filter(|_| reason == RejectionReason::CodeRefused) {
+                Some(code) => context.charge_code(code, device, source),
+                None => context.charge(source, reason, Some(device)),
             }
         } else {
             context.counters.refuse(reason);

@@ -136,7 +136,7 @@ pub fn client(authority: &Authority, name: Option<&str>) -> reqwest::Client {
         let identity = reqwest::Identity::from_pem(format!("{certificate}{key}").as_bytes()).unwrap();
         client = client.identity(identity);
     }
-    client.build().unwrap()
+    client.user_agent(nodes::USER_AGENT).build().unwrap()
 }
 
 impl Served {

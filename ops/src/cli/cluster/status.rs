@@ -273,7 +273,30 @@ fn human_status(said: &ClusterStatus) -> String {
             format!("TIMERS DO NOT FIT at {why}; `raft.round_trip_ms` in its node.toml sets all of them\n")
         })
         .collect();
-    format!("{head}{leader}{table}{regions}{timers}{digests}{webhooks}{trouble}{counts}")
+    let rules = human_rules(&reached);
+    format!("{head}{leader}{table}{regions}{timers}{digests}{webhooks}{rules}{trouble}{counts}")
+}
+
+/// Whether an upgrade is under way, and the harmful rules that the node with the newest state names.
+fn human_rules(reached: &[&Status]) -> String {
+    let upgraded = reached.iter().filter(|status| status.level.is_some());
+    let Some(newest) = upgraded.max_by_key(|status| status.applied) else { return String::new() };
+    let mut text: String =
+        newest.harmful_rules.iter().map(|rule| format!("HARMFUL RULE: {rule}\n")).collect();
+    if let Some((level, in_force)) =
+        newest.level.zip(newest.level_in_force).filter(|(level, in_force)| level > in_force)
+    {
+        let older: Vec<&str> = reached
+            .iter()
+            .filter(|status| status.level < Some(level))
+            .map(|status| status.name.as_str())
+            .collect();
+        let older = if older.is_empty() { String::new() } else { format!("; upgrade {}", older.join(", ")) };
+        text.push_str(&format!(
+            "the rules of state level {in_force} are in force until every member has level {level}{older}\n"
+        ));
+    }
+    text
 }
 
 /// A node's receivers and its name; none from an older node, which does not report them.

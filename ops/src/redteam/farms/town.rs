@@ -214,7 +214,8 @@ fn burn(log: &mut Log, plan: &LogPlan) -> Result<Vec<Terminal>> {
     let policies =
         PoliciesAdopted { text: policy::SHIPPED.to_owned(), by: by.clone(), reason: reason.clone() };
     let scenarios = ScenariosAdopted { text: scenario::shipped().text(), by, reason };
-    log.commit(&[factory::cluster(plan).into()])?;
+    let level = events::vocabulary::LevelRaised { level: projector::SNAPSHOT_VERSION };
+    log.commit(&[factory::cluster(plan).into(), level.into()])?;
     log.commit(&[policies.into(), scenarios.into()])?;
     for lot in 0..LOTS {
         log.commit(&factory::lot_and_station(plan, lot))?;
