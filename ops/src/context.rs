@@ -82,7 +82,9 @@ impl Context {
     pub fn save(&self, path: &Path) -> Result<()> {
         let mut text = serde_json::to_string_pretty(self).context("encoding the context")?;
         text.push('\n');
-        crate::files::write_public(path, text.as_bytes())
+        let has_login = self.nats.iter().any(|url| url.contains('@'));
+        let write = if has_login { crate::files::write_secret } else { crate::files::write_public };
+        write(path, text.as_bytes())
     }
 
     fn resolve(&mut self, dir: &Path) {

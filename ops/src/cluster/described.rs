@@ -5,7 +5,7 @@ use super::certificates::{Authority, Certified};
 use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
 use super::regions::{NatsHost, Regions, round_trip};
 use crate::exit::{USAGE, coded};
-use crate::files::{read_text, write_public};
+use crate::files::{read_text, write_secret};
 use crate::offline::read_keyring;
 use anyhow::Result;
 use events::ids::{NodeId, RegionName};
@@ -107,7 +107,10 @@ impl Described {
                 NodeConfig::parse(&config, &old).map_err(|error| coded(USAGE, error.to_string()))?.region;
             let new = self.apply_to(&old, &region)?;
             if new != old {
-                write_public(&config, new.as_bytes())?;
+                // The file may hold a login, so exactly those may read it who could before.
+                let permissions = std::fs::metadata(&config)?.permissions();
+                write_secret(&config, new.as_bytes())?;
+                std::fs::set_permissions(&config, permissions)?;
                 changed.push(config);
             }
         }

@@ -5,7 +5,7 @@ use super::described::{Described, NewPlaces};
 use super::init::DATA_FOLDER;
 use crate::context::Context;
 use crate::exit::{USAGE, coded};
-use crate::files::{create_dir, read_text, write_public};
+use crate::files::{create_dir, read_text, write_public, write_secret};
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::NodeConfig;
@@ -92,7 +92,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     let begun = unfinished.path();
     certify_again(wanted.dir, node, wanted.host, begun, this_year)?;
     copy_own_files(&text, wanted.like.parent().unwrap_or(Path::new("")), begun)?;
-    write_public(&begun.join("node.toml"), text.as_bytes())?;
+    write_secret(&begun.join("node.toml"), text.as_bytes())?;
     lay_down_birth(like.cluster, node, begun, entropy)?;
     // Checks the configuration as the node does at its start.
     NodeConfig::load(&begun.join("node.toml")).map_err(|error| coded(USAGE, error.to_string()))?;

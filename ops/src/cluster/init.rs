@@ -159,7 +159,8 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
         write_public(&own.join("node.pem"), certified.certificate.as_bytes())?;
         write_secret(&own.join("node.key"), certified.key.as_bytes())?;
         let config = own.join("node.toml");
-        write_public(&config, node_config_text(cluster, plan, node, &digest).as_bytes())?;
+        // A URL of NATS in it may hold a login.
+        write_secret(&config, node_config_text(cluster, plan, node, &digest).as_bytes())?;
         let birth = Birth::fresh(cluster, node.id, FIRST_GENERATION, entropy);
         birth.lay_down(&OsDisk, &own.join(DATA_FOLDER))?;
         node_configs.push(config);

@@ -48,6 +48,14 @@ fn the_health_check_of_a_nodes_image_has_a_longer_time_limit_than_the_command() 
     assert!(timeout_of(&check) > ops::cli::HEALTH_WITHIN, "{check}");
 }
 
+/// systemd sets the mode at each start, whatever a package made.
+#[test]
+fn the_units_keep_their_state_from_other_users() {
+    for unit in ["ops/deploy/systemd/muster-node.service", "edge-agent/systemd/muster-agent.service"] {
+        assert!(text(unit).contains("\nStateDirectoryMode=0700\n"), "{unit}");
+    }
+}
+
 #[test]
 fn the_service_manager_starts_a_node_again_unless_its_disk_failed() {
     let unit = text("ops/deploy/systemd/muster-node.service");

@@ -28,6 +28,20 @@ fn the_factory_guide_burns_a_unit_from_nothing() {
     assert!(manifest.starts_with("muster manifest v1"), "{said}");
 }
 
+/// Python 3.13 and later check certificates with this flag of OpenSSL.
+#[test]
+fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
+    let dir = tempfile::tempdir().unwrap();
+    let checks = "\"$0\" cluster init --dir c --nats-host n.example
+        openssl verify -x509_strict -purpose sslserver -CAfile nats-ca.pem nats.pem
+        openssl verify -x509_strict -purpose sslserver -CAfile c/ca.pem c/nodes/1/node.pem
+        openssl verify -x509_strict -purpose sslserver -CAfile c/nats-ca.pem c/nats/*/tls.pem";
+    let mut shell = Command::new("sh");
+    shell.args(["-eux", "-c", &(script("docs/nats.md") + checks)]).arg(tests::muster());
+    let ran = shell.current_dir(dir.path()).output().unwrap();
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+}
+
 /// With ports of its own, since other tests and programs use the usual ones.
 #[test]
 fn the_first_guide_leads_from_nothing_to_an_activated_terminal() {
