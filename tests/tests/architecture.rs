@@ -127,6 +127,8 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 2] = [
             "clock",
             "entropy",
             "text_file",
+            "renewed",
+            "dial",
             "rare_log",
             "connection_limiter",
             "crypto_engine",

@@ -5,6 +5,7 @@ use super::ApiError;
 use super::access::Shown;
 use super::connections::{ApiConnections, Guarded, Place};
 use crate::config::ApiConfig;
+use crate::renewed::Renewed;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
 use axum::Extension;
 use axum::middleware::AddExtension;
@@ -24,7 +25,14 @@ use tower::Layer;
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(10);
 
 /// TLS for the API; a client may show a certificate if an authority for clients is configured.
-pub(super) fn tls(config: &ApiConfig) -> Result<Arc<ServerConfig>, ApiError> {
+pub(super) fn tls(config: &ApiConfig) -> Result<Renewed<Arc<ServerConfig>>, ApiError> {
+    let files =
+        [config.certificate.clone(), config.key.clone()].into_iter().chain(config.client_authority.clone());
+    let config = config.clone();
+    Renewed::load(files, move || read_tls(&config))
+}
+
+fn read_tls(config: &ApiConfig) -> Result<Arc<ServerConfig>, ApiError> {
     let unfit =
         |e: &dyn std::fmt::Display| TlsError::Unfit { file: config.certificate.clone(), why: e.to_string() };
     let builder = ServerConfig::builder_with_provider(provider())
@@ -50,13 +58,12 @@ pub(super) fn tls(config: &ApiConfig) -> Result<Arc<ServerConfig>, ApiError> {
 /// Accepts connections, and attaches the client certificate to each request.
 #[derive(Clone)]
 pub(super) struct Door {
-    tls: RustlsAcceptor,
+    tls: Renewed<Arc<ServerConfig>>,
     connections: ApiConnections,
 }
 
 impl Door {
-    pub(super) fn new(tls: Arc<ServerConfig>, connections: usize) -> Self {
-        let tls = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HEAD_WITHIN);
+    pub(super) fn new(tls: Renewed<Arc<ServerConfig>>, connections: usize) -> Self {
         Door { tls, connections: ApiConnections::new(connections) }
     }
 }
@@ -75,6 +82,8 @@ impl<S: Send + 'static> Accept<TcpStream, S> for Door {
             // first.
             stream.set_nodelay(true)?;
             let place = connections.enter(stream.peer_addr()?.ip());
+            let tls =
+                RustlsAcceptor::new(RustlsConfig::from_config(tls.current())).handshake_timeout(HEAD_WITHIN);
             let (stream, service) = tls.accept(place.guard(stream), service).await?;
             let certificates = stream.get_ref().1.peer_certificates();
             let leaf = certificates.and_then(<[_]>::first).map(|leaf| Arc::new(leaf.clone().into_owned()));

@@ -7,6 +7,7 @@
 //!
 //! A queue group serves locally first and fails over by itself; a node that cannot commit leaves it.
 
+mod login;
 pub mod memory;
 pub mod nats;
 mod places;

@@ -9,7 +9,7 @@ use super::sanitize::Writers;
 use super::trust::Trust;
 use super::unsubscribe::{LEFT, NOW};
 use super::{Bus, BusError, BusHealth, Message, Outgoing, Subscription, UsedServer};
-use crate::config::{NatsConfig, NatsLogin};
+use crate::config::NatsConfig;
 use crate::rare_log::RareLog;
 use async_nats::connection::State;
 use async_nats::{
@@ -237,7 +237,7 @@ fn client_options(
             }
         }
     };
-    let client = ConnectOptions::new()
+    let client = super::login::options(&options.config.login, login_of_url)
         .name(&options.name)
         .connection_timeout(CONNECT_TIMEOUT)
         .ping_interval(PING_INTERVAL)
@@ -246,17 +246,7 @@ fn client_options(
         .max_reconnects(None)
         .reconnect_delay_callback(reconnect_delay)
         .event_callback(report);
-    let client = if retry { client.retry_on_initial_connect() } else { client };
-    match &options.config.login {
-        NatsLogin::Anonymous => match login_of_url.and_then(|url| Some((url.username()?, url.password()?))) {
-            Some((user, password)) => client.user_and_password(user.to_owned(), password.to_owned()),
-            None => client,
-        },
-        NatsLogin::Password { user, password } => {
-            client.user_and_password(user.clone(), password.expose().to_owned())
-        }
-        NatsLogin::Nkey { seed } => client.nkey(seed.expose().to_owned()),
-    }
+    if retry { client.retry_on_initial_connect() } else { client }
 }
 
 /// Reconnects at once, then more slowly. Nodes are few, so they need no jitter.

@@ -12,6 +12,7 @@ use super::places::{Places, UsedServer, refuses_login};
 use super::sanitize::{Sanitizer, Writers};
 use super::trust::Trust;
 use super::unsubscribe::{ClientStream, PendingUnsubscribes};
+use crate::dial::any_address;
 use async_nats::ServerAddr;
 use bytes::BytesMut;
 use futures::FutureExt;
@@ -154,8 +155,8 @@ async fn relay(client: TcpStream, servers: Arc<Servers>, _place: OwnedSemaphoreP
 type Reached = (ServerAddr, Box<dyn Stream>, BytesMut);
 
 /// Connects and reads the server's greeting, which says unencrypted whether the server wants TLS.
-async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<(Box<dyn Stream>, BytesMut)> {
-    let mut stream = TcpStream::connect((server.host(), server.port())).await?;
+async fn greeted(address: SocketAddr) -> io::Result<(TcpStream, BytesMut)> {
+    let mut stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let mut greeting = BytesMut::with_capacity(READ_BYTES);
     while !greeting.ends_with(b"\r\n") {
@@ -163,6 +164,11 @@ async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<(Box<dyn Stream>
             return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not greet as NATS does"));
         }
     }
+    Ok((stream, greeting))
+}
+
+async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<(Box<dyn Stream>, BytesMut)> {
+    let (stream, greeting) = any_address((server.host(), server.port()), greeted).await?;
     if !trust.demands_tls() && !server.tls_required() && !wants_tls(&greeting) {
         return Ok((Box::new(stream), greeting));
     }
@@ -338,6 +344,7 @@ impl Servers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dial::tests::dead;
 
     #[tokio::test]
     async fn other_programs_on_this_host_use_up_a_bounded_number_of_files() {
@@ -361,18 +368,6 @@ mod tests {
         let urls: Vec<String> = named.iter().map(|address| format!("\"{address}\"")).collect();
         let info = format!("INFO {{\"version\":\"2.15.1\",\"connect_urls\":[{}]}}\r\n", urls.join(","));
         (listener, address, info)
-    }
-
-    /// An address that never answers: its listener accepts nothing, and its queue is full.
-    async fn dead() -> (SocketAddr, Vec<Box<dyn Send>>) {
-        let socket = tokio::net::TcpSocket::new_v4().unwrap();
-        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-        let address = socket.local_addr().unwrap();
-        let mut held: Vec<Box<dyn Send>> = vec![Box::new(socket.listen(1).unwrap())];
-        while let Ok(stream) = timeout(Duration::from_millis(300), TcpStream::connect(address)).await {
-            held.push(Box::new(stream.unwrap()));
-        }
-        (address, held)
     }
 
     #[tokio::test]

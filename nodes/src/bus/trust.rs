@@ -4,6 +4,7 @@
 //! attacker in between could remove the server's demand for TLS and read the login.
 
 use crate::config::NatsConfig;
+use crate::renewed::Renewed;
 use crate::tls::{TlsError, provider, roots, roots_of_this_host};
 use std::io;
 use std::sync::Arc;
@@ -14,14 +15,16 @@ pub enum Trust {
     /// Those of this host; loaded only for a server that wants TLS.
     System,
     /// The configured authority and no other; encryption is demanded.
-    Authority(Arc<ClientConfig>),
+    Authority(Renewed<Arc<ClientConfig>>),
 }
 
 impl Trust {
     pub fn of(config: &NatsConfig) -> Result<Trust, TlsError> {
-        let Some(file) = &config.ca_file else { return Ok(Trust::System) };
-        let unfit = |e: io::Error| TlsError::Unfit { file: file.clone(), why: e.to_string() };
-        Ok(Trust::Authority(client(roots(file)?).map_err(unfit)?))
+        let Some(file) = config.ca_file.clone() else { return Ok(Trust::System) };
+        let authority = Renewed::load([file.clone()], move || {
+            client(roots(&file)?).map_err(|e| TlsError::Unfit { file: file.clone(), why: e.to_string() })
+        });
+        authority.map(Trust::Authority)
     }
 
     pub(super) fn demands_tls(&self) -> bool {
@@ -34,7 +37,7 @@ impl Trust {
     pub(super) fn client(&self) -> io::Result<Arc<ClientConfig>> {
         match self {
             Trust::System => client(roots_of_this_host("nats.ca_file").map_err(io::Error::other)?),
-            Trust::Authority(config) => Ok(config.clone()),
+            Trust::Authority(config) => Ok(config.current()),
         }
     }
 }

@@ -5,11 +5,9 @@ use super::{
     AccessRole, ApiClient, ApiConfig, ApiLimits, ApiToken, ConfigError, HEARTBEAT_MS, Limits, MemberConfig,
     NodeConfig, PeersConfig, RetentionConfig, Secret, TelemetryConfig, TokenDigest,
 };
-use crate::text_file::read_text;
 use crate::tls::roots;
 use events::ids::RegionName;
 use events::limits::{BATCH_HEARTBEATS_MAX, SEGMENT_BYTES_TARGET};
-use events::text::trim;
 use std::path::{Component, Path, PathBuf};
 
 /// The longest name of a caller, in bytes.
@@ -76,14 +74,7 @@ impl Checker<'_> {
 
     /// The content of a file that holds one secret.
     pub(super) fn secret(&self, field: &str, path: &Path) -> Result<Secret, ConfigError> {
-        let path = self.resolve(path);
-        let text = read_text(&path)
-            .map_err(|e| self.refuse(field, format!("{} cannot be read: {e}", path.display())))?;
-        let secret = trim(&text);
-        if secret.is_empty() {
-            return Err(self.refuse(field, format!("{} is empty; expected a secret in it", path.display())));
-        }
-        Ok(Secret::new(secret.to_owned()))
+        Secret::read(self.resolve(path)).map_err(|why| self.refuse(field, why))
     }
 
     /// The path of a file with authorities in it.

@@ -1,20 +1,45 @@
 //! A secret of the configuration: zeroized on drop, never printed.
 
+use crate::text_file::read_text;
+use events::text::trim;
+use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Zeroizing<String>);
+pub struct Secret {
+    text: Zeroizing<String>,
+    file: Option<PathBuf>,
+}
 
 impl Secret {
     #[must_use]
     pub fn new(text: String) -> Self {
-        Secret(Zeroizing::new(text))
+        Secret { text: Zeroizing::new(text), file: None }
+    }
+
+    /// The content of a file that holds one secret.
+    pub(super) fn read(file: PathBuf) -> Result<Self, String> {
+        let text = read_text(&file).map_err(|e| format!("{} cannot be read: {e}", file.display()))?;
+        match trim(&text) {
+            "" => Err(format!("{} is empty; expected a secret in it", file.display())),
+            secret => Ok(Secret { text: Zeroizing::new(secret.to_owned()), file: Some(file) }),
+        }
+    }
+
+    /// The secret that its file holds now. It is this one if it came from no file, or if the file cannot be read.
+    #[must_use]
+    pub fn read_again(&self) -> Secret {
+        let Some(file) = &self.file else { return self.clone() };
+        Secret::read(file.clone()).unwrap_or_else(|why| {
+            tracing::warn!(why, "a secret is used as it was at the start");
+            self.clone()
+        })
     }
 
     /// The secret itself. Only the code that presents or compares it may call this.
     #[must_use]
     pub fn expose(&self) -> &str {
-        &self.0
+        &self.text
     }
 }
 

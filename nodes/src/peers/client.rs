@@ -6,6 +6,8 @@ use super::identity::{LineHead, certificate_name};
 use super::line::Line;
 use super::message::{PeerReply, PeerRequest};
 use super::{PeerAddress, PeerError, PeerTransport, Reply, chain};
+use crate::dial::any_address;
+use crate::renewed::Renewed;
 use events::ids::{ClusterId, NodeId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -61,7 +63,7 @@ impl Lane {
 pub struct TonicTransport {
     cluster: ClusterId,
     own: NodeId,
-    tls: TlsConnector,
+    tls: Renewed<Arc<rustls::ClientConfig>>,
     connect_within: Duration,
     lines: Mutex<BTreeMap<(PeerAddress, Lane), Opening>>,
 }
@@ -75,10 +77,9 @@ impl TonicTransport {
     pub fn new(
         cluster: ClusterId,
         own: NodeId,
-        tls: Arc<rustls::ClientConfig>,
+        tls: Renewed<Arc<rustls::ClientConfig>>,
         connect_within: Duration,
     ) -> Self {
-        let tls = TlsConnector::from(tls);
         TonicTransport { cluster, own, tls, connect_within, lines: Mutex::default() }
     }
 
@@ -114,7 +115,7 @@ impl TonicTransport {
     fn open(&self, to: PeerAddress) -> Opening {
         let node = to.node;
         let head = LineHead { cluster: self.cluster, from: self.own, to: node };
-        let opening = open_line(to, head, self.tls.clone(), self.connect_within);
+        let opening = open_line(to, head, self.tls.current().into(), self.connect_within);
         let opening = tokio::spawn(opening);
         let opened = async move {
             opening.await.unwrap_or_else(|e| Err(PeerError::Unreachable { node, why: e.to_string() }))
@@ -206,7 +207,7 @@ impl Service<Uri> for Connector {
     fn call(&mut self, _uri: Uri) -> Self::Future {
         let Connector { address, server_name, tls } = self.clone();
         Box::pin(async move {
-            let stream = TcpStream::connect(&address).await?;
+            let stream = any_address(address, TcpStream::connect).await?;
             stream.set_nodelay(true)?;
             let stream = tls.connect(server_name, stream).await?;
             Ok(TokioIo::new(stream))

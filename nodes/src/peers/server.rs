@@ -8,6 +8,7 @@ use super::identity::{LineHead, ProvenPeer, prove};
 use super::message::{PeerRequest, decode};
 use super::{PeerReply, PeerService, Roster, identity::IdentityError};
 use crate::rare_log::RareLog;
+use crate::renewed::Renewed;
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use futures::StreamExt;
@@ -62,7 +63,7 @@ impl PeerServer {
     /// Serves `service` on `listener` to the other members of `cluster`.
     pub fn start(
         listener: TcpListener,
-        tls: Arc<rustls::ServerConfig>,
+        tls: Renewed<Arc<rustls::ServerConfig>>,
         (cluster, own): (ClusterId, NodeId),
         roster: Arc<Roster>,
         counters: Arc<PeerCounters>,
@@ -71,7 +72,7 @@ impl PeerServer {
         let (stop, stopping) = watch::channel(false);
         let gate = Gate { cluster, own, roster, counters, strangers: Arc::default() };
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
-        tokio::spawn(accept(listener, TlsAcceptor::from(tls), gate.clone(), proven, stopping.clone()));
+        tokio::spawn(accept(listener, tls, gate.clone(), proven, stopping.clone()));
         let endpoint = Endpoint { gate, service, stopping: stopping.clone() };
         let task = tokio::spawn(async move {
             let mut until = stopping;
@@ -100,7 +101,7 @@ impl PeerServer {
 
 async fn accept(
     listener: TcpListener,
-    acceptor: TlsAcceptor,
+    tls: Renewed<Arc<rustls::ServerConfig>>,
     gate: Gate,
     proven: mpsc::Sender<Result<ProvenStream, io::Error>>,
     mut stopping: watch::Receiver<bool>,
@@ -120,7 +121,7 @@ async fn accept(
             // It changes once: to stop, or because the server was dropped.
             _ = stopping.changed() => return,
         };
-        let (acceptor, own_gate, proven) = (acceptor.clone(), gate.clone(), proven.clone());
+        let (acceptor, own_gate, proven) = (TlsAcceptor::from(tls.current()), gate.clone(), proven.clone());
         let pushed_out = handshakes.enter(from.ip(), |place| {
             let handshake = async move {
                 let shaken = shake_hands(stream, from, &acceptor, &own_gate).await;

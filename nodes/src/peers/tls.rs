@@ -1,6 +1,7 @@
 //! Mutual TLS 1.3 with the cluster's own authority; no other authority is trusted.
 
 use crate::config::PeersConfig;
+use crate::renewed::Renewed;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ServerConfig};
@@ -9,40 +10,49 @@ use std::sync::Arc;
 /// Both ends of the peers' TLS.
 #[derive(Clone)]
 pub struct PeerTls {
-    pub server: Arc<ServerConfig>,
-    pub client: Arc<ClientConfig>,
+    pub server: Renewed<Arc<ServerConfig>>,
+    pub client: Renewed<Arc<ClientConfig>>,
 }
 
 const ALPN_H2: &[u8] = b"h2";
 
 impl PeerTls {
     pub fn load(config: &PeersConfig) -> Result<Self, TlsError> {
-        let roots = Arc::new(roots(&config.authority)?);
-        let chain = certificates(&config.certificate)?;
-        let key = || private_key(&config.key);
-        let unfit = |e: &dyn std::fmt::Display| TlsError::Unfit {
-            file: config.certificate.clone(),
-            why: e.to_string(),
-        };
-
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider())
-            .build()
-            .map_err(|e| unfit(&e))?;
-        let mut server = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| unfit(&e))?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.clone(), key()?)
-            .map_err(|e| unfit(&e))?;
-        server.alpn_protocols = vec![ALPN_H2.to_vec()];
-
-        let mut client = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| unfit(&e))?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(chain, key()?)
-            .map_err(|e| unfit(&e))?;
-        client.alpn_protocols = vec![ALPN_H2.to_vec()];
-        Ok(PeerTls { server: Arc::new(server), client: Arc::new(client) })
+        let files = [config.authority.clone(), config.certificate.clone(), config.key.clone()];
+        let (of_server, of_client) = (config.clone(), config.clone());
+        Ok(PeerTls {
+            server: Renewed::load(files.clone(), move || server(&of_server))?,
+            client: Renewed::load(files, move || client(&of_client))?,
+        })
     }
+}
+
+fn server(config: &PeersConfig) -> Result<Arc<ServerConfig>, TlsError> {
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots(&config.authority)?), provider())
+            .build()
+            .map_err(|e| unfit(config, &e))?;
+    let mut server = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(|e| unfit(config, &e))?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(certificates(&config.certificate)?, private_key(&config.key)?)
+        .map_err(|e| unfit(config, &e))?;
+    server.alpn_protocols = vec![ALPN_H2.to_vec()];
+    Ok(Arc::new(server))
+}
+
+fn client(config: &PeersConfig) -> Result<Arc<ClientConfig>, TlsError> {
+    let mut client = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(|e| unfit(config, &e))?
+        .with_root_certificates(roots(&config.authority)?)
+        .with_client_auth_cert(certificates(&config.certificate)?, private_key(&config.key)?)
+        .map_err(|e| unfit(config, &e))?;
+    client.alpn_protocols = vec![ALPN_H2.to_vec()];
+    Ok(Arc::new(client))
+}
+
+fn unfit(config: &PeersConfig, why: &dyn std::fmt::Display) -> TlsError {
+    TlsError::Unfit { file: config.certificate.clone(), why: why.to_string() }
 }

@@ -3,6 +3,7 @@
 use super::retry_after::retry_after;
 use crate::config::SigningSecret;
 use crate::config::WebhookConfig;
+use crate::renewed::Renewed;
 use crate::text_file::read_pem;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
@@ -39,19 +40,27 @@ pub struct ReceiverError {
 }
 
 pub struct Receiver {
-    http: reqwest::Client,
+    http: Renewed<reqwest::Client>,
     url: String,
     secret: SigningSecret,
 }
 
 impl Receiver {
     pub fn open(hook: &WebhookConfig) -> Result<Self, ReceiverError> {
+        let own = hook.clone();
+        let http = Renewed::load(hook.ca_file.clone(), move || Receiver::client(&own))?;
+        Ok(Receiver { http, url: hook.url.expose().to_owned(), secret: hook.secret.clone() })
+    }
+
+    fn client(hook: &WebhookConfig) -> Result<reqwest::Client, ReceiverError> {
         let refused = |why: String| ReceiverError { name: hook.name.clone(), why };
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
             .user_agent(AGENT)
             .timeout(Duration::from_millis(hook.timeout_ms))
+            // The addresses of a name share this time, so that a dead one does not use all of it.
+            .connect_timeout(Duration::from_millis(hook.timeout_ms))
             // Redirects are not followed, so that events go only to the configured URL.
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy();
@@ -65,14 +74,14 @@ impl Receiver {
             }
             http = http.tls_certs_only(roots);
         }
-        let http = http.build().map_err(|e| refused(root_cause(e)))?;
-        Ok(Receiver { http, url: hook.url.expose().to_owned(), secret: hook.secret.clone() })
+        http.build().map_err(|e| refused(root_cause(e)))
     }
 
     /// One attempt; it ends within the webhook's timeout. `seconds` is the time of the attempt.
     pub async fn post(&self, id: &str, seconds: u64, body: &[u8]) -> Answer {
         let request = self
             .http
+            .current()
             .post(&self.url)
             .header(CONTENT_TYPE, CLOUD_EVENT)
             .header("webhook-id", id)

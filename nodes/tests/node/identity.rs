@@ -94,6 +94,16 @@ fn count(counter: &AtomicU64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn both_ends_use_renewed_certificates_and_authorities_without_a_restart() {
+    let (node_1, next) = (node_1().await, Authority::new());
+    let caller = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 2));
+    next.member_files(&node_1.dir().join("1"), (CLUSTER, 1), &next);
+    node_1.is_refused(&caller, &node_1.at).await;
+    next.member_files(&node_1.dir().join("caller"), (CLUSTER, 2), &next);
+    in_time("a reply", caller.call(&node_1.at, PeerRequest::Status, WITHIN)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_answered_and_known_by_its_certificate() {
     let node_1 = node_1().await;
     let caller = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 2));

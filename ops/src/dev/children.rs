@@ -119,7 +119,7 @@ impl Child {
     }
 
     #[allow(unsafe_code, reason = "kill(2) has no safe form in std")]
-    fn signal(&self, signal: libc::c_int) {
+    pub fn signal(&self, signal: libc::c_int) {
         // SAFETY: a plain system call; the pid is ours and not yet reaped, so it names no other process.
         unsafe { libc::kill(self.process.id().cast_signed(), signal) };
     }

@@ -1,6 +1,7 @@
 //! The passwords of nodes and sources go over an encrypted wire, from the first command of the guide on.
 
 use crate::support::{muster, muster_json};
+use crate::update::until;
 use edge_agent::machine::Settings;
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::key::FactoryKey;
@@ -12,7 +13,7 @@ use nodes::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use nodes::config::NodeConfig;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use ops::cluster::certificates::Authority;
-use ops::dev::ports;
+use ops::dev::{children, ports};
 use ops::fleet::{FleetConnection, FleetOptions};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -68,7 +69,7 @@ async fn health_under(config: &Path) -> BusHealth {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_connects_only_to_servers_of_the_configured_authority() {
+async fn a_node_connects_only_to_servers_of_the_configured_authority_and_reads_renewed_files() {
     let dir = certified();
     let address = ports::free(1).unwrap()[0];
     let (listen, url) = (address.to_string(), format!("nats://{address}"));
@@ -93,6 +94,20 @@ async fn a_node_connects_only_to_servers_of_the_configured_authority() {
         std::fs::write(&config, changed).unwrap();
         assert_eq!(health_under(&config).await, BusHealth::Disconnected, "{other}");
     }
+
+    // Both files are renewed while the node runs.
+    let (authority, password) = (dir.path().join("c/stranger.pem"), dir.path().join("c/nats.password"));
+    std::fs::write(&password, "of last year").unwrap();
+    let config = NodeConfig::load(&config).unwrap().nats;
+    let bus = NatsBus::connect(&NatsOptions { config, name: "muster-test".into() }).await.unwrap();
+    let becomes = async |wanted: fn(&BusHealth) -> bool| {
+        tokio::time::timeout(PATIENCE, bus.health().wait_for(wanted)).await.is_ok()
+    };
+    std::fs::copy(dir.path().join("ca.pem"), authority).unwrap();
+    assert!(becomes(|health| matches!(health, BusHealth::Refused(_))).await, "the authority counts");
+    std::fs::copy(dir.path().join("nats/nodes.password"), password).unwrap();
+    assert!(becomes(|health| *health == BusHealth::Connected).await, "the password counts");
+
     let in_the_clear = async_nats::ConnectOptions::with_user_and_password(
         "shop-1".into(),
         std::fs::read_to_string(dir.path().join("nats/shop-1.password")).unwrap(),
@@ -120,6 +135,33 @@ async fn a_node_with_an_authority_sends_no_password_to_a_server_without_encrypti
     assert_eq!(health_under(&config).await, BusHealth::Disconnected);
     const TLS_HANDSHAKE: u8 = 22;
     assert_eq!(between.await.unwrap(), TLS_HANDSHAKE, "and no CONNECT in the clear");
+}
+
+/// By the server's own default it would take 30 s or more.
+#[tokio::test]
+async fn a_server_gives_up_a_silent_gateway_to_another_region_soon() {
+    let dir = tempfile::tempdir().unwrap();
+    let free = ports::free(4).unwrap();
+    let hosts = ["--nats-host", "127.0.0.1:1@eu", "--nats-host", "127.0.0.1:2@us", "--round-trip", "eu:us=1"];
+    muster_json(dir.path(), &[&["cluster", "init", "--dir", "c", "--region", "eu"][..], &hosts].concat());
+    let [eu, us] = ["eu", "us"].map(|region| {
+        let folder = dir.path().join("c/nats").join(region);
+        let mut text =
+            std::fs::read_to_string(folder.join("server.conf")).unwrap().replace("0.0.0.0", "127.0.0.1");
+        for (written, free) in [1, 2, 3001, 3002].iter().zip(&free) {
+            text = text.replace(&format!("127.0.0.1:{written}\""), &format!("{free}\""));
+        }
+        std::fs::write(folder.join("server.conf"), text).unwrap();
+        let mut command = Command::new(tests::nats_server());
+        command.args(["--config", "server.conf"]).current_dir(&folder);
+        children::spawn(region, command, &folder.join("log")).unwrap()
+    });
+    let logs = |words: &str| std::fs::read_to_string(eu.log()).unwrap().contains(words).then_some(());
+    until("the gateway", || logs("Outbound gateway connection to \"us\"")).await;
+    us.signal(libc::SIGSTOP);
+    let stopped = std::time::Instant::now();
+    until("the end of the gateway", || logs("Stale Connection")).await;
+    assert!(stopped.elapsed() < Duration::from_secs(25), "{:?}", stopped.elapsed());
 }
 
 /// A fleet without terminals: it connects, and ends.

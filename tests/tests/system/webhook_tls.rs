@@ -124,6 +124,17 @@ async fn a_receiver_over_https_gets_a_signed_event_if_the_configured_authority_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_renewed_authority_of_a_receiver_counts_at_the_next_delivery() {
+    let pager = Pager::start().await;
+    pager.write(&pager.read().replacen("../../../ca.pem", "../../../stranger.pem", 1));
+    let config = nodes::config::NodeConfig::load(&pager.config()).unwrap();
+    let receiver = nodes::webhooks::Receiver::open(&config.webhooks[0]).unwrap();
+    assert_ne!(receiver.post("1", 1, b"{}").await, nodes::webhooks::Answer::Taken);
+    std::fs::copy(pager.dir.path().join("ca.pem"), pager.dir.path().join("stranger.pem")).unwrap();
+    assert_eq!(receiver.post("1", 1, b"{}").await, nodes::webhooks::Answer::Taken);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_with_an_untrusted_certificate_gets_nothing_and_the_answer_has_advice() {
     let mut pager = Pager::start().await;
     let good = pager.read();

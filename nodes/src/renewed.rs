@@ -1,0 +1,85 @@
+//! A value that is made from files, such as certificates, which people and programs renew while a node runs.
+
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// The value is made again when the content of one of its files has changed. While the files cannot be used, for
+/// example between the writing of a certificate and of its key, the last value stays.
+#[derive(Clone)]
+pub struct Renewed<T> {
+    files: Arc<[PathBuf]>,
+    make: Arc<dyn Fn() -> Result<T, String> + Send + Sync>,
+    /// The digest of the files at the last look, and the last value.
+    last: Arc<Mutex<([u8; 32], T)>>,
+}
+
+impl<T: Clone> Renewed<T> {
+    /// `make` reads `files`. Its first error is returned; later ones are logged.
+    pub fn load<E: Display>(
+        files: impl IntoIterator<Item = PathBuf>,
+        make: impl Fn() -> Result<T, E> + Send + Sync + 'static,
+    ) -> Result<Self, E> {
+        let files: Arc<[PathBuf]> = files.into_iter().collect();
+        // The digest comes first, so that a change between the two is seen at the next look.
+        let last = Arc::new(Mutex::new((digest_of(&files), make()?)));
+        Ok(Renewed { files, make: Arc::new(move || make().map_err(|error| error.to_string())), last })
+    }
+
+    /// The value as the files are now.
+    #[must_use]
+    pub fn current(&self) -> T {
+        let digest = digest_of(&self.files);
+        let mut last = self.last.lock();
+        if last.0 != digest {
+            last.0 = digest;
+            match (self.make)() {
+                Ok(value) => {
+                    tracing::info!(files = ?self.files, "renewed files are used from now on");
+                    last.1 = value;
+                }
+                Err(why) => {
+                    tracing::warn!(why, "changed files cannot be used: their earlier content stays in use")
+                }
+            }
+        }
+        last.1.clone()
+    }
+}
+
+/// A file that cannot be read counts as empty.
+fn digest_of(files: &[PathBuf]) -> [u8; 32] {
+    let mut digest = Sha256::new();
+    for file in files {
+        digest.update(&*Zeroizing::new(std::fs::read(file).unwrap_or_default()));
+    }
+    digest.finalize().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_file_counts_at_once_and_one_that_cannot_be_used_changes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("number");
+        let write = |text: &str| std::fs::write(&file, text).unwrap();
+        let read = file.clone();
+        let make = move || std::fs::read_to_string(&read).unwrap_or_default().parse::<u8>();
+        assert!(Renewed::load([file.clone()], make.clone()).is_err());
+        write("1");
+        let number = Renewed::load([file.clone()], make).unwrap();
+        write("2");
+        assert_eq!(number.current(), 2);
+        write("half written");
+        assert_eq!(number.current(), 2);
+        std::fs::remove_file(&file).unwrap();
+        assert_eq!(number.current(), 2);
+        write("3");
+        assert_eq!(number.current(), 3);
+    }
+}
