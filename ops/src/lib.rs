@@ -34,6 +34,7 @@ pub mod output;
 pub mod redteam;
 pub mod scenarios;
 pub mod spent;
+mod stop;
 pub mod times;
 pub mod tls;
 pub mod top;

@@ -79,6 +79,8 @@ struct StopSignal {
 impl StopSignal {
     fn listen() -> Result<Self, NodeError> {
         let heard = |kind| signal(kind).map_err(NodeError::io);
+        // Tools send SIGHUP after they rotated a log. Its handler stays after the listener is dropped.
+        drop(heard(SignalKind::hangup())?);
         Ok(StopSignal {
             terminate: heard(SignalKind::terminate())?,
             interrupt: heard(SignalKind::interrupt())?,

@@ -24,6 +24,7 @@ pub(crate) struct ConsoleArguments {
 }
 
 pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<()> {
+    let stop = crate::stop::asked()?;
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
     let listener = listener.map_err(|error| {
@@ -39,6 +40,6 @@ pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<
     })?;
     tokio::select! {
         ended = console.serve(listener) => ended,
-        interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
+        () = stop => Ok(()),
     }
 }

@@ -123,9 +123,10 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
 
 async fn end_of(seconds: Option<u64>) {
     let interrupted = async {
-        // If signals do not work, only --seconds ends the fleet.
-        if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending::<()>().await;
+        match crate::stop::asked() {
+            Ok(stop) => stop.await,
+            // If signals do not work, only --seconds ends the fleet.
+            Err(_) => std::future::pending().await,
         }
     };
     match seconds {

@@ -29,6 +29,7 @@ pub(crate) struct LinkArguments {
 }
 
 pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()> {
+    let stop = crate::stop::asked()?;
     let delay = Duration::from_micros(arguments.round_trip * 500);
     let mut listening = tokio::task::JoinSet::new();
     for way in &arguments.ways {
@@ -46,7 +47,7 @@ pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()
         });
     }
     tokio::select! {
-        _ = tokio::signal::ctrl_c() => Ok(()),
+        () = stop => Ok(()),
         _ = listening.join_next() => anyhow::bail!("a port accepts no connections any more"),
     }
 }

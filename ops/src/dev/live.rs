@@ -21,20 +21,20 @@ pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
     let programs = Programs::find(plan.fetch)?;
     let dir = plan.prepare_dir()?;
     // One listener for the whole time, because an interrupt between two listeners would be lost.
-    let interrupted = tokio::signal::ctrl_c();
+    let interrupted = crate::stop::asked().context("listening for Ctrl-C")?;
     tokio::pin!(interrupted);
     let mut stage = tokio::select! {
         stage = set_up(&programs, plan, &dir, say) => stage?,
-        interrupted = &mut interrupted => return interrupted.context("listening for Ctrl-C"),
+        () = &mut interrupted => return Ok(()),
     };
     tokio::select! {
         legitimate = stage.wait_and_tell(PATIENCE, say) => legitimate?,
-        interrupted = &mut interrupted => return interrupted.context("listening for Ctrl-C"),
+        () = &mut interrupted => return Ok(()),
     }
     crate::output::line(&how_to_look_around(&stage))?;
     tokio::select! {
         shown = show(&mut stage) => shown?,
-        interrupted = &mut interrupted => interrupted.context("listening for Ctrl-C")?,
+        () = &mut interrupted => {}
     }
     say("stopping");
     stop(stage, &dir, say).await

@@ -1,6 +1,7 @@
 //! A node that is told to stop while it still starts.
 
 use crate::support::{muster, muster_json};
+use crate::update::until;
 use ops::dev::{children, ports};
 use std::process::Command;
 use std::time::Duration;
@@ -81,6 +82,53 @@ async fn somebody_with_a_certificate_of_the_cluster_asks_without_a_token_what_th
         [&enrol[..4], &["--until", "2020-01-01", "--name", "kim", "--role", "admin", "--out", "k"]].concat();
     assert_eq!(muster(dir.path(), &over).code, 2);
     assert!(node.stop(PATIENCE).await.unwrap().success());
+}
+
+#[tokio::test]
+async fn a_node_and_a_console_go_on_after_sighup_and_the_api_shows_a_renewed_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = laid_out(dir.path());
+    let start = |name: &str, arguments: &[&str]| {
+        let mut command = Command::new(tests::muster());
+        command.args(arguments).current_dir(dir.path());
+        children::spawn(name, command, &dir.path().join(name)).unwrap()
+    };
+    let mut node = start("node", &["node", "--config", config.to_str().unwrap()]);
+    let mut console = start("console", &["console", "--context", "c/context.json"]);
+    let status = ["cluster", "status", "--context", "c/context.json"];
+    until_held(dir.path(), &status).await;
+    until("the console", || {
+        std::fs::read_to_string(console.log()).unwrap().contains("http://").then_some(())
+    })
+    .await;
+    node.signal(libc::SIGHUP);
+    console.signal(libc::SIGHUP);
+
+    // The operator believes another authority, which then signs the node's certificate.
+    muster_json(
+        dir.path(),
+        &["cluster", "init", "--dir", "new", "--nodes", "1", "--nats", "nats://127.0.0.1:1"],
+    );
+    let renew =
+        |file| std::fs::copy(dir.path().join("new").join(file), dir.path().join("c").join(file)).unwrap();
+    renew("ca.pem");
+    renew("nodes/1/node.pem");
+    assert_eq!(muster(dir.path(), &status).code, 3, "a certificate without its key is not shown");
+    renew("nodes/1/node.key");
+    until_held(dir.path(), &status).await;
+
+    console.still_running().unwrap();
+    assert!(node.stop(PATIENCE).await.unwrap().success());
+}
+
+#[test]
+fn no_file_that_others_may_read_holds_the_login_of_a_url() {
+    let dir = tempfile::tempdir().unwrap();
+    muster_json(dir.path(), &["cluster", "init", "--dir", "c", "--nats", "nats://nodes:hunter2@127.0.0.1:1"]);
+    muster_json(dir.path(), &["cluster", "extend", "--dir", "c", "--host", "n4.example"]);
+    let readable = ["c", "-type", "f", "-perm", "/077", "-exec", "grep", "-l", "hunter2", "{}", "+"];
+    let found = Command::new("find").args(readable).current_dir(dir.path()).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&[found.stdout, found.stderr].concat()), "");
 }
 
 #[tokio::test]
