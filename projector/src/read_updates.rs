@@ -2,13 +2,19 @@
 
 use crate::projector::Projector;
 use crate::state::device::Record;
+use crate::state::steering::Topic;
 use crate::state::update::{Rollout, Trial};
-use crate::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
+use crate::view::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
 use events::ids::{DeviceId, LotId, RolloutId, Slot};
-use events::update::UpdateFailure;
+use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::RolloutPlan;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The most reasons that the view of a rollout names.
+const FAULTS_SHOWN: usize = 10;
 
 /// An offer for one terminal, and what its operator planned for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,13 +27,33 @@ pub struct OfferedUpdate<'a> {
 impl Projector {
     /// Rollouts of software update, in the order in which they were created.
     pub fn rollouts(&self) -> impl DoubleEndedIterator<Item = RolloutView> + '_ {
-        self.state.rollouts.iter().filter_map(Rollout::view)
+        self.state.rollouts.iter().filter_map(|rollout| self.rollout_view(rollout))
     }
 
     #[must_use]
     pub fn rollout(&self, rollout: &RolloutId) -> Option<RolloutView> {
         let at = self.state.index.rollouts.get(rollout)?;
-        self.state.rollouts.get(*at).and_then(Rollout::view)
+        self.state.rollouts.get(*at).and_then(|rollout| self.rollout_view(rollout))
+    }
+
+    fn rollout_view(&self, rollout: &Rollout) -> Option<RolloutView> {
+        let at = *self.state.index.rollouts.get(&rollout.id())?;
+        let is_pending =
+            |slot| self.state.records.get(slot).and_then(|record| tried_of(record, at)) == Some(Trial::Open);
+        let mut counts = BTreeMap::<&str, u32>::new();
+        let steering = rollout.steering.as_deref().filter(|_| rollout.is_active());
+        for (slot, report) in steering.into_iter().flat_map(|steering| &steering.reports) {
+            if report.topic == Topic::CannotDownload && is_pending(*slot) {
+                *counts.entry(&report.words).or_default() += 1;
+            }
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, devices)| Reverse(*devices));
+        let faults = counts.into_iter().take(FAULTS_SHOWN).map(|(words, devices)| DownloadFault {
+            reason: printable(words.trim_start_matches(CANNOT_DOWNLOAD).trim_start_matches([':', ' '])),
+            devices,
+        });
+        Some(RolloutView { cannot_download: faults.collect(), ..rollout.view()? })
     }
 
     /// The signed offer for a terminal of this lot that runs `firmware`, if one is out for it now. `subject` is its device id,
@@ -52,6 +78,16 @@ impl Projector {
     #[must_use]
     pub fn is_news(&self, report: &UpdateReported) -> bool {
         self.slot_of(&report.device).is_some_and(|slot| self.state.is_news(slot, report))
+    }
+
+    /// Whether the device got the offer that it reports on, or may get it now. Other reports would be declined.
+    #[must_use]
+    pub fn awaits_report(&self, report: &UpdateReported) -> bool {
+        let found = self.slot_of(&report.device).zip(self.state.index.rollouts.get(&report.rollout));
+        found.is_some_and(|(slot, &at)| {
+            self.state.records.get(slot).and_then(|record| tried_of(record, at)).is_some()
+                || self.state.is_due(slot, at)
+        })
     }
 
     /// Devices of a rollout in the order of their slots: at most `limit` that are `wanted` among `count` slots from
@@ -80,7 +116,7 @@ impl Projector {
             (self.state.rollouts.get(at)?, self.state.records.get(slot)?, self.state.rows.get(slot)?);
         let steering = rollout.steering.as_deref();
         let report = steering.and_then(|steering| steering.reports.get(&slot));
-        let now_not = report.is_some_and(|report| report.result == 0);
+        let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
         let (state, failure) = match tried_of(record, at) {
             Some(Trial::Open) if now_not => (RolloutDeviceState::NotNow, None),
             Some(Trial::Open) => (RolloutDeviceState::Pending, None),
@@ -98,7 +134,7 @@ impl Projector {
             lot: record.birth.lot,
             state,
             failure,
-            words: report.map(|report| report.words.clone()).filter(|words| !words.is_empty()),
+            words: report.map(|report| printable(&report.words)).filter(|words| !words.is_empty()),
             said_at: report.map(|report| report.at),
             firmware: row.firmware,
             last_heard: row.last_heard,
@@ -127,6 +163,11 @@ impl Projector {
 
 fn tried_of(record: &Record, at: u32) -> Option<Trial> {
     record.incidents.tried.filter(|tried| tried.rollout == at).map(|tried| tried.result)
+}
+
+/// A terminal's words must not steer the screen of an operator.
+fn printable(words: &str) -> String {
+    words.replace(char::is_control, " ")
 }
 
 fn failure_name(code: u8) -> String {

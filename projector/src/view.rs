@@ -273,6 +273,18 @@ pub struct RolloutView {
     /// Since when it does not go on by itself: a person decides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stalled: Option<Timestamp>,
+    /// Why pending devices do not get the artifact: the ten most frequent reasons, the most frequent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cannot_download: Vec<DownloadFault>,
+}
+
+/// A reason why devices cannot download an artifact now. They keep trying.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct DownloadFault {
+    /// As their agents say it.
+    pub reason: String,
+    pub devices: u32,
 }
 
 /// The result of a rollout on one device.
@@ -285,7 +297,7 @@ pub struct RolloutDeviceView {
     /// Code of `UpdateFailure`, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// The last output of its install hook.
+    /// The last output of its install hook, or what its agent says about the download.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub words: Option<String>,
     /// The time of that output.

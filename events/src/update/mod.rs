@@ -26,7 +26,7 @@ pub use offer::{Offer, OfferError, SignedOffer, UpdateKey};
 pub use request::{
     ANSWER_BYTES_MAX, REPORT_ACKNOWLEDGEMENT, REQUEST_BYTES, TerminalPlan, UpdateAnswer, UpdateRequest,
 };
-pub use result::{UpdateFailure, UpdateRefusal, failure_in, with_failure};
+pub use result::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, UpdateFailure, UpdateRefusal, failure_in, with_failure};
 pub use scope::UpdateScope;
 pub use text::{OFFER_TEXT_FIRST_LINE, OFFER_TEXT_LABEL, offer_in_file};
 pub use window::minutes_until_open;

@@ -37,6 +37,11 @@ plain_enum! {
     }
 }
 
+/// The first words of a report without a failure, in which a terminal says why its download does not get on.
+pub const CANNOT_DOWNLOAD: &str = "agent: cannot download";
+/// The words of the report that takes that back.
+pub const DOWNLOAD_WORKS: &str = "agent: the download works again";
+
 /// The low bits of a condition are flags of their own.
 const FAILURE_SHIFT: u8 = 4;
 

@@ -81,8 +81,10 @@ impl Updates {
         };
         let event = UpdateReported { device: header.device, rollout, attempt, result, words };
         if self.context.projector.read(|fold| fold.is_news(&event)) {
-            let tag = received.payload.last_chunk().copied();
-            self.context.propose_for_nobody(&event.into(), tag);
+            if self.context.projector.read(|fold| fold.awaits_report(&event)) {
+                let tag = received.payload.last_chunk().copied();
+                self.context.propose_for_nobody(&event.into(), tag);
+            }
             // Without an answer the terminal repeats it until it is in the log.
             return None;
         }

@@ -271,7 +271,16 @@ fn human_list(list: &UpdateList) -> String {
     }
     let left_out =
         if list.left_out > 0 { format!("{} older ones left out\n", list.left_out) } else { String::new() };
-    format!("{table}{left_out}")
+    let faults = list.updates.iter().filter_map(|view| {
+        let fault = view.cannot_download.first()?;
+        Some(format!(
+            "{}: {} cannot download {}\n",
+            view.rollout,
+            counted(fault.devices.into(), "device"),
+            fault.reason
+        ))
+    });
+    format!("{table}{left_out}{}", faults.collect::<String>())
 }
 
 fn human(view: &RolloutView) -> String {
@@ -300,6 +309,9 @@ fn human(view: &RolloutView) -> String {
     lines.push(format!("told       {}", view.offered));
     lines.push(format!("installed  {}", view.installed));
     lines.push(format!("pending    {pending}"));
+    for fault in &view.cannot_download {
+        lines.push(format!("           {} cannot download {}", fault.devices, fault.reason));
+    }
     lines.extend(view.failed.iter().map(|(code, count)| format!("failed     {count} {code}")));
     if let Some(end) = &view.end {
         lines.push(format!("ended      {} by {}: {}", when(end.at), end.by, end.reason));

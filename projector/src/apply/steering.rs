@@ -192,8 +192,9 @@ impl Step<'_> {
         if before.is_none() && !self.state.is_due(slot, at) {
             return Outcome::Declined(Decline::NotApplicable);
         }
-        let words = clip_words(event.words);
-        let report = Report { attempt: event.attempt, result: event.result, words, at: self.now };
+        let (topic, words) = (self.state.topic_of(&event), clip_words(event.words));
+        let report =
+            Report { attempt: event.attempt, result: event.result, words, at: self.now, topic, count: 1 };
         if let Some(steering) =
             self.state.rollouts.get_mut(at).and_then(|rollout| rollout.steering.as_deref_mut())
         {
@@ -306,7 +307,9 @@ impl crate::state::State {
         let tried = self.records.get(slot).and_then(|record| record.incidents.tried);
         let settled = tried.is_some_and(|tried| tried.rollout == *at && tried.result != Trial::Open);
         let steering = self.rollouts.get(*at).and_then(|rollout| rollout.steering.as_deref());
-        !settled && steering.is_some_and(|steering| steering.is_news(slot, report, self.stamp))
+        !settled
+            && steering
+                .is_some_and(|steering| steering.is_news(slot, report, self.topic_of(report), self.stamp))
     }
 }
 

@@ -6,7 +6,7 @@
 
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
-use events::update::minutes_until_open;
+use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
 use events::vocabulary::rollout::{RolloutPlan, UpdateReported};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 const REPORTS_KEPT: usize = 4_096;
 /// A device may say "not now" again after this; a failure counts at once.
 const REPORT_MILLIS: u64 = 10 * 60_000;
+/// So many reports of one attempt need not wait for that, if they say something new about the download.
+const REPORTS_AT_ONCE: u8 = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Steering {
@@ -38,6 +40,29 @@ pub(crate) struct Report {
     pub result: u8,
     pub words: String,
     pub at: Timestamp,
+    pub topic: Topic,
+    /// How many reports of this attempt the device made, with this one.
+    pub count: u8,
+}
+
+/// What a report is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Topic {
+    /// A failure, or the hook's "not now".
+    Result,
+    CannotDownload,
+    DownloadWorks,
+}
+
+impl super::State {
+    pub(crate) fn topic_of(&self, report: &UpdateReported) -> Topic {
+        match report.words.as_str() {
+            _ if report.result != 0 || !self.has_level(11) => Topic::Result,
+            DOWNLOAD_WORKS => Topic::DownloadWorks,
+            words if words.starts_with(CANNOT_DOWNLOAD) => Topic::CannotDownload,
+            _ => Topic::Result,
+        }
+    }
 }
 
 impl Steering {
@@ -71,18 +96,30 @@ impl Steering {
 
     /// Whether a report of a device that is neither done nor failed contains anything new. Nodes check this before
     /// they propose it, so that the owner of a terminal cannot fill the log, and a repeated report changes nothing.
-    pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported, now: Timestamp) -> bool {
+    pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported, topic: Topic, now: Timestamp) -> bool {
+        let known = self.reports.get(&slot);
+        if topic == Topic::DownloadWorks && known.is_none_or(|known| known.topic != Topic::CannotDownload) {
+            return false;
+        }
+        let has_waited = |known: &Report| now.millis_since(known.at) >= REPORT_MILLIS;
         let later = |known: &Report| match report.attempt.cmp(&known.attempt) {
             Ordering::Less => false,
             // "Not now" may be reported again after a while; a failure once per attempt.
             Ordering::Equal if known.result != 0 => false,
-            Ordering::Equal => report.result != 0 || now.millis_since(known.at) >= REPORT_MILLIS,
+            Ordering::Equal if report.result != 0 => true,
+            Ordering::Equal if (known.topic, topic) == (Topic::Result, Topic::Result) => has_waited(known),
+            Ordering::Equal => {
+                report.words != known.words && (known.count < REPORTS_AT_ONCE || has_waited(known))
+            }
             Ordering::Greater => true,
         };
-        report.attempt <= self.attempt && self.reports.get(&slot).is_none_or(later)
+        report.attempt <= self.attempt && known.is_none_or(later)
     }
 
-    pub(crate) fn keep(&mut self, slot: Slot, report: Report) {
+    pub(crate) fn keep(&mut self, slot: Slot, mut report: Report) {
+        if let Some(known) = self.reports.get(&slot).filter(|known| known.attempt == report.attempt) {
+            report.count = known.count.saturating_add(1);
+        }
         self.reports.insert(slot, report);
         if self.reports.len() > REPORTS_KEPT {
             let oldest = self.reports.iter().min_by_key(|(slot, report)| (report.at, **slot));

@@ -251,6 +251,7 @@ impl Rollout {
             plan: steering.map(|steering| steering.plan.clone()),
             attempt: steering.map_or(1, |steering| steering.attempt),
             stalled: self.stalled(),
+            cannot_download: Vec::new(),
         })
     }
 

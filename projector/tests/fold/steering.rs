@@ -5,7 +5,9 @@ use crate::terminal::{COMMITTED, Terminal};
 use crate::updates::{beat, boots, fleet, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World, code, device, lot, station};
 use events::ids::{DeviceId, LotId, RolloutId, StationId};
-use events::update::{Offer, UpdateFailure, UpdateScope, cohort, with_failure};
+use events::update::{
+    CANNOT_DOWNLOAD, DOWNLOAD_WORKS, Offer, UpdateFailure, UpdateScope, cohort, with_failure,
+};
 use events::vocabulary::heartbeat::condition::KNOWS_PLANS;
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan, UpdateWindow};
 use events::vocabulary::shared::OperationKind;
@@ -14,7 +16,7 @@ use events::vocabulary::{
     DeviceGroupChanged, DeviceProvisioned, UpdateAborted, UpdatePaused, UpdatePlanned, UpdatePushed,
     UpdateReported, UpdateRetried,
 };
-use projector::view::{RolloutDeviceState, RolloutEnding, RolloutStanding};
+use projector::view::{DownloadFault, RolloutDeviceState, RolloutEnding, RolloutStanding};
 use projector::{Decline, Effect, Notice, Outcome};
 
 const OTHER_LOT: LotId = LotId::from_bytes([9; 4]);
@@ -300,6 +302,70 @@ fn a_device_that_answers_not_now_is_pending_and_its_repeated_answers_do_not_grow
     assert!(!world.fold.is_news(&busy), "it is done");
     let stranger = UpdateReported { rollout: rollout(7), ..busy };
     assert_eq!(world.tell(stranger), Outcome::Declined(Decline::UnknownUpdate));
+}
+
+/// A terminal that got the offer of rollout 1, and says that it cannot download it.
+fn without_artifact(world: &mut World) -> (Terminal, UpdateReported) {
+    let mut terminal = Terminal::alive(world, 1);
+    world.accept(planned(world, 1, 2, &[(1000, 0)], RolloutPlan::default()));
+    beat(world, &mut terminal, KNOWS_PLANS);
+    let missing = reported(&terminal, 1, 1, 0, &format!("{CANNOT_DOWNLOAD} from a:\u{1b}404"));
+    world.accept(missing.clone());
+    (terminal, missing)
+}
+
+fn first_state(world: &World) -> RolloutDeviceState {
+    world.fold.rollout_devices(&rollout(1), (0, 100), 100, |_| true).unwrap().0[0].state
+}
+
+#[test]
+fn a_device_that_cannot_download_is_pending_with_its_reason_until_it_takes_that_back_or_is_done() {
+    let mut world = World::new();
+    let (mut terminal, missing) = without_artifact(&mut world);
+    let shown = view(&world, 1);
+    assert_eq!(shown.cannot_download, [DownloadFault { reason: "from a: 404".into(), devices: 1 }]);
+    assert_eq!((shown.standing, shown.failed.len()), (RolloutStanding::Running, 0));
+    assert_eq!(first_state(&world), RolloutDeviceState::Pending);
+    world.accept(reported(&terminal, 1, 1, 0, DOWNLOAD_WORKS));
+    assert_eq!(
+        (view(&world, 1).cannot_download.len(), first_state(&world)),
+        (0, RolloutDeviceState::Pending)
+    );
+    world.accept(reported(&terminal, 1, 1, 0, "recording until 21:00"));
+    assert_eq!(first_state(&world), RolloutDeviceState::NotNow);
+    world.accept(missing);
+    boots(&mut world, &mut terminal, 2);
+    assert_eq!(view(&world, 1).cannot_download, []);
+}
+
+#[test]
+fn words_about_a_download_do_not_grow_the_log_however_often_they_are_repeated_or_changed() {
+    let mut world = World::new();
+    let (terminal, missing) = without_artifact(&mut world);
+    world.wait(HOUR);
+    assert!(!world.fold.is_news(&missing));
+    let other = |n: u32| reported(&terminal, 1, 1, 0, &format!("{CANNOT_DOWNLOAD} {n}"));
+    assert_eq!((0..50).filter(|n| world.tell(other(*n)) == Outcome::Accepted).count(), 5);
+    assert!(world.fold.is_news(&reported(&terminal, 1, 1, HOOK_FAILED, "")), "a failure counts at once");
+    world.wait(HOUR);
+    assert_eq!((50..99).filter(|n| world.tell(other(*n)) == Outcome::Accepted).count(), 1);
+}
+
+#[test]
+fn a_report_of_a_device_that_the_rollout_is_not_for_is_not_awaited() {
+    let mut world = World::new();
+    let fleet = fleet(&mut world, 2);
+    world.accept(planned(&world, 1, 2, &[(1000, 0)], first(&[fleet[0].id], 3_600)));
+    let awaited = |terminal| world.fold.awaits_report(&reported(terminal, 1, 1, 0, CANNOT_DOWNLOAD));
+    assert_eq!((awaited(&fleet[0]), awaited(&fleet[1])), (true, false));
+}
+
+#[test]
+fn before_level_11_words_about_a_download_are_a_not_now() {
+    let mut world = World::of_level(10);
+    let (terminal, _) = without_artifact(&mut world);
+    assert_eq!((view(&world, 1).cannot_download.len(), first_state(&world)), (0, RolloutDeviceState::NotNow));
+    assert_eq!(world.tell(reported(&terminal, 1, 1, 0, DOWNLOAD_WORKS)), Outcome::Duplicate);
 }
 
 #[test]

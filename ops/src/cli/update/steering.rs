@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// Show the result of a rollout on each device
 ///
 /// Which devices have the offer, which are pending, and which failed and why, with the last line of the install
-/// hook's output.
+/// hook's output, or the reason why a device cannot download the artifact.
 #[derive(Args)]
 pub(crate) struct DevicesArguments {
     /// The rollout's id (rol_…)

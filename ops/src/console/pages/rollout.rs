@@ -74,7 +74,7 @@ fn screen(
                 @if devices.devices.is_empty() { p.quiet { "No devices." } } @else {
                     div.wide {
                         table.list {
-                            thead { tr { th { "Device" } th { "Status" } th { "Last output of its install hook" } th.number.minor { "Firmware" } th.minor { "Last heard" } } }
+                            thead { tr { th { "Device" } th { "Status" } th { "Last report" } th.number.minor { "Firmware" } th.minor { "Last heard" } } }
                             tbody { @for device in &devices.devices { (row(device, labels, now)) } }
                         }
                     }

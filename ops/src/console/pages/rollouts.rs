@@ -100,6 +100,9 @@ pub(super) fn progress(update: &RolloutView) -> Markup {
             (link("pending", "pending", pending))
             span { "of " strong { (number(update.offered)) } " notified devices" }
         }
+        @for fault in &update.cannot_download {
+            p.said.bad { (number(fault.devices)) " cannot download " bdi { (fault.reason) } }
+        }
         @if let Some(since) = update.stalled {
             p.said.bad { "Stopped since " (time(since)) ": too few devices installed the update. Check the failed ones, then retry, start the next phase anyway, or abort." }
         } @else if update.awaits_results {
