@@ -155,6 +155,19 @@ async fn a_terminal_whose_clock_lost_its_battery_judges_certificates_by_the_seal
 }
 
 #[tokio::test]
+async fn a_renewed_file_of_roots_counts_at_the_next_request() {
+    let (old, new) = (authority(), authority());
+    let server = serve(&new, "localhost", artifact());
+    let terminal = believing(&old);
+    let url = format!("https://localhost:{}/artifact", server.address.port());
+    let mut http = HttpClient::new(Some(&terminal.roots), terminal.clock.clone());
+    for (believed, is_taken) in [(&old, false), (&new, true), (&old, false)] {
+        std::fs::write(&terminal.roots, believed.pem()).unwrap();
+        assert_eq!(http.get(&url, 0).await.is_ok(), is_taken);
+    }
+}
+
+#[tokio::test]
 async fn roots_that_cannot_be_read_are_named() {
     let authority = authority();
     let server = serve(&authority, "localhost", artifact());

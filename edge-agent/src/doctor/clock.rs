@@ -1,6 +1,6 @@
-//! Compares the terminal's clock with the time in sealed answers.
+//! Compares the terminal's clock with the time in sealed answers, and checks its time zone.
 
-use super::finding::FindingCode::{ClockBehind, ClockRight, ClockUnset};
+use super::finding::FindingCode::{ClockBehind, ClockRight, ClockUnset, TimeZoneUnknown};
 use super::finding::Report;
 use crate::machine::{CLOCK_SLACK_MILLIS, StateSummary};
 use crate::platform::clock::Clock;
@@ -19,5 +19,8 @@ pub fn examine(state: Option<&StateSummary>, report: &mut Report) {
         report.add(ClockUnset, about);
     } else {
         report.add(ClockRight, about);
+    }
+    if let Err(why) = crate::update::time_zone() {
+        report.add(TimeZoneUnknown, why);
     }
 }

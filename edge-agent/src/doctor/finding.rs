@@ -85,6 +85,7 @@ findings! {
     ClockBehind = "CLOCK_BEHIND", Problem, "the clock was set back or lost its battery: set it (NTP); until then heartbeats report a rollback";
     ClockUnset = "CLOCK_UNSET", Warning, "the clock was never set: set it (NTP); until a node has answered, TLS certificates are checked against the date of the cluster file or the lot file instead";
     ClockDiffers = "CLOCK_DIFFERS", Warning, "an unsealed ticket has another time; if the terminal is online, set its clock (NTP)";
+    TimeZoneUnknown = "TIME_ZONE_UNKNOWN", Warning, "the hours in which updates are installed count in UTC: install the zone files (tzdata), or give TZ as a rule, such as NZST-12NZDT,M9.5.0,M4.1.0/3";
     LicenseHeld = "LICENSE_HELD", Fine, "";
     LicenseNone = "LICENSE_NONE", Warning, "the terminal has no token, so apps are refused; a licensed device gets one with its next session";
     LicenseExpired = "LICENSE_EXPIRED", Problem, "the lease ended: bring the terminal online, and the next verdict renews it";
@@ -104,7 +105,7 @@ findings! {
     NatsTls = "NATS_TLS", Problem, "check [nats] ca_file, the server's certificate, and this terminal's clock; a server without TLS needs nats:// and no ca_file";
     NatsRefused = "NATS_REFUSED", Problem, "check [nats] user and password with the operator; without them the terminal logs in with the key that the factory burned: check whether its manifest was imported (`muster device show`), and whether it is banned (`muster source bans`)";
     NatsForbidden = "NATS_FORBIDDEN", Problem, "the user may publish muster.v1.<region>.up.<source>.> and subscribe _INBOX_<device>.> only: region, source and user must belong together; without a user leave `source` out";
-    NatsNoNode = "NATS_NO_NODE", Problem, "NATS works, but no muster node listens: ask the operator (`muster cluster status`)";
+    NatsNoNode = "NATS_NO_NODE", Problem, "NATS works, but no muster node answers behind it: ask the operator (`muster cluster status`)";
     NatsSilent = "NATS_SILENT", Problem, "NATS accepted the hello, and no node answered in time: the cluster may have lost its quorum";
 }
 

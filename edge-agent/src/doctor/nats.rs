@@ -10,8 +10,8 @@ use crate::machine::BootCheck;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
-use crate::shell::bus::connect_options;
 use crate::shell::config::Config;
+use crate::shell::connector::{Connector, LoginSent, no_node_decided};
 use crate::shell::gate_login::GateLogin;
 use async_nats::{Client, ConnectError, ConnectErrorKind, Event, ServerAddr, StatusCode};
 use events::envelope::Ticket;
@@ -20,12 +20,15 @@ use events::ids::DeviceId;
 use futures::StreamExt;
 use rand_core::Rng;
 use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// The time limit for the connection, and again for the answer.
+/// The time limit for the connection to one address, and again for the answer.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The time limit for all addresses of a name.
+const NAME_PATIENCE: Duration = Duration::from_secs(30);
 const CLOCK_SLACK_MILLIS: u64 = 300_000;
 
 type Outcome = (FindingCode, String);
@@ -39,13 +42,13 @@ pub async fn examine(
 ) {
     let (device, login) = (check.and_then(BootCheck::device), check.map(GateLogin::of).unwrap_or_default());
     // A file that cannot be read is not a network problem.
-    if let Err(error) = connect_options(&config.nats, clock, &login) {
-        report.add(NatsPasswordUnreadable, error);
-        return;
-    }
+    let connector = match Connector::new(&config.nats, clock, &login) {
+        Ok(connector) => connector,
+        Err(error) => return report.add(NatsPasswordUnreadable, error),
+    };
     let mut outcomes = Vec::new();
     for server in config.nats.url.as_slice() {
-        let (code, about) = match connect(config, server, clock, &login).await {
+        let (code, about) = match connect(&connector, server).await {
             Ok((client, errors)) => match device {
                 Some(device) => hello(config, device, &client, errors, report).await,
                 None => (
@@ -70,10 +73,8 @@ pub async fn examine(
 
 /// A connection, and the errors that the server reports on it.
 async fn connect(
-    config: &Config,
+    connector: &Arc<Connector>,
     server: &ServerAddr,
-    clock: &CertificateClock,
-    login: &GateLogin,
 ) -> Result<(Client, mpsc::Receiver<String>), Outcome> {
     let (sender, errors) = mpsc::channel(4);
     let note = move |event| {
@@ -82,13 +83,18 @@ async fn connect(
         }
         std::future::ready(())
     };
-    let options = connect_options(&config.nats, clock, login)
-        .map_err(|error| (NatsPasswordUnreadable, error.to_string()))?;
-    let options = options.connection_timeout(PATIENCE).max_reconnects(1);
-    match timeout(PATIENCE, options.event_callback(note).connect(server)).await {
+    let sent = LoginSent::default();
+    let options = connector.options(&sent).connection_timeout(PATIENCE).max_reconnects(1);
+    match timeout(NAME_PATIENCE, options.event_callback(note).connect(server)).await {
         Ok(Ok(client)) => Ok((client, errors)),
         Ok(Err(error)) => {
             let code = match error.kind() {
+                ConnectErrorKind::AuthorizationViolation if no_node_decided(sent.take()) => {
+                    return Err((
+                        NatsNoNode,
+                        "the server reaches no node that could let this terminal in".to_owned(),
+                    ));
+                }
                 ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => NatsRefused,
                 ConnectErrorKind::Tls => NatsTls,
                 _ if is_about_tls(&error) => NatsTls,
@@ -96,7 +102,9 @@ async fn connect(
             };
             Err((code, error.to_string()))
         }
-        Err(_elapsed) => Err((NatsUnreachable, format!("no connection within {} s", PATIENCE.as_secs()))),
+        Err(_elapsed) => {
+            Err((NatsUnreachable, format!("no connection within {} s", NAME_PATIENCE.as_secs())))
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Access to the terminal's clocks, randomness, flash and text files. Each has a file of its own.
 
+pub mod authorities;
 pub mod certificate_clock;
 pub mod clock;
 pub mod entropy;

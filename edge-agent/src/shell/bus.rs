@@ -7,34 +7,29 @@
 //!
 //! The agent needs every answer, not only the first: two nodes may answer one request, and the newer verdict counts.
 
-use super::config::{Config, NatsConfig};
+use super::config::Config;
+use super::connector::Connector;
 use super::gate_login::GateLogin;
-use super::home_server::HomeServer;
+use super::home_server::{HomeServer, Search};
+use super::server_order::ServerOrder;
 use super::spans::Spans;
 use super::traceparent::{self, TraceContext};
 use crate::machine::{RequestId, Transmit, TransmitKind};
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
-use crate::platform::text_file::{read_pem, read_text};
 use async_nats::connection::State;
-use async_nats::{
-    Client, ConnectOptions, Event, HeaderMap, ReconnectToServer, Server, ServerInfo, StatusCode, Subscriber,
-};
+use async_nats::{Client, Event, HeaderMap, StatusCode, Subscriber};
 use bytes::Bytes;
 use events::ids::{DeviceId, LotId};
-use events::text::is_blank;
 use futures::StreamExt;
 use rand_core::Rng;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use std::future::{Ready, ready};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use zeroize::Zeroizing;
 
 /// A connection that accepts nothing for this long counts as lost. The agent repeats every request.
 const QUEUE_PATIENCE: Duration = Duration::from_secs(2);
@@ -78,6 +73,8 @@ pub struct Bus {
     connected: Arc<Notify>,
     /// The newest request that could not be sent. It leaves as soon as there is a connection.
     held: Option<Transmit>,
+    /// The last answer was the server's word that no node listens.
+    unheard: Arc<AtomicBool>,
     _home: Option<HomeServer>,
 }
 
@@ -93,10 +90,14 @@ impl Bus {
         let servers = &config.nats.url;
         let refused = |why: String| BusError::Connect { servers: servers.to_string(), why };
         let connected = Arc::new(Notify::new());
-        let options = connect_options(&config.nats, clock, login)?
+        let connector = Connector::new(&config.nats, clock, login)?;
+        let order = Arc::new(ServerOrder::new(config.nats.user.is_none()));
+        let asked = order.clone();
+        let options = connector
+            .options(&order.sent)
             .retry_on_initial_connect()
             .max_reconnects(None)
-            .reconnect_to_server_callback(tell_failures(config.nats.user.is_none()))
+            .reconnect_to_server_callback(move |servers, _| ready(asked.next(&servers)))
             .event_callback(notify_connected(connected.clone()));
         let client = options.connect(servers.as_slice()).await;
         let client = client.map_err(|error| refused(error.to_string()))?;
@@ -107,7 +108,18 @@ impl Bus {
         let subject_prefix = format!("muster.v1.{}.up.{}.", config.region, config.source_name());
         let spans = config.traces_file.as_deref().map(open_spans).transpose()?;
         let traces = config.traces || spans.is_some();
-        let _home = HomeServer::look_for(&client, servers.as_slice(), &config.region);
+        let unheard = Arc::<AtomicBool>::default();
+        let _home = HomeServer::look_for(Search {
+            client: client.clone(),
+            connector,
+            order,
+            servers: servers.as_slice().to_vec(),
+            region: config.region.clone(),
+            subject_prefix: subject_prefix.clone(),
+            device: address.device,
+            unheard: unheard.clone(),
+            backoff_max_millis: config.settings().backoff_max,
+        });
         let at_gate = config.source.is_none();
         Ok(Bus {
             client,
@@ -120,6 +132,7 @@ impl Bus {
             spans,
             connected,
             held: None,
+            unheard,
             _home,
         })
     }
@@ -212,8 +225,12 @@ impl Bus {
             };
             let request = message.subject.as_str().rsplit('.').next().and_then(|last| last.parse().ok());
             if let Some(request) = request {
-                if message.status == Some(StatusCode::NO_RESPONDERS) {
-                    tracing::debug!(request, "no node listens behind this NATS server");
+                let unheard = message.status == Some(StatusCode::NO_RESPONDERS);
+                let was_unheard = self.unheard.swap(unheard, Ordering::Relaxed);
+                if unheard {
+                    if !was_unheard {
+                        tracing::warn!("no node listens behind this NATS server");
+                    }
                     return Ok((request, None));
                 }
                 if let Some(spans) = &mut self.spans {
@@ -236,35 +253,10 @@ fn open_spans(file: &Path) -> Result<Spans<RequestId>, BusError> {
     Spans::open(file, "muster-agent").map_err(|source| BusError::Spans { file: file.to_owned(), source })
 }
 
-/// Logs before each attempt why the earlier ones failed, and leaves the choice of the server to the client.
-/// `by_own_key`: the terminal logs in by the key that the factory burned.
-fn tell_failures(
-    by_own_key: bool,
-) -> impl Fn(Vec<Server>, ServerInfo) -> Ready<Option<ReconnectToServer>> + Send + Sync + 'static {
-    move |servers, _| {
-        for server in &servers {
-            match &server.last_error {
-                Some(error) if by_own_key && is_refused_login(error) => tracing::warn!(
-                    %server,
-                    error,
-                    "the cluster does not let this terminal in: was its manifest imported, and is it not banned?"
-                ),
-                Some(error) => tracing::info!(%server, error, "cannot use a NATS server"),
-                None => {}
-            }
-        }
-        ready(None)
-    }
-}
-
-fn is_refused_login(error: &str) -> bool {
-    error.to_ascii_lowercase().contains("authorization violation")
-}
-
 fn notify_connected(connected: Arc<Notify>) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
     move |event| {
         match event {
-            // It has no cause; `tell_failures` logs that.
+            // It has no cause; `ServerOrder` logs that.
             Event::ClientError(_) => tracing::debug!(%event, "NATS"),
             _ => tracing::info!(%event, "NATS"),
         }
@@ -273,82 +265,4 @@ fn notify_connected(connected: Arc<Notify>) -> impl Fn(Event) -> Ready<()> + Sen
         }
         ready(())
     }
-}
-
-/// The connection's options, which the agent and `doctor` share.
-pub(crate) fn connect_options(
-    nats: &NatsConfig,
-    clock: &CertificateClock,
-    login: &GateLogin,
-) -> Result<ConnectOptions, BusError> {
-    let mut options = match nats.user {
-        Some(_) => ConnectOptions::new(),
-        None => login.options(),
-    };
-    options = options
-        .name("muster-agent")
-        .retain_servers_order()
-        // A server announces every address of its cluster's hosts, also those that terminals cannot reach.
-        .ignore_discovered_servers()
-        .reconnect_delay_callback(reconnect_delay)
-        .connection_timeout(Duration::from_secs(10));
-    if let (Some(user), Some(password)) = (&nats.user, password(nats)?) {
-        options = options.user_and_password(user.clone(), password.to_string());
-    }
-    if let Some(file) = &nats.ca_file {
-        options = options.add_root_certificates(file.clone()).require_tls(true);
-    }
-    if let Some(tls) = tls_by(clock, nats) {
-        options = options.tls_client_config(tls);
-    }
-    Ok(options)
-}
-
-/// TLS that checks certificates against the time that the agent knows. None if no server needs TLS, or if the roots
-/// cannot be read: then the client reports that at each attempt.
-fn tls_by(clock: &CertificateClock, nats: &NatsConfig) -> Option<ClientConfig> {
-    if nats.ca_file.is_none() && !nats.url.as_slice().iter().any(|server| server.tls_required()) {
-        return None;
-    }
-    // The client reads them, too, and refuses this configuration if it cannot read one of them.
-    let system = rustls_native_certs::load_native_certs();
-    if !system.errors.is_empty() {
-        tracing::warn!(errors = ?system.errors, "cannot read the system's certificates: checking servers against the system's clock");
-        return None;
-    }
-    let roots = match &nats.ca_file {
-        Some(file) => certificates_in(file)?,
-        None => system.certs,
-    };
-    let mut store = RootCertStore::empty();
-    let (usable, _unusable) = store.add_parsable_certificates(roots);
-    if usable == 0 {
-        return None;
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_details(provider, Arc::new(clock.clone()));
-    let config = config.with_safe_default_protocol_versions().ok()?;
-    Some(config.with_root_certificates(store).with_no_client_auth())
-}
-
-/// The certificates in a file of any usual encoding; none if it cannot be read.
-fn certificates_in(file: &Path) -> Option<Vec<CertificateDer<'static>>> {
-    let pem = read_pem(file).ok()?;
-    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().ok()
-}
-
-fn password(nats: &NatsConfig) -> Result<Option<Zeroizing<String>>, BusError> {
-    let Some(file) = &nats.password_file else { return Ok(nats.password.clone()) };
-    let unread = |source| BusError::Password { file: file.clone(), source };
-    let text = read_text(file).map_err(unread)?;
-    match text.trim_end_matches(is_blank) {
-        "" => Err(unread(std::io::Error::other("it is empty"))),
-        password => Ok(Some(Zeroizing::new(password.to_owned()))),
-    }
-}
-
-/// Full jitter: uniform below 250 ms doubled with each attempt, at most 30 s.
-fn reconnect_delay(attempt: usize) -> Duration {
-    let bound = (250_u64 << attempt.min(10)).min(30_000);
-    Duration::from_millis(Entropy.next_u64() % bound)
 }

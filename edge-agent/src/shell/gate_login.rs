@@ -30,7 +30,7 @@ impl GateLogin {
     }
 
     /// A server without a nonce has no gate, and accepts clients without a login.
-    fn auth(&self, nonce: &[u8]) -> Auth {
+    pub(super) fn auth(&self, nonce: &[u8]) -> Auth {
         let mut auth = Auth::new();
         if !nonce.is_empty() && !self.user.is_empty() {
             auth.username = Some(self.user.clone());

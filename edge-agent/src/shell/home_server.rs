@@ -1,31 +1,55 @@
-//! If its region's NATS server fails, a terminal uses another region's. This task brings it back when its own server
-//! answers again: a distant server takes longer to answer, and the terminal would lose its connection when that other
-//! region fails.
+//! Moves a connected terminal to a better NATS server:
+//!
+//! - from a server behind which no node listens, to another one;
+//! - from another region's server back to its own. A distant server takes longer to answer, and the terminal would lose
+//!   its connection when that other region fails.
+//!
+//! The terminal leaves its server only after a node answered through the other one. While no node works, no terminal
+//! can log in, so one that left could not come back.
 
+use super::connector::{Connector, LoginSent};
+use super::server_order::ServerOrder;
 use crate::platform::entropy::Entropy;
 use async_nats::connection::State;
-use async_nats::{Client, ServerAddr};
-use events::ids::RegionName;
+use async_nats::{Client, Request, ServerAddr};
+use events::envelope::ticket::encode_hello;
+use events::ids::{DeviceId, RegionName};
 use rand_core::Rng as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-/// The longest pause between two tries of the own server. The shortest is half of it, so that the terminals do not
-/// all return to their region at once.
+/// The longest pause between two looks. The shortest is half of it, so that the terminals do not all move at once.
 const LOOK_EVERY_MILLIS: u64 = 120_000;
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+/// The pause doubles at most so often while other servers are tried in vain, because each try costs them a login.
+const DOUBLINGS_MAX: u32 = 2;
 
 /// The task ends with its connection.
 pub(super) struct HomeServer(AbortHandle);
 
+/// What the task needs.
+pub(super) struct Search {
+    pub client: Client,
+    pub connector: Arc<Connector>,
+    pub order: Arc<ServerOrder>,
+    /// The first one is the own region's.
+    pub servers: Vec<ServerAddr>,
+    pub region: RegionName,
+    /// Up to the device id.
+    pub subject_prefix: String,
+    pub device: Option<DeviceId>,
+    /// The last answer was the server's word that no node listens.
+    pub unheard: Arc<AtomicBool>,
+    /// A terminal with a shorter back-off than the usual pause looks more often.
+    pub backoff_max_millis: u64,
+}
+
 impl HomeServer {
-    /// Starts the task for a connection whose first server is the own region's; none if there is only one server.
-    pub fn look_for(client: &Client, servers: &[ServerAddr], region: &RegionName) -> Option<HomeServer> {
-        let [home, _, ..] = servers else { return None };
-        let looking = come_home(client.clone(), home.clone(), region.clone());
-        Some(HomeServer(tokio::spawn(looking).abort_handle()))
+    /// Starts the task; none if there is only one server.
+    pub fn look_for(search: Search) -> Option<HomeServer> {
+        (search.servers.len() > 1).then(|| HomeServer(tokio::spawn(search.run()).abort_handle()))
     }
 }
 
@@ -35,23 +59,41 @@ impl Drop for HomeServer {
     }
 }
 
-async fn come_home(client: Client, home: ServerAddr, region: RegionName) {
-    loop {
-        sleep(Duration::from_millis(LOOK_EVERY_MILLIS / 2 + Entropy.next_u64() % (LOOK_EVERY_MILLIS / 2)))
-            .await;
-        if client.connection_state() != State::Connected
-            || !is_abroad(&client.server_info().server_name, &region)
-        {
-            continue;
+impl Search {
+    async fn run(self) {
+        let (count, mut in_vain) = (self.servers.len(), 0_u32);
+        loop {
+            let half = (LOOK_EVERY_MILLIS.min(self.backoff_max_millis) / 2).max(1);
+            let half = half << (in_vain / count as u32).min(DOUBLINGS_MAX);
+            sleep(Duration::from_millis(half + Entropy.next_u64() % half)).await;
+            let (current, unheard) = (self.order.current(), self.unheard.load(Ordering::Relaxed));
+            let is_abroad =
+                || current != 0 && is_abroad(&self.client.server_info().server_name, &self.region);
+            if self.client.connection_state() != State::Connected || !(unheard || is_abroad()) {
+                in_vain = 0;
+                continue;
+            }
+            let other = if unheard { (current + 1 + in_vain as usize % (count - 1)) % count } else { 0 };
+            if self.try_server(&self.servers[other]).await.is_none() {
+                in_vain = if unheard { in_vain.saturating_add(1) } else { 0 };
+                continue;
+            }
+            let why = if unheard { "no node listens behind the present one" } else { "it is this region's" };
+            tracing::info!(server = self.servers[other].as_url_str(), why, "moving to another NATS server");
+            self.unheard.store(false, Ordering::Relaxed);
+            self.order.want(other);
+            let _closed = self.client.force_reconnect().await;
         }
-        let answers = timeout(ANSWERS_WITHIN, TcpStream::connect((home.host(), home.port()))).await;
-        if matches!(answers, Ok(Ok(_))) {
-            tracing::info!(
-                server = home.host(),
-                "this region's NATS server answers again: reconnecting to it"
-            );
-            let _ = client.force_reconnect().await;
-        }
+    }
+
+    /// Logs in and sends a hello, which adds nothing to the cluster's log. None unless a node answers it. A terminal
+    /// without a device id only logs in.
+    async fn try_server(&self, server: &ServerAddr) -> Option<()> {
+        let client = self.connector.options(&LoginSent::default()).connect(server).await.ok()?;
+        let Some(device) = self.device else { return Some(()) };
+        let inbox = format!("_INBOX_{device}.{:016x}.1", Entropy.next_u64());
+        let hello = Request::new().inbox(inbox).payload(encode_hello(device).into());
+        client.send_request(format!("{}{device}.hello", self.subject_prefix), hello).await.ok().map(drop)
     }
 }
 

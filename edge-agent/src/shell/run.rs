@@ -59,7 +59,15 @@ const START: Duration = Duration::from_secs(60);
 pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result<(), RunError> {
     let terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
     let interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
+    // Tools send SIGHUP after they rotated a log. Its handler stays after the listener is dropped.
+    drop(signal(SignalKind::hangup()).map_err(RunError::Signals)?);
     let mut ending = Ending { terminate, interrupt };
+    if let Err(why) = crate::update::time_zone() {
+        tracing::warn!(
+            why,
+            "the time zone is unknown: the hours in which updates are installed count in UTC"
+        );
+    }
     let mut supervisor = Supervisor::from_environment();
     tokio::select! {
         () = boot::await_hardware(config, |patience| supervisor.extend_start(patience + START)) => {}

@@ -8,7 +8,7 @@
 //! - The download waits while a server is overloaded or the disk is full. Such a failure is not a verdict on the
 //!   image.
 
-use super::http::{HttpClient, HttpError, Response};
+use super::http::{HttpClient, HttpError, Response, host_of};
 use super::mirrors::{Met, Mirrors};
 use super::pace::{LEAST_BYTES, Pace};
 use super::room::{Room, room_for, spare};
@@ -21,6 +21,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// How often a whole download starts again because a resumed one did not match, besides one for each URL.
@@ -34,6 +35,8 @@ const RECEIVED_BESIDE: u64 = 1024 * 1024;
 const BACKOFF_GROWS: u32 = 300;
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
+const OTHER_SIZE: &str = "the file has another size than the artifact";
+
 /// The file in the folder of updates.
 const ARTIFACT: &str = "artifact";
 
@@ -43,6 +46,7 @@ pub struct Download<'a> {
     file: PathBuf,
     folder: &'a Path,
     retry_first: Duration,
+    fault: watch::Sender<Option<String>>,
 }
 
 /// The result of a download.
@@ -74,7 +78,25 @@ enum Came {
 impl<'a> Download<'a> {
     #[must_use]
     pub fn new(offer: &'a Offer, folder: &'a Path, retry_first: Duration) -> Self {
-        Download { offer, file: artifact(folder), folder, retry_first }
+        Download { offer, file: artifact(folder), folder, retry_first, fault: watch::Sender::new(None) }
+    }
+
+    /// Why the download does not get on, in words that follow "cannot download"; none while bytes come.
+    #[must_use]
+    pub fn fault(&self) -> watch::Receiver<Option<String>> {
+        self.fault.subscribe()
+    }
+
+    fn set_fault(&self, fault: Option<String>) {
+        self.fault.send_if_modified(|known| std::mem::replace(known, fault) != *known);
+    }
+
+    /// An attempt ended while `have` bytes were on flash.
+    fn interrupted(&self, url: &str, have: u64, why: impl std::fmt::Display) {
+        tracing::info!(url, have, %why, "a download is tried again");
+        let percent = u128::from(have) * 100 / u128::from(self.offer.size.max(1));
+        let beyond = if have > 0 { format!("beyond {percent} % ") } else { String::new() };
+        self.set_fault(Some(format!("{beyond}from {}: {why}", host_of(url))));
     }
 
     /// Downloads the missing part. Safe to call again after any interruption.
@@ -164,6 +186,7 @@ impl<'a> Download<'a> {
     async fn wait_for_room(&self, full: &mut u32) -> Result<(), UpdateFailure> {
         *full += 1;
         tracing::warn!(tries = *full, "the disk is full: waiting with the update");
+        self.set_fault(Some("to a full disk".to_owned()));
         if *full >= FULL_TRIES_MAX {
             return Err(UpdateFailure::NoSpace);
         }
@@ -177,7 +200,7 @@ impl<'a> Download<'a> {
             Ok(response) => return self.receive(url, response, have, received).await,
             Err(error) => error,
         };
-        tracing::info!(url, have, %error, "a download is tried again");
+        self.interrupted(url, have, &error);
         Try::Met(match error {
             // A server or proxy that restarts accepts connections and closes them without an answer.
             HttpError::Connect(_) | HttpError::Silence | HttpError::Transfer(_) => Met::Away(None),
@@ -191,7 +214,7 @@ impl<'a> Download<'a> {
         let promised =
             response.total.map(|total| if response.from == 0 { total } else { total.max(response.from) });
         if promised.is_some_and(|total| total != self.offer.size) {
-            tracing::info!(url, "the server has another file than the artifact");
+            self.interrupted(url, have, OTHER_SIZE);
             return Try::Met(Met::OtherSize);
         }
         let mut sink = match Sink::open(self.file.clone(), have).await {
@@ -208,11 +231,15 @@ impl<'a> Download<'a> {
             let asked = Instant::now();
             match response.piece().await {
                 Ok(None) if at == self.offer.size => break Try::Complete,
-                Ok(None) => break brought(at),
+                Ok(None) => {
+                    self.interrupted(url, at.max(have), "the file ends too early");
+                    break brought(at);
+                }
                 Ok(Some(piece)) => {
                     *received = received.saturating_add(piece.len() as u64);
                     let after = at + piece.len() as u64;
                     if after > self.offer.size {
+                        self.interrupted(url, have, OTHER_SIZE);
                         break Try::Met(Met::OtherSize);
                     }
                     if *received > most {
@@ -225,20 +252,23 @@ impl<'a> Download<'a> {
                         return Try::Disk(error);
                     }
                     at = after;
+                    if at.saturating_sub(have) >= LEAST_BYTES {
+                        self.set_fault(None);
+                    }
                     if at == self.offer.size {
                         break Try::Complete;
                     }
                     if !pace.keeps_up(piece.len() as u64, asked.elapsed()) {
-                        tracing::info!(at, "a download is too slow: trying the next URL");
+                        self.interrupted(url, at.max(have), "the server is too slow");
                         break brought(at);
                     }
                 }
                 Err(error @ (HttpError::Transfer(_) | HttpError::Silence)) => {
-                    tracing::info!(at, %error, "a download was interrupted: resuming it");
+                    self.interrupted(url, at.max(have), error);
                     break brought(at);
                 }
                 Err(error) => {
-                    tracing::info!(at, %error, "a download ended");
+                    self.interrupted(url, at.max(have), error);
                     break Try::Met(Met::Nothing);
                 }
             }

@@ -3,20 +3,20 @@
 //! what the terminal fetches. It follows a few redirects (`redirect.rs`).
 
 use super::redirect::{Reach, place_beside};
+use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
-use crate::platform::text_file::read_pem;
 use bytes::Bytes;
+use futures::future::select_ok;
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::header::{
     CONTENT_LENGTH, CONTENT_RANGE, DATE, HOST, HeaderMap, HeaderName, LOCATION, RANGE, RETRY_AFTER,
+    USER_AGENT,
 };
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -24,11 +24,15 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 /// The time limit for connecting, for the answer, and for each piece of a body.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Each address of a name is tried this long after the one before it.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+/// Web firewalls refuse requests that name no program.
+const AGENT: &str = concat!("muster-agent/", env!("CARGO_PKG_VERSION"));
 /// The most redirects for one answer.
 const REDIRECTS_MAX: usize = 5;
 
@@ -61,12 +65,10 @@ pub enum HttpError {
     OtherRange,
 }
 
-/// The roots are read once, at the first HTTPS request, because most terminals make none.
 #[derive(Clone)]
 pub struct HttpClient {
     ca_file: Option<std::path::PathBuf>,
     clock: CertificateClock,
-    tls: Option<TlsConnector>,
 }
 
 /// The head of an answer.
@@ -98,7 +100,7 @@ impl HttpClient {
     /// Certificates are checked against `clock`.
     #[must_use]
     pub fn new(ca_file: Option<&Path>, clock: CertificateClock) -> Self {
-        HttpClient { ca_file: ca_file.map(Path::to_owned), clock, tls: None }
+        HttpClient { ca_file: ca_file.map(Path::to_owned), clock }
     }
 
     /// Requests everything from byte `from` on. The answer may still begin at 0.
@@ -159,7 +161,7 @@ impl HttpClient {
         }));
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let host = uri.authority().map_or("", |authority| authority.as_str());
-        let mut request = Request::get(path).header(HOST, host);
+        let mut request = Request::get(path).header(HOST, host).header(USER_AGENT, AGENT);
         if from > 0 {
             request = request.header(RANGE, format!("bytes={from}-"));
         }
@@ -204,36 +206,24 @@ impl HttpClient {
         Some(date.duration_since(now).unwrap_or(Duration::ZERO))
     }
 
-    fn connector(&mut self) -> Result<TlsConnector, HttpError> {
-        if let Some(tls) = &self.tls {
-            return Ok(tls.clone());
+    fn connector(&self) -> Result<TlsConnector, HttpError> {
+        // A fault of this terminal must not look like one of the server.
+        if let Some(Err(error @ HttpError::Certificates { .. })) =
+            self.ca_file.as_ref().map(|_| self.read_roots())
+        {
+            return Err(error);
         }
-        let mut roots = RootCertStore::empty();
-        for certificate in self.certificates()? {
-            // The system's store may have certificates that this version cannot use. The others still count.
-            let _unusable = roots.add(certificate);
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_details(provider, Arc::new(self.clock.clone()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| HttpError::Transfer(error.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(self.tls.insert(TlsConnector::from(Arc::new(config))).clone())
+        let config = authorities::client_config(self.ca_file.as_deref(), &self.clock);
+        Ok(Arc::new(config.map_err(|error| HttpError::Transfer(error.to_string()))?).into())
     }
 
     /// Checks that the roots can be read, without a request.
     pub fn read_roots(&self) -> Result<(), HttpError> {
-        if self.certificates()?.is_empty() { Err(HttpError::NoRoots) } else { Ok(()) }
-    }
-
-    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, HttpError> {
-        let Some(file) = &self.ca_file else { return Ok(rustls_native_certs::load_native_certs().certs) };
-        let refused = |why: String| HttpError::Certificates { file: file.display().to_string(), why };
-        let pem = read_pem(file).map_err(|e| refused(e.to_string()))?;
-        CertificateDer::pem_slice_iter(pem.as_bytes())
-            .map(|certificate| certificate.map_err(|e| refused(e.to_string())))
-            .collect()
+        let roots = authorities::read(self.ca_file.as_deref()).map_err(|error| HttpError::Certificates {
+            file: self.ca_file.clone().unwrap_or_default().display().to_string(),
+            why: error.to_string(),
+        })?;
+        if roots.is_empty() { Err(HttpError::NoRoots) } else { Ok(()) }
     }
 }
 
@@ -254,19 +244,20 @@ impl Response {
     }
 }
 
-/// Tries one address after the other, each with a share of the time limit, so that an unresponsive address does not
-/// prevent the use of the others.
+/// The first connection to one of the addresses. No attempt waits for the end of another, so that a dead address does
+/// not delay the others.
 async fn connect_to_any(addresses: Vec<SocketAddr>, patience: Duration) -> io::Result<TcpStream> {
-    let each = patience / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
-    let mut failed = io::ErrorKind::AddrNotAvailable.into();
-    for address in addresses {
-        match timeout(each, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => failed = error,
-            Err(_) => failed = io::ErrorKind::TimedOut.into(),
-        }
+    if addresses.is_empty() {
+        return Err(io::ErrorKind::AddrNotAvailable.into());
     }
-    Err(failed)
+    let attempts = addresses.into_iter().zip(0_u32..).map(|(address, earlier)| {
+        Box::pin(async move {
+            sleep(NEXT_ADDRESS_AFTER * earlier).await;
+            TcpStream::connect(address).await
+        })
+    });
+    let attempts = select_ok(attempts);
+    Ok(timeout(patience, attempts).await??.0)
 }
 
 /// The server and path of a URL.
@@ -291,6 +282,11 @@ fn place_of(url: &str) -> Option<Place> {
     };
     let port = uri.port_u16().unwrap_or(usual_port);
     Some(Place { uri, host, port, tls })
+}
+
+/// The host that a URL names.
+pub(super) fn host_of(url: &str) -> String {
+    place_of(url).map(|place| place.host).unwrap_or_default()
 }
 
 /// Whether [`HttpClient::get`] can fetch a URL.
@@ -339,7 +335,7 @@ mod tests {
         let (hole, _held) = black_hole().await;
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = vec![hole, server.local_addr().unwrap()];
-        let stream = connect_to_any(addresses, Duration::from_secs(2)).await.unwrap();
+        let stream = timeout(PATIENCE / 3, connect_to_any(addresses, PATIENCE)).await.unwrap().unwrap();
         assert_eq!(stream.peer_addr().unwrap(), server.local_addr().unwrap());
         let failed = connect_to_any(vec![hole], Duration::from_millis(200)).await;
         assert_eq!(failed.unwrap_err().kind(), io::ErrorKind::TimedOut);

@@ -44,5 +44,6 @@ pub use http::{HttpClient, HttpError};
 pub use job::{Job, Settled, Source, Step};
 pub use journal::{Installed, Journal, JournalError, Kept, Said, Unsettled, read};
 pub use judge::{Target, judge};
+pub use local_time::time_zone;
 pub use offer_time::OfferTime;
 pub use room::give_way;

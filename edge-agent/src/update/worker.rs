@@ -14,6 +14,7 @@ use crate::machine::UpdateEvent;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::Flash;
 use bytes::Bytes;
+use download_notes::{DownloadNotes, words_of};
 use events::ids::RolloutId;
 use events::limits::UPDATE_OFFER_BYTES_MAX;
 use events::time::Timestamp;
@@ -30,6 +31,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 mod considering;
+mod download_notes;
 mod installer;
 mod installing;
 mod reporting;
@@ -100,6 +102,7 @@ pub(super) struct Worker {
     /// The hook answered "not now", and must not run again before this time.
     not_before: Option<Instant>,
     reporting: Reporting,
+    notes: DownloadNotes,
     /// When a failed rollout was last accepted again.
     retried: Option<Instant>,
 }
@@ -118,6 +121,8 @@ impl Worker {
         let shown = Shown::told_before(journal.failure().filter(|_| kept.job.is_none()));
         let withheld = kept.job.as_ref().is_some_and(|job| job.withheld);
         let consent = if withheld { Consent::Withheld } else { Consent::default() };
+        let resumes = kept.job.as_ref().is_some_and(|job| job.step == Step::Downloading);
+        let notes = if resumes { DownloadNotes::after_restart() } else { DownloadNotes::default() };
         let (failure, told) = watch::channel(shown.now());
         let now = Instant::now();
         let first = jitter(config.ask_interval().min(UNANSWERED));
@@ -139,6 +144,7 @@ impl Worker {
             left: VecDeque::new(),
             not_before: None,
             reporting: Reporting::default(),
+            notes,
             retried: None,
         };
         (worker, told)
@@ -355,12 +361,20 @@ impl Worker {
         let download = Download::new(offer, &folder, self.config.retry_first());
         let fetching = download.fetch(&mut http);
         tokio::pin!(fetching);
+        let mut fault = download.fault();
         loop {
+            let note_due = self.notes.due;
             tokio::select! {
+                Ok(()) = fault.changed() => self.fault_changed(fault.borrow().clone()),
+                () = due(note_due) => self.note(fault.borrow().clone()),
                 fetched = &mut fetching => {
                     match fetched {
-                        Fetched::Failed(failure) => self.fail(failure, &format!("fetching {}", offer.urls[0]))?,
+                        Fetched::Failed(failure) => {
+                            let words = fault.borrow().as_deref().map(words_of);
+                            self.fail(failure, &words.unwrap_or_else(|| format!("fetching {}", offer.urls[0])))?;
+                        }
                         Fetched::Whole => {
+                            self.note(None);
                             self.journal.advance(Step::Verified)?;
                             self.tell(UpdateEvent::Verified { rollout: offer.rollout });
                         }

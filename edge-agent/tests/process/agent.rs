@@ -7,6 +7,7 @@ use events::ids::DeviceId;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
@@ -97,9 +98,27 @@ impl Terminal {
     pub fn run_with(&self, environment: &[(&str, &str)]) -> Running {
         let mut command = agent(self.folder.path());
         command.envs(environment.iter().copied());
-        let mut child = command.arg("run").stdout(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Running { child, lines }
+        Running::start(command)
+    }
+
+    /// The agent's log goes to a file, which [`Terminal::logged`] reads.
+    pub fn run_logging(&self, environment: &[(&str, &str)]) -> Running {
+        let mut command = agent(self.folder.path());
+        command.envs(environment.iter().copied()).stderr(fs::File::create(self.path("log")).unwrap());
+        Running::start(command)
+    }
+
+    /// The log, once it has these words.
+    pub async fn logged(&self, words: &str) -> String {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let log = fs::read_to_string(self.path("log")).unwrap();
+            if log.contains(words) {
+                return log;
+            }
+            assert!(Instant::now() < deadline, "no `{words}` in {log}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 
     pub async fn status(&self) -> serde_json::Value {
@@ -110,6 +129,12 @@ impl Terminal {
 }
 
 impl Running {
+    fn start(mut command: Command) -> Running {
+        let mut child = command.arg("run").stdout(Stdio::piped()).spawn().unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        Running { child, lines }
+    }
+
     /// Reads events until one is called `name`.
     pub async fn until(&mut self, name: &str) -> serde_json::Value {
         loop {

@@ -26,6 +26,26 @@ async fn the_service_manager_is_notified_of_ready_watchdog_and_stopping() {
     while heard(&socket).await != "STOPPING=1" {}
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_goes_on_after_sighup_and_names_a_time_zone_that_has_no_file() {
+    let bus = Bus::start(26).await;
+    let terminal = Terminal::new(&bus, 26);
+    let zone = [("TZ", "Pacific/Nowhere")];
+    let mut running = terminal.run_logging(&zone);
+    running.until("code-needed").await;
+    running.signal("HUP").await;
+    assert_eq!(terminal.command(&["status", "--running"]).await.status.code(), Some(0));
+    running.terminate().await;
+    terminal.logged("TZ=Pacific/Nowhere").await;
+    for (zone, is_named) in
+        [("Pacific/Nowhere", true), ("NZST-12NZDT,M9.5.0,M4.1.0/3", false), ("UTC", false)]
+    {
+        let report =
+            String::from_utf8(terminal.command_with(&["doctor"], &[("TZ", zone)]).await.stdout).unwrap();
+        assert_eq!(report.contains("TIME_ZONE_UNKNOWN"), is_named, "{report}");
+    }
+}
+
 /// What a health check of an image asks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_hangs_differs_from_a_running_one_and_from_none() {

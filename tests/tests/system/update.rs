@@ -9,6 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,11 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn serve(bytes: Vec<u8>) -> Server {
+    serve_unless(Arc::default(), bytes)
+}
+
+/// The same, but it answers 404 while `is_missing`.
+pub(crate) fn serve_unless(is_missing: Arc<AtomicBool>, bytes: Vec<u8>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/box.raucb", listener.local_addr().unwrap());
     let asked: Arc<Mutex<Vec<usize>>> = Arc::default();
@@ -32,6 +38,10 @@ pub(crate) fn serve(bytes: Vec<u8>) -> Server {
             let mut stream = stream.unwrap();
             let head = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
             let head: Vec<String> = head.take_while(|line| !line.is_empty()).collect();
+            if is_missing.load(Ordering::SeqCst) {
+                let _gone = stream.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
+                continue;
+            }
             let range = head
                 .iter()
                 .find_map(|line| line.to_lowercase().strip_prefix("range: bytes=").map(str::to_owned));

@@ -2,12 +2,14 @@
 //! goes, and it goes on without a new signature.
 
 use crate::support::{muster, muster_json};
-use crate::update::{Desk, prepare_terminal, serve, until};
+use crate::update::{Desk, prepare_terminal, serve_unless, until};
 use ops::dev::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Fails while `full` lies beside the agent's configuration, and asks for another time while `sale` does.
 fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {
@@ -23,7 +25,7 @@ fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {
     fs::write(&hook, script).unwrap();
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755)).unwrap();
     let text = fs::read_to_string(home.config()).unwrap();
-    let text = text.replace("retry_first_ms = 50", "retry_first_ms = 50\nnot_now_ms = 300");
+    let text = text.replace("retry_first_ms = 50", "retry_first_ms = 200\nnot_now_ms = 300");
     fs::write(home.config(), text).unwrap();
     folder
 }
@@ -58,10 +60,23 @@ async fn a_rollout_begins_with_a_group_shows_failures_with_reasons_and_continues
     muster_json(&dir, &[&group[..], &context].concat());
 
     let artifact = vec![7; 10_000];
-    let server = serve(artifact.clone());
+    let is_missing = Arc::new(AtomicBool::new(true));
+    let server = serve_unless(is_missing.clone(), artifact.clone());
     let desk = Desk { dir: &dir, lot: staged.stage.burned.lot.to_string() };
     let plan = ["--first-group", "lab", "--first-for", "1s", "--failure", "1000", "--window", "00:00-24:00"];
     let rollout = desk.offer_with(2, &artifact, &server.url, &plan);
+
+    // The artifact is not on its server yet. The operator sees that, and nothing fails.
+    let reason = "cannot download from 127.0.0.1: the server answered 404";
+    until("the reason in the status", || {
+        let status = muster(&dir, &[&["update", "status", &rollout][..], &context].concat());
+        status.stdout.contains(&format!("2 {reason}")).then_some(())
+    })
+    .await;
+    let found = devices(&dir, &rollout);
+    assert_eq!(of(&found, full)["state"], "pending", "{found}");
+    assert_eq!(of(&found, full)["words"], format!("agent: {reason}"), "{found}");
+    is_missing.store(false, Ordering::SeqCst);
 
     let found = until("both answers", || {
         let found = devices(&dir, &rollout);
@@ -72,6 +87,8 @@ async fn a_rollout_begins_with_a_group_shows_failures_with_reasons_and_continues
     assert_eq!(of(&found, full)["failure"], "HOOK_FAILED", "{found}");
     assert_eq!(of(&found, busy)["words"], "a sale is open", "{found}");
     assert_eq!(of(&found, last)["state"], "waiting", "{found}");
+
+    assert_eq!(desk.status(&rollout)["cannot_download"], Value::Null);
 
     // One of two failed: it cannot go on by itself, and says what to do.
     let advice = format!("muster update retry {rollout}");

@@ -28,6 +28,8 @@ enum Act {
     HangsUp,
     /// Answers with this status and these headers.
     Says(u16, String),
+    /// Serves, but refuses a request that does not name the program and its version.
+    Firewall(Vec<u8>),
 }
 
 struct Server {
@@ -52,7 +54,11 @@ async fn server(acts: Vec<Act>) -> Server {
             let from = head.split("range: bytes=").nth(1).and_then(|rest| rest.split('-').next());
             let from: u64 = from.map_or(0, |first| first.parse().unwrap());
             book.lock().unwrap().push(from);
-            let answer = answer(acts.get(n).or(acts.last()).unwrap(), from as usize);
+            let is_named = head.contains(concat!("\r\nuser-agent: muster-agent/", env!("CARGO_PKG_VERSION")));
+            let answer = match acts.get(n).or(acts.last()).unwrap() {
+                Act::Firewall(_) if !is_named => answer(&Act::Status(403), 0),
+                act => answer(act, from as usize),
+            };
             let _cut = stream.write_all(&answer).await;
             let _cut = stream.shutdown().await;
         }
@@ -75,7 +81,7 @@ fn answer(act: &Act, from: usize) -> Vec<u8> {
         [head.as_bytes(), &rest[..sent.min(rest.len())]].concat()
     };
     match act {
-        Act::Serve(all) => part(all, usize::MAX),
+        Act::Serve(all) | Act::Firewall(all) => part(all, usize::MAX),
         Act::Cut(all, after) => part(all, *after),
         Act::Whole(all) => {
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
@@ -120,6 +126,35 @@ async fn fetch(folder: &TempDir, offer: &Offer) -> (Fetched, Option<Vec<u8>>) {
     let download = Download::new(offer, folder.path(), Duration::from_millis(1));
     let fetched = download.fetch(&mut http()).await;
     (fetched, fs::read(artifact(folder.path())).ok())
+}
+
+#[tokio::test]
+async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
+    let bytes = artifact_bytes();
+    let firewall = server(vec![Act::Firewall(bytes.clone())]).await;
+    let redirect = server(vec![Act::Says(302, format!("Location: {}", firewall.url))]).await;
+    for first in [&firewall, &redirect] {
+        assert_eq!(fetch(&TempDir::new().unwrap(), &offer(&[first], &bytes)).await.0, Fetched::Whole);
+    }
+}
+
+#[tokio::test]
+async fn a_download_that_does_not_get_on_names_the_host_the_share_that_came_and_the_cause() {
+    let bytes = artifact_bytes();
+    for (acts, expected) in [
+        (vec![Act::Status(404)], "from 127.0.0.1: the server answered 404"),
+        (
+            vec![Act::Cut(bytes.clone(), 297_000), Act::Cut(bytes.clone(), 0)],
+            "beyond 99 % from 127.0.0.1: the transfer broke",
+        ),
+        (vec![Act::Serve(vec![1; 10])], "from 127.0.0.1: the file has another size"),
+    ] {
+        let (folder, offer) = (TempDir::new().unwrap(), offer(&[&server(acts).await], &bytes));
+        let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
+        download.fetch(&mut http()).await;
+        let fault = download.fault().borrow().clone().unwrap();
+        assert!(fault.starts_with(expected), "{fault}");
+    }
 }
 
 /// Tests may run as root, who may read everything, so the test passes in the kernel's error.

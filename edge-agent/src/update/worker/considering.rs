@@ -1,6 +1,6 @@
 //! Decides whether an offer becomes the worker's job.
 
-use super::Worker;
+use super::{DownloadNotes, Worker};
 use crate::machine::UpdateEvent;
 use crate::update::consent::Consent;
 use crate::update::job::{Job, Source, Step};
@@ -57,6 +57,7 @@ impl Worker {
         self.journal.take(Job::new(bytes, source, plan))?;
         self.consent = Consent::default();
         self.not_before = None;
+        self.notes = DownloadNotes::default();
         self.shown.clear();
         self.show();
         self.tell(UpdateEvent::Taken { rollout: offer.rollout, firmware: offer.firmware });

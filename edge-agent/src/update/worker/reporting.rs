@@ -17,11 +17,15 @@ pub(super) struct Reporting {
 }
 
 impl Worker {
-    /// Only a cluster that sent a plan understands reports.
+    /// None for a job without a plan, because only a cluster that sent one understands reports.
+    pub(super) fn new_report(&self, result: u8, words: &str) -> Option<UpdateReport> {
+        let job = self.journal.kept().job.as_ref()?;
+        Some(UpdateReport::new(job.offer()?.rollout, job.plan.as_ref()?.attempt, result, words))
+    }
+
     pub(super) fn report(&mut self, result: u8, words: &str) -> Result<(), JournalError> {
-        let Some(job) = &self.journal.kept().job else { return Ok(()) };
-        let (Some(plan), Some(offer)) = (&job.plan, job.offer()) else { return Ok(()) };
-        let report = UpdateReport::new(offer.rollout, plan.attempt, result, words);
+        let Some(report) = self.new_report(result, words) else { return Ok(()) };
+        self.notes.stop_repeating();
         self.journal.report(Some(report))?;
         self.reporting = Reporting::default();
         self.say();
@@ -30,6 +34,7 @@ impl Worker {
 
     /// A verdict came, so the cluster is reachable.
     pub(super) fn report_again(&mut self) {
+        self.send_note();
         if self.journal.kept().said.report.is_none() {
             return;
         }
@@ -51,6 +56,10 @@ impl Worker {
         if self.journal.kept().job.is_none() {
             // The cluster knows the failure now, so if a verdict names the offer again, it offers another attempt.
             self.named = None;
+        }
+        // The stored report is then repeated, and acknowledged once more.
+        if self.notes.may_be_acknowledged() {
+            return Ok(());
         }
         self.journal.report(None)
     }

@@ -1,0 +1,119 @@
+//! The options of a connection to NATS, which the agent and `doctor` share. The password and the authorities are read
+//! again at each attempt.
+
+use super::bus::BusError;
+use super::config::NatsConfig;
+use super::gate_login::GateLogin;
+use crate::platform::authorities;
+use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::entropy::Entropy;
+use crate::platform::text_file::read_text;
+use async_nats::{Auth, AuthError, ConnectOptions};
+use events::text::is_blank;
+use rand_core::Rng;
+use rustls::ClientConfig;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use zeroize::Zeroizing;
+
+/// A server waits 2 s for a node's decision, and then refuses the login in the same words as a node does at once.
+const UNDECIDED_AFTER: Duration = Duration::from_millis(1_900);
+
+pub(crate) struct Connector {
+    nats: NatsConfig,
+    login: GateLogin,
+    tls: Option<ClientConfig>,
+}
+
+/// When the last login of one client was sent.
+#[derive(Clone, Default)]
+pub(crate) struct LoginSent(Arc<Mutex<Option<Instant>>>);
+
+impl LoginSent {
+    /// The time since the login; none if no login was sent since the last call.
+    pub fn take(&self) -> Option<Duration> {
+        Some(self.0.lock().ok()?.take()?.elapsed())
+    }
+}
+
+/// Whether a login that was refused after this time was refused because the server reaches no node.
+pub(crate) fn no_node_decided(waited: Option<Duration>) -> bool {
+    waited.is_some_and(|waited| waited >= UNDECIDED_AFTER)
+}
+
+impl Connector {
+    /// Fails if the password cannot be read now.
+    pub fn new(
+        nats: &NatsConfig,
+        clock: &CertificateClock,
+        login: &GateLogin,
+    ) -> Result<Arc<Self>, BusError> {
+        password(nats)?;
+        Ok(Arc::new(Connector { nats: nats.clone(), login: login.clone(), tls: tls_by(clock, nats) }))
+    }
+
+    pub fn options(self: &Arc<Self>, sent: &LoginSent) -> ConnectOptions {
+        let (connector, sent) = (self.clone(), sent.clone());
+        let log_in = move |nonce: Vec<u8>| {
+            if let Ok(mut sent) = sent.0.lock() {
+                *sent = Some(Instant::now());
+            }
+            std::future::ready(connector.auth(&nonce).map_err(AuthError::new))
+        };
+        let mut options = ConnectOptions::with_auth_callback(log_in)
+            .name("muster-agent")
+            // A server announces every address of its cluster's hosts, also those that terminals cannot reach.
+            .ignore_discovered_servers()
+            .reconnect_delay_callback(reconnect_delay)
+            // For each address of a name.
+            .connection_timeout(Duration::from_secs(10));
+        if let Some(file) = &self.nats.ca_file {
+            options = options.add_root_certificates(file.clone()).require_tls(true);
+        }
+        match &self.tls {
+            Some(tls) => options.tls_client_config(tls.clone()),
+            None => options,
+        }
+    }
+
+    fn auth(&self, nonce: &[u8]) -> Result<Auth, BusError> {
+        let Some(user) = &self.nats.user else { return Ok(self.login.auth(nonce)) };
+        let mut auth = Auth::new();
+        auth.username = Some(user.clone());
+        auth.password = password(&self.nats)?.map(|password| password.to_string());
+        Ok(auth)
+    }
+}
+
+/// TLS that checks certificates against the time that the agent knows. None if no server needs TLS.
+fn tls_by(clock: &CertificateClock, nats: &NatsConfig) -> Option<ClientConfig> {
+    if nats.ca_file.is_none() && !nats.url.as_slice().iter().any(|server| server.tls_required()) {
+        return None;
+    }
+    // The client reads them, too, and refuses this configuration if it cannot read one of them.
+    let errors = rustls_native_certs::load_native_certs().errors;
+    if !errors.is_empty() {
+        tracing::warn!(
+            ?errors,
+            "cannot read the system's certificates: checking servers against the system's clock"
+        );
+        return None;
+    }
+    authorities::client_config(nats.ca_file.as_deref(), clock).ok()
+}
+
+fn password(nats: &NatsConfig) -> Result<Option<Zeroizing<String>>, BusError> {
+    let Some(file) = &nats.password_file else { return Ok(nats.password.clone()) };
+    let unread = |source| BusError::Password { file: file.clone(), source };
+    let text = read_text(file).map_err(unread)?;
+    match text.trim_end_matches(is_blank) {
+        "" => Err(unread(std::io::Error::other("it is empty"))),
+        password => Ok(Some(Zeroizing::new(password.to_owned()))),
+    }
+}
+
+/// Full jitter: uniform below 250 ms doubled with each attempt, at most 30 s.
+fn reconnect_delay(attempt: usize) -> Duration {
+    let bound = (250_u64 << attempt.min(10)).min(30_000);
+    Duration::from_millis(Entropy.next_u64() % bound)
+}
