@@ -104,13 +104,20 @@ impl TokenDigest {
         TokenDigest(sha2::Sha256::digest(token.as_bytes()).into())
     }
 
-    /// Whether a text begins with a name for a digest, valid or not, as no token does.
+    /// Whether a text is meant as a digest, valid or not: it begins with a name for one. A token of several words may do
+    /// so too; it is a digest only if it has such a name and many hexadecimal digits.
     #[must_use]
     pub fn is_meant(text: &str) -> bool {
         let is_sign = |letter: char| !letter.is_ascii_alphanumeric();
+        let is_name = |word: &str| DIGEST_WORDS.iter().any(|known| word.eq_ignore_ascii_case(known));
+        if text.contains([' ', '\t']) {
+            let is_digits =
+                |word: &str| word.len() >= 16 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+            return text.split(is_sign).any(is_name) && text.split(is_sign).any(is_digits);
+        }
         let text = text.trim_start_matches(is_sign);
         let word = text.split(is_sign).next().unwrap_or_default();
-        word.len() < text.len() && DIGEST_WORDS.iter().any(|known| word.eq_ignore_ascii_case(known))
+        word.len() < text.len() && is_name(word)
     }
 
     /// Compares in constant time.

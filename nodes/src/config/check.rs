@@ -162,10 +162,10 @@ impl Checker<'_> {
         if TokenDigest::is_meant(token.expose()) {
             return token.expose().parse().map_err(|why: String| self.refuse("api.token_file", why));
         }
-        let fits = |byte: u8| byte.is_ascii_graphic();
+        let fits = |byte: u8| byte.is_ascii_graphic() || byte == b' ' || byte == b'\t';
         if token.expose().len() < TOKEN_LENGTH_MIN || !token.expose().bytes().all(fits) {
             let why = format!(
-                "expected one token of at least {TOKEN_LENGTH_MIN} visible ASCII characters, or its digest, and nothing else"
+                "expected one line with a token of at least {TOKEN_LENGTH_MIN} ASCII characters, or with its digest"
             );
             return Err(self.refuse("api.token_file", why));
         }

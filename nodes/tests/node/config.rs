@@ -130,6 +130,21 @@ fn a_node_that_is_no_member_is_refused() {
 }
 
 #[test]
+fn a_token_may_have_blanks_but_a_digest_among_words_is_no_token() {
+    let folder = Folder::new();
+    let write = |text: &str| std::fs::write(folder.0.path().join("token"), format!("{text}\n")).unwrap();
+    for token in ["our operators use  this long sentence", "hash the words of this long sentence"] {
+        write(token);
+        assert_eq!(folder.read(GOOD).unwrap().api.tokens[0].digest, TokenDigest::of(token));
+    }
+    let digest = TokenDigest::of("anything").to_string();
+    for copied in [format!("admin {digest}"), digest.replace(':', ": "), format!("{digest} # admin")] {
+        write(&copied);
+        assert_eq!(folder.refusal(GOOD).1, "api.token_file", "{copied}");
+    }
+}
+
+#[test]
 fn a_short_token_is_refused() {
     let folder = Folder::new();
     std::fs::write(folder.0.path().join("token"), "hunter2").unwrap();
