@@ -10,6 +10,7 @@
 //!                  vocabulary/ what happened: one file per family of events
 //!                  batch.rs    what one raft entry carries
 //!                  text.rs     what people and their programs saved, typed and pasted
+//!                  span.rs     spans of time, as people type and read them
 //!                  armored.rs  keys, certificates, manifests and offers in text files
 //!                  json.rs     JSON files, with errors for people
 //!                  case_number.rs  what a customer says on the telephone
@@ -34,6 +35,7 @@ pub mod log;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod secret;
+pub mod span;
 pub mod text;
 pub mod time;
 pub mod update;

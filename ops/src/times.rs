@@ -1,5 +1,5 @@
-//! Reads times and spans as people type them. Dates and clock times are read by `nodes::api::shapes::calendar`, as in
-//! requests.
+//! Reads times as people type them. Dates and clock times are read by `nodes::api::shapes::calendar`, and spans by
+//! [`events::span`], as in requests.
 //!
 //! ```text
 //!   2026-11-22T14:34:00Z       RFC 3339; also with a blank, without seconds, with an offset (+02:00)
@@ -12,15 +12,18 @@
 //!
 //! A time without an offset is UTC, like all printed times. Ambiguous dates (`11/12/2026`) are refused.
 
+use crate::output::say;
+use events::span::{self, SpanError};
 use events::text::{is_dash, trim};
 use events::time::Timestamp;
 use nodes::api::shapes::calendar::{self, Written};
-use std::time::Duration;
+
+pub use events::span::{Unit, in_words, read as lasting};
 
 pub const DAY_MILLIS: u64 = 86_400_000;
 /// The last moment that RFC 3339 can express.
 const LAST_MILLIS: u64 = 253_402_300_799_999;
-/// An end further away than this is probably a typing mistake, and needs a confirmation.
+/// An end further away than this is probably a typing mistake, and gets a warning.
 const PLAUSIBLE_YEARS: u64 = 100;
 
 /// The purpose of a time, which decides what a day and a span mean.
@@ -42,7 +45,7 @@ pub fn from_now(end: Timestamp, now: Timestamp) -> Option<String> {
     let left = match (seconds, minutes) {
         (0, _) => return None,
         (..120, _) => format!("{seconds}s"),
-        (_, ..120) => format!("{minutes}m"),
+        (_, ..120) => format!("{minutes}min"),
         (_, ..2_880) => format!("{}h {}m", minutes / 60, minutes % 60),
         _ => format!("{} days", minutes / 1_440),
     };
@@ -59,14 +62,8 @@ pub enum TimeError {
     Unknown(String),
     #[error("`{text}`: a date with the year last can be read in two ways; write {days}")]
     YearLast { text: String, days: String },
-    #[error(
-        "`{text}` is not a time span; expected a number of {unit}, or a span such as 90s, 15m, 2h, 3d or 1w"
-    )]
-    Span { text: String, unit: &'static str },
-    #[error("`{0}` is not a time span; expected a number with its unit, such as 90s, 15m, 2h, 3d or 1w")]
-    NoUnit(String),
-    #[error("that would end on {end}, {years} years from now; give --far-off if you want this")]
-    FarOff { end: String, years: u64 },
+    #[error(transparent)]
+    Span(#[from] SpanError),
     #[error("that would end after the year 9999")]
     OutOfRange,
     #[error("{0} has passed; give a time in the future")]
@@ -76,7 +73,7 @@ pub enum TimeError {
 /// Reads a time that a person typed at `now`.
 pub fn time(text: &str, now: Timestamp, sense: Sense) -> Result<Timestamp, TimeError> {
     let plain = plain(text);
-    if let Some(time) = read(&plain, now, sense) {
+    if let Some(time) = relative(&plain, now, sense)?.or_else(|| read(&plain, now, sense)) {
         return Ok(time);
     }
     let text: String = trim(text).chars().take(40).collect();
@@ -114,7 +111,7 @@ fn read(text: &str, now: Timestamp, sense: Sense) -> Option<Timestamp> {
         "yesterday" => today.checked_sub(DAY_MILLIS)?,
         "today" => today,
         "tomorrow" => today + DAY_MILLIS,
-        _ => return relative(text, now, sense).or_else(|| calendar(text, sense)),
+        _ => return calendar(text, sense),
     };
     match clock.is_empty() {
         true => Some(whole_day(day, sense)),
@@ -132,24 +129,31 @@ fn whole_day(begin: u64, sense: Sense) -> Timestamp {
     })
 }
 
-fn relative(text: &str, now: Timestamp, sense: Sense) -> Option<Timestamp> {
+/// A time before or after now. None if the text is no span.
+fn relative(text: &str, now: Timestamp, sense: Sense) -> Result<Option<Timestamp>, SpanError> {
     let ago = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"));
-    let ahead = text.strip_prefix('+').or_else(|| text.strip_prefix("in "));
+    let ahead = text
+        .strip_prefix('+')
+        .or_else(|| text.strip_prefix("in "))
+        .or_else(|| text.strip_suffix(" from now"));
     let (words, is_ahead) = match (ago, ahead) {
         (Some(words), _) => (words, false),
         (None, Some(words)) => (words, true),
         (None, None) => (text, sense == Sense::End),
     };
-    let millis = u64::try_from(duration(words)?.as_millis()).ok()?;
+    let span = match if sense == Sense::End && is_ahead { span::read_term(words) } else { span::read(words) }
+    {
+        Ok(span) => span,
+        // `20261122 1434Z` looks like two numbers with one unit.
+        Err(ambiguous @ SpanError::Ambiguous { .. }) if calendar::read(text).is_none() => {
+            return Err(ambiguous);
+        }
+        Err(_) => return Ok(None),
+    };
+    let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let moved =
         if is_ahead { now.as_millis().checked_add(millis) } else { now.as_millis().checked_sub(millis) };
-    moved.map(Timestamp::from_millis)
-}
-
-/// `2h`, `1h30m`, `3 days`; not a bare number. A capital `M` means a month. Other units may be capitals or not.
-fn duration(text: &str) -> Option<Duration> {
-    let text = if text.contains('M') { text.to_owned() } else { text.to_ascii_lowercase() };
-    humantime::parse_duration(&text).ok().filter(|_| text.ends_with(|c: char| c.is_ascii_alphabetic()))
+    Ok(moved.map(Timestamp::from_millis))
 }
 
 /// `14:34` or `14:34:05`, in milliseconds since midnight.
@@ -173,60 +177,24 @@ pub fn end(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeE
     }
 }
 
-/// Refuses an end a hundred years away or more, unless `far_off` confirms it.
+/// Refuses an end after the year 9999. Warns of one that is a hundred years away or more, unless `far_off` confirms it.
 pub fn plausible(end: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
     if end.as_millis() > LAST_MILLIS {
         return Err(TimeError::OutOfRange);
     }
     let years = end.millis_since(now) / (365 * DAY_MILLIS + DAY_MILLIS / 4);
     if years >= PLAUSIBLE_YEARS && !far_off {
-        return Err(TimeError::FarOff { end: end.to_string()[..10].to_owned(), years });
+        // A command may check one end several times.
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        let day = &end.to_string()[..10];
+        WARNED.call_once(|| say(&format!("muster: warning: this ends on {day}, {years} years from now")));
     }
     Ok(end)
 }
 
-/// The unit of a number without one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
-    Seconds,
-    Hours,
-    Days,
-}
-
-impl Unit {
-    const fn seconds(self) -> u64 {
-        match self {
-            Unit::Seconds => 1,
-            Unit::Hours => 3_600,
-            Unit::Days => 86_400,
-        }
-    }
-
-    const fn name(self) -> &'static str {
-        match self {
-            Unit::Seconds => "seconds",
-            Unit::Hours => "hours",
-            Unit::Days => "days",
-        }
-    }
-}
-
 /// A span in seconds: a number in `unit`, or a span with its own units, such as `90s`, `2h` or `3d`.
-pub fn span(text: &str, unit: Unit) -> Result<u64, TimeError> {
-    let plain = trim(text);
-    let number = plain.parse::<u64>().ok().filter(|_| plain.bytes().all(|byte| byte.is_ascii_digit()));
-    let seconds = match number {
-        Some(number) => number.checked_mul(unit.seconds()),
-        None => duration(plain).map(|span| span.as_secs()),
-    };
-    let quoted = || plain.chars().take(40).collect();
-    seconds.ok_or_else(|| TimeError::Span { text: quoted(), unit: unit.name() })
-}
-
-/// A span with its own unit, for a flag whose numbers have no usual one.
-pub fn lasting(text: &str) -> Result<Duration, TimeError> {
-    let plain = trim(text);
-    duration(plain).ok_or_else(|| TimeError::NoUnit(plain.chars().take(40).collect()))
+pub fn span(text: &str, unit: Unit) -> Result<u64, SpanError> {
+    span::count(text, unit, Unit::Seconds)
 }
 
 #[cfg(test)]
@@ -244,7 +212,7 @@ mod tests {
     fn people_read_how_long_something_still_lasts() {
         let read = |seconds: u64| from_now(NOW.plus_millis(seconds * 1_000), NOW);
         let said = [90, 540, 86_399, 259_200].map(|seconds| read(seconds).unwrap());
-        assert_eq!(said, ["90s", "9m", "23h 59m", "3 days"].map(|left| format!("{left} from now")));
+        assert_eq!(said, ["90s", "9min", "23h 59m", "3 days"].map(|left| format!("{left} from now")));
         assert_eq!(read(0), None);
     }
 
@@ -272,6 +240,8 @@ mod tests {
             ("-2h", "2026-11-22T17:03:23.042Z"),
             ("2h ago", "2026-11-22T17:03:23.042Z"),
             ("-1h30m", "2026-11-22T17:33:23.042Z"),
+            ("20261122 1434Z", "2026-11-22T14:34:00.000Z"),
+            ("2h 10m from now", "2026-11-22T21:13:23.042Z"),
             ("in 3 days", "2026-11-25T19:03:23.042Z"),
         ] {
             for sense in [Sense::Since, Sense::Until, Sense::End] {
@@ -346,11 +316,9 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_nobody_lives_to_see_is_taken_only_if_it_is_meant() {
+    fn an_end_is_in_the_future_and_before_the_year_10000() {
         assert_eq!(end("2099-12-31", NOW, false).unwrap().to_string(), "2099-12-31T23:59:59.000Z");
-        let refused = end("9999-12-31", NOW, false).unwrap_err().to_string();
-        assert!(refused.contains("9999-12-31") && refused.contains("--far-off"), "{refused}");
-        assert!(end("9999-12-31", NOW, true).is_ok());
+        assert_eq!(end("9999-12-31", NOW, false).unwrap().to_string(), "9999-12-31T23:59:59.000Z");
         assert_eq!(end("9999999d", NOW, true), Err(TimeError::OutOfRange));
         for passed in ["yesterday", "now", "0d", "-1h", "2026-11-21"] {
             assert!(end(passed, NOW, true).unwrap_err().to_string().contains("has passed"), "{passed}");
@@ -359,15 +327,10 @@ mod tests {
     }
 
     #[test]
-    fn a_span_is_a_number_of_the_flags_unit_or_has_its_own() {
-        assert_eq!(span("90", Unit::Days), Ok(90 * 86_400));
-        assert_eq!(span(" 2h ", Unit::Days), Ok(7_200));
-        assert_eq!(span("1w", Unit::Seconds), Ok(7 * 86_400));
-        assert!(span("soon", Unit::Hours).unwrap_err().to_string().contains("a number of hours"));
-        for wrong in ["", "-1", "1.5", "99999999999999999999"] {
-            assert!(span(wrong, Unit::Days).is_err(), "{wrong}");
+    fn a_time_that_may_be_minutes_or_months_away_is_refused() {
+        assert_eq!(read_as(Sense::Since, "3m"), "2026-11-22T19:00:23.042Z");
+        for (text, sense) in [("3M", Sense::Since), ("3M ago", Sense::Until), ("12m", Sense::End)] {
+            assert!(time(text, NOW, sense).unwrap_err().to_string().contains("is ambiguous"), "{text}");
         }
-        assert_eq!(lasting(" 8H\r"), Ok(Duration::from_secs(8 * 3_600)));
-        assert!(lasting("30").unwrap_err().to_string().contains("with its unit"));
     }
 }

@@ -4,10 +4,12 @@
 
 mod misspelled;
 
+use crate::names::{base_letters, letters};
 use crate::projector::Projector;
 use events::ids::{DeviceId, LicenseId, Slot};
 use misspelled::Misspelled;
 use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 /// Fewer letters of a device's id match too many devices.
 const ID_LETTERS_MIN: usize = 4;
@@ -17,8 +19,12 @@ const ID_LETTERS: usize = 26;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sought {
     plain: String,
+    /// The same without accents.
+    base: String,
     /// Devices whose ids begin so.
     devices: Option<RangeInclusive<DeviceId>>,
+    /// Licenses whose ids begin so, if the words have their prefix.
+    licenses: Option<RangeInclusive<LicenseId>>,
 }
 
 /// An item whose id begins with the words, or whose name contains them.
@@ -35,9 +41,12 @@ impl Sought {
     /// None if there is no letter or digit in `words`.
     #[must_use]
     pub fn new(words: &str) -> Option<Self> {
-        let mut text = String::new();
-        plain(words, &mut text);
-        (!text.is_empty()).then(|| Sought { devices: devices_that_begin(words.trim()), plain: text })
+        let (mut plain, mut base, words) = (String::new(), String::new(), words.trim());
+        letters(words, &mut plain);
+        base_letters(words, &mut base);
+        let licenses =
+            after(LicenseId::PREFIX, words).and_then(|rest| ids_that_begin(LicenseId::PREFIX, rest));
+        (!plain.is_empty()).then(|| Sought { plain, base, devices: devices_that_begin(words), licenses })
     }
 
     /// Whether a name contains the words; `Some(true)` if they equal it.
@@ -47,21 +56,22 @@ impl Sought {
     }
 
     fn is_in_with(&self, name: &str, room: &mut String) -> Option<bool> {
-        plain(name, room);
+        letters(name, room);
         room.contains(&self.plain).then(|| *room == self.plain)
     }
 }
 
-fn plain(text: &str, into: &mut String) {
-    into.clear();
-    into.extend(text.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase));
+fn after<'a>(prefix: &str, words: &'a str) -> Option<&'a str> {
+    let (start, rest) = words.split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then_some(rest)
+}
+
+fn devices_that_begin(words: &str) -> Option<RangeInclusive<DeviceId>> {
+    ids_that_begin(DeviceId::PREFIX, after(DeviceId::PREFIX, words).unwrap_or(words))
 }
 
 /// Ids sort like their texts, so that ids with a common beginning form a range.
-fn devices_that_begin(words: &str) -> Option<RangeInclusive<DeviceId>> {
-    let prefix = DeviceId::PREFIX;
-    let has_prefix = words.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
-    let letters = if has_prefix { &words[prefix.len()..] } else { words };
+fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclusive<T>> {
     if !(ID_LETTERS_MIN..=ID_LETTERS).contains(&letters.len()) || !letters.is_ascii() {
         return None;
     }
@@ -105,10 +115,20 @@ impl Projector {
         from: Slot,
         count: u32,
     ) -> Option<Vec<(u8, Hit<Slot>)>> {
-        let (mut misspelled, mut room) = (Misspelled::new(&sought.plain), String::new());
+        let (mut misspelled, mut room) = (Misspelled::new(&sought.base), String::new());
         among((from, count), self.state.records.len(), |slot| {
-            plain(self.state.labels.get(slot)?, &mut room);
+            base_letters(self.state.labels.get(slot)?, &mut room);
             Some((misspelled.errors_in(&room)?, Hit { what: slot, by_id: false, whole: false }))
+        })
+    }
+
+    /// The licenses among `count` from `from` on whose ids begin with the words; none if there are no more to look at.
+    #[must_use]
+    pub fn licenses_like(&self, sought: &Sought, from: u32, count: u32) -> Option<Vec<Hit<LicenseId>>> {
+        let licenses = sought.licenses.as_ref()?;
+        among((from, count), self.state.licenses.len(), |at| {
+            let what = self.state.id_of_license(at).filter(|id| licenses.contains(id))?;
+            Some(Hit { what, by_id: true, whole: licenses.start() == licenses.end() })
         })
     }
 
@@ -131,9 +151,9 @@ impl Projector {
         from: u32,
         count: u32,
     ) -> Option<Vec<(u8, Hit<LicenseId>)>> {
-        let (mut misspelled, mut room) = (Misspelled::new(&sought.plain), String::new());
+        let (mut misspelled, mut room) = (Misspelled::new(&sought.base), String::new());
         among((from, count), self.state.references.len(), |at| {
-            plain(self.state.references.get(at)?, &mut room);
+            base_letters(self.state.references.get(at)?, &mut room);
             let errors = misspelled.errors_in(&room)?;
             Some((errors, Hit { what: self.license_of_code(at)?, by_id: false, whole: false }))
         })
@@ -162,6 +182,8 @@ mod tests {
         assert_eq!(sought("sn 0070-11").is_in("SN-007011"), Some(true));
         assert_eq!(sought("7011").is_in("SN-007011"), Some(false));
         assert_eq!(sought("ÄRGER").is_in("ärger 12"), Some(false));
+        assert_eq!(sought("Bu\u{308}ro Su\u{308}d").is_in("BÜRO SÜD"), Some(true));
+        assert_eq!(sought("Büro").is_in("Bu\u{308}ro Su\u{308}d"), Some(false));
         assert_eq!(sought("7012").is_in("SN-007011"), None);
         assert_eq!(Sought::new(" -- "), None);
     }

@@ -29,6 +29,7 @@ pub mod find;
 mod frozen;
 pub mod invariants;
 pub mod judgement;
+pub mod names;
 mod near;
 pub mod outcome;
 mod parallel;

@@ -1,5 +1,6 @@
 //! Finds the word that somebody meant: the allowed one that differs from a misspelled word by a few letters.
 
+use crate::names::base_letters;
 use crate::typing_errors::Typed;
 
 /// Letters of a longer word, of which one in so many may differ.
@@ -10,11 +11,11 @@ const CHARS_MAX: usize = 64;
 /// The allowed word that is nearest, if one is near.
 #[must_use]
 pub(crate) fn near<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let mut word = Typed::new(letters(word));
+    let mut word = Typed::new(letters(word).chars());
     if word.len() == 0 || word.len() > CHARS_MAX {
         return None;
     }
-    let with_errors = |other: &'a str| (word.errors(letters(other)), other);
+    let with_errors = |other: &'a str| (word.errors(letters(other).chars()), other);
     let (least, nearest) = allowed.into_iter().map(with_errors).min_by_key(|(errors, _)| *errors)?;
     (usize::from(least) <= word.len().div_ceil(LETTERS_FOR_ONE)).then_some(nearest)
 }
@@ -25,9 +26,11 @@ pub(crate) fn hint<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -
     near(word, allowed).map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"))
 }
 
-/// Without what people mix up: capitals, and the signs between two words.
-fn letters(word: &str) -> impl Iterator<Item = char> {
-    word.chars().filter(|char| char.is_alphanumeric()).flat_map(char::to_lowercase)
+/// Without what people mix up: capitals, accents, and the signs between two words.
+fn letters(word: &str) -> String {
+    let mut letters = String::new();
+    base_letters(word, &mut letters);
+    letters
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! the line, what was written there, and what is allowed.
 
 use crate::near;
+use events::span::{self, SpanError};
 use std::borrow::Cow;
 use std::ops::{Range, RangeInclusive};
 use toml::Spanned;
@@ -147,9 +148,16 @@ fn in_order<'b, 'i>(table: &'b DeTable<'i>) -> Vec<(&'b Name<'i>, &'b Item<'i>)>
 /// Refuses parts of a text.
 pub(crate) struct Reader<'a> {
     text: &'a str,
+    /// The text is in a log, and keeps the meaning that it had.
+    is_adopted: bool,
 }
 
 impl<'a> Reader<'a> {
+    /// The same reader, which takes ambiguous spans if the text is in a log already.
+    pub(crate) fn adopted(&self, is_adopted: bool) -> Self {
+        Reader { is_adopted, ..*self }
+    }
+
     /// Reads every rule of a text, in the order in which they were written.
     pub(crate) fn rules<T>(
         text: &'a str,
@@ -159,7 +167,7 @@ impl<'a> Reader<'a> {
         let document = DeTable::parse(text).map_err(|error| {
             RuleError::of_syntax(text, &error, &format!("; a {noun} begins with [{noun}.NAME]"))
         })?;
-        let (reader, mut rules, mut mistakes) = (Reader { text }, Vec::new(), Vec::new());
+        let (reader, mut rules, mut mistakes) = (Reader { text, is_adopted: false }, Vec::new(), Vec::new());
         for (key, value) in in_order(document.get_ref()) {
             if mistakes.len() >= MISTAKES_MAX {
                 break;
@@ -193,7 +201,8 @@ impl<'a> Reader<'a> {
         let document = DeTable::parse(text).map_err(|error| {
             RuleError::of_syntax(text, &error, &format!("; each {noun} begins with [[{noun}]]"))
         })?;
-        let (reader, mut all, mut mistakes) = (Reader { text }, Vec::new(), Mistakes::default());
+        let (reader, mut all, mut mistakes) =
+            (Reader { text, is_adopted: false }, Vec::new(), Mistakes::default());
         for (key, value) in in_order(document.get_ref()) {
             let Some(items) = value.get_ref().as_array().filter(|_| key.get_ref() == noun) else {
                 let what =
@@ -295,7 +304,8 @@ impl<'a> Reader<'a> {
         find(text).map_or_else(refused, Ok)
     }
 
-    /// A time in milliseconds, written as `15m`, `24h` or `1h 30m`.
+    /// A time in milliseconds, written as `15m`, `24h` or `1h 30m`. Every version must read the same from a text in a log, so
+    /// this takes no new spellings, as those of [`span`].
     pub(crate) fn time(
         &self,
         item: &Item<'_>,
@@ -308,6 +318,11 @@ impl<'a> Reader<'a> {
         let is_number = !text.is_empty() && text.chars().all(|char| char.is_ascii_digit());
         // `M` is a month to the parser, and a minute to most people.
         let is_month = text.ends_with('M');
+        if let (false, Err(ambiguous @ SpanError::Ambiguous { .. })) =
+            (self.is_adopted || is_month, span::read(&text))
+        {
+            return self.refuse(&item.span(), format!("`{key}`: {ambiguous}"));
+        }
         let millis = humantime::parse_duration(&text).map(|time| u64::try_from(time.as_millis()));
         match millis {
             Ok(Ok(millis)) if value.is_str() && !is_month && allowed.contains(&millis) => Ok(millis),

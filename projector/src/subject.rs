@@ -6,6 +6,11 @@ use events::ids::{DeviceId, IdError};
 use std::str::FromStr;
 
 impl FlagSubject {
+    /// Reads what a person typed, in any case. The fold and rules take only the exact spelling.
+    pub fn typed(text: &str) -> Result<Self, String> {
+        text.parse().or_else(|wrong| crate::names::key(text).parse().map_err(|_| wrong))
+    }
+
     /// Its kind: `device`, `source`, ……
     #[must_use]
     pub const fn what(&self) -> &'static str {

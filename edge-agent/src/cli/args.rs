@@ -3,6 +3,7 @@
 use crate::license::wire::Nonce;
 use clap::{Parser, Subcommand};
 use events::ids::AppName;
+use events::span::{self, Unit};
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
@@ -99,9 +100,16 @@ pub struct ActivateArgs {
     /// A file that holds the code.
     #[arg(long)]
     pub code_file: Option<PathBuf>,
-    /// Seconds to wait for the cluster's sealed answer.
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// How long to wait for the cluster's sealed answer: seconds, or a span such as 2min.
+    #[arg(long, default_value_t = 60, value_parser = timeout)]
     pub timeout: u64,
+}
+
+fn timeout(text: &str) -> Result<u64, String> {
+    match span::count(text, Unit::Seconds, Unit::Seconds).map_err(|why| why.to_string())? {
+        seconds @ 1..=86_400 => Ok(seconds),
+        _ => Err("expected 1 second to 1 day".to_owned()),
+    }
 }
 
 impl ActivateArgs {

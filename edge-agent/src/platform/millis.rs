@@ -1,11 +1,10 @@
 //! A time in the configuration.
 
-use serde::Deserialize;
+use serde::de::{Deserialize, Deserializer, Error as _};
 use std::time::Duration;
 
-/// Milliseconds, from one to thirty days.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "u64")]
+/// Milliseconds, from one to thirty days. A file has a number of them, or a span such as `"5s"`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Millis(u64);
 
 impl Millis {
@@ -22,6 +21,13 @@ impl Millis {
     #[must_use]
     pub const fn as_duration(self) -> Duration {
         Duration::from_millis(self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Millis {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let millis: u64 = events::span::millis(from)?;
+        millis.try_into().map_err(D::Error::custom)
     }
 }
 

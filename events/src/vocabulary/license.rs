@@ -1,6 +1,7 @@
 //! Activation codes, the plan that a code grants, and later changes of the license.
 
 use crate::ids::{CodeBatchId, CodeDigest, DeviceId, LicenseId};
+use crate::span;
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -21,8 +22,10 @@ pub struct Plan {
     pub name: String,
     pub entitlements: Vec<String>,
     /// Term in seconds from activation; 0 is without end.
+    #[serde(deserialize_with = "span::term_seconds")]
     pub term_seconds: u64,
     /// A license token lives this long, in seconds (protocol.md rule 20).
+    #[serde(deserialize_with = "span::seconds")]
     pub lease_seconds: u32,
 }
 

@@ -2,6 +2,7 @@
 //! heartbeats contain the firmware version and the failure.
 
 use crate::ids::RolloutId;
+use crate::span;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// A signed offer goes out, phase by phase. The node that proposes it checked its signature.
@@ -41,6 +42,7 @@ pub struct RolloutPhase {
     /// The share of the terminals in scope, earlier phases included; at least 1.
     pub permille: u16,
     /// It lasts at least this long.
+    #[serde(deserialize_with = "span::seconds")]
     pub seconds: u32,
 }
 

@@ -5,7 +5,8 @@ use super::cursor::PageAsk;
 use super::extract::{Asked, Id, Write};
 use super::people::refuse_unless_known;
 use super::refusal::Refused;
-use super::shapes::{BanPage, BanQuery, BanSource, Done, Refusal, UnbanSource};
+use super::shapes::{BanDone, BanPage, BanQuery, BanSource, Done, Refusal, UnbanSource};
+use super::unknown_names::{self, of_empty_page};
 use super::write::{commit, signed};
 use axum::Json;
 use axum::extract::State;
@@ -13,7 +14,8 @@ use events::ids::SourceId;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::{SourceBanned, SourceUnbanned};
-use projector::view::BanView;
+use projector::view::{BanView, FlagSubject};
+use projector::{Projector, names};
 
 /// The level of state with which members know bans.
 const LEVEL_THAT_KNOWS_BANS: u16 = 10;
@@ -27,18 +29,41 @@ pub(super) async fn ban(
     State(state): State<ApiState>,
     Id(source): Id<SourceId>,
     Write { body: ban, caller, key, .. }: Write<BanSource>,
-) -> Result<Json<Done>, Refused> {
+) -> Result<Json<BanDone>, Refused> {
     refuse_unless_known(
         &state,
         LEVEL_THAT_KNOWS_BANS,
         "to ban a source with a static user, remove that user from the NATS servers",
     )?;
-    check(&source)?;
+    check(&state, &source)?;
     let (name, reason) = signed(&caller, Some(ban.by), ban.reason)?;
     let until = ban.for_seconds.map_or(Timestamp::ZERO, |seconds| {
         state.deps.projector.read(|fold| fold.stamp()).plus_millis(seconds.saturating_mul(1_000))
     });
-    commit(&state, key, SourceBanned { source, until, cause: Cause::Operator { name, reason } }.into()).await
+    let warning = state.deps.projector.read(|fold| doubt(&state, fold, &source));
+    let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };
+    let Json(Done { index, duplicate }) = commit(&state, key, banned.into()).await?;
+    Ok(Json(BanDone { index, duplicate, warning }))
+}
+
+/// Why a ban may stop nobody. It is stored all the same, since a source may be banned before its first message.
+fn doubt(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<String> {
+    let Some(unknown) = fold.unknown_source(source) else {
+        let device = FlagSubject::Source(source.clone()).device()?;
+        let used = fold.device(fold.slot_of(&device)?)?.source()?;
+        return (!used.is_gate() && used.at_gate().is_none()).then(|| {
+            format!(
+                "{device} connects through the source {used} and not through the gate, so this ban does not stop it; \
+                 `muster device restrict` does"
+            )
+        });
+    };
+    let region =
+        source.region().filter(|_| source.at_gate().is_none()).and_then(|region| region.parse().ok());
+    Some(match region.and_then(|region| unknown_names::region(state, fold, &region)) {
+        Some(no_region) => format!("{unknown}, and this ban cannot work: {no_region}"),
+        None => format!("{unknown}, so this ban stops nobody who was heard so far"),
+    })
 }
 
 /// Ends the ban of a source.
@@ -49,11 +74,18 @@ pub(super) async fn unban(
     State(state): State<ApiState>,
     Id(source): Id<SourceId>,
     Write { body: unban, caller, key, .. }: Write<UnbanSource>,
-) -> Result<Json<Done>, Refused> {
+) -> Result<Json<BanDone>, Refused> {
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_BANS, "nobody is banned yet")?;
-    check(&source)?;
+    check(&state, &source)?;
     let (by, reason) = signed(&caller, Some(unban.by), unban.reason)?;
-    commit(&state, key, SourceUnbanned { source, by, reason }.into()).await
+    let warning = state.deps.projector.read(|fold| {
+        let banned = fold.bans().map(|ban| ban.source.as_str());
+        names::unknown("banned source", source.as_str(), banned)
+            .filter(|_| fold.unknown_source(&source).is_some())
+    });
+    let Json(Done { index, duplicate }) =
+        commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
+    Ok(Json(BanDone { index, duplicate, warning: warning.filter(|_| duplicate) }))
 }
 
 /// The sources that are banned.
@@ -76,18 +108,27 @@ pub(super) async fn list(
     let end = bans.get(ask.limit).map(|beyond| beyond.index.max(first + 1));
     bans.retain(|ban| end.is_none_or(|end| ban.index < end));
     let next = end.map(|end| ask.next(end));
-    Ok(Json(BanPage { bans, next }))
+    let warning = of_empty_page(&state, (&bans, &query.after), |fold| {
+        [source.as_ref().and_then(|source| fold.unknown_source(source))]
+    });
+    Ok(Json(BanPage { bans, next, warning }))
 }
 
 /// Refuses, with a reason, what the fold would refuse without one.
-fn check(source: &SourceId) -> Result<(), Refused> {
+fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
     if source.is_gate() {
         return Err(Refused::malformed(format!(
             "`{source}` is every terminal that came through the gate; ban `gate.<device>`"
         )));
     }
     if source.at_gate().is_none() && !source.as_str().contains('.') {
-        return Err(Refused::malformed(format!("`{source}` has no region; expected <region>.<source>")));
+        let known = |fold: &Projector| {
+            fold.sources().map(|known| known.source).find(|known| known.is_meant_by(source))
+        };
+        let meant = names::did_you_mean(state.deps.projector.read(known).as_ref().map(SourceId::as_str));
+        return Err(Refused::malformed(format!(
+            "`{source}` has no region; expected <region>.<source>{meant}"
+        )));
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use super::refusal::Refused;
 use super::shapes::{
     AnswerAsk, CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, Refusal,
 };
+use super::unknown_names::{self, of_empty_page};
 use super::write::{commit, done, propose_each, signed};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
@@ -50,7 +51,8 @@ pub(super) async fn list(
             from_end(&ask, count, |at| theirs.get(at as usize).filter(|case| is_wanted(case)).cloned())
         }
     });
-    Ok(Json(CasePage { cases, next }))
+    let warning = of_empty_page(&state, (&cases, &query.after), |fold| [unknown_names::device(fold, device)]);
+    Ok(Json(CasePage { cases, next, warning }))
 }
 
 /// One case, by the number that the terminal shows.

@@ -10,6 +10,7 @@ use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
 use events::vocabulary::WriteKeyed;
+use projector::names;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -157,11 +158,12 @@ where
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
         let text = Path::<String>::from_request_parts(parts, state).await;
         let Path(text) = text.map_err(|e| Refused::malformed(format!("path: {e}")))?;
-        text.parse().map(Id).map_err(|e: T::Err| Refused::malformed(format!("path: {e}")))
+        let id = text.parse().or_else(|e: T::Err| names::key(&text).parse().map_err(|_| e));
+        id.map(Id).map_err(|e| Refused::malformed(format!("path: {e}")))
     }
 }
 
-/// The query, parsed into one type.
+/// The query, parsed into one type. Ids, names and states may have capitals.
 pub(super) struct Asked<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
@@ -170,9 +172,18 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
         let query: Result<Query<T>, QueryRejection> = Query::from_request_parts(parts, state).await;
         query
+            .or_else(|e| in_lower_case(parts).ok_or(e))
             .map(|Query(query)| Asked(query))
             .map_err(|e| Refused::malformed(format!("query: {}", plain(&e.body_text()))))
     }
+}
+
+/// A cursor stays as it is.
+fn in_lower_case<T: DeserializeOwned>(parts: &Parts) -> Option<Query<T>> {
+    let lower =
+        |pair: &str| if pair.starts_with("after=") { pair.to_owned() } else { pair.to_ascii_lowercase() };
+    let pairs: Vec<_> = parts.uri.query()?.split('&').map(lower).collect();
+    Query::try_from_uri(&format!("/?{}", pairs.join("&")).parse().ok()?).ok()
 }
 
 /// The name of the parameter and what is wrong with it, in the words of this API.

@@ -6,6 +6,7 @@ use super::extract::{Asked, Write};
 use super::people::refuse_unless_known;
 use super::refusal::Refused;
 use super::shapes::{AnsweredHeld, DropHeld, HeldPage, HeldQuery, Refusal, RefusedHeld, ReleaseHeld};
+use super::unknown_names::of_empty_page;
 use super::write::{done, propose_each, signed, words};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
@@ -13,6 +14,7 @@ use axum::extract::State;
 use events::ids::FlagId;
 use events::vocabulary::{Event, HeldStepAllowed, HeldStepDropped, WriteKeyed};
 use projector::HeldStep;
+use projector::names::{self, same};
 use std::collections::BTreeSet;
 
 /// The most findings that one request may answer.
@@ -29,17 +31,25 @@ pub(super) async fn list(
     let name = format!("held {policy:?} {kind:?} {scenario:?}");
     let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
     let is_wanted = |held: &HeldStep| {
-        policy.as_ref().is_none_or(|policy| held.policy == *policy)
+        policy.as_ref().is_none_or(|policy| same(&held.policy, policy))
             && kind.is_none_or(|kind| held.kind == kind)
-            && (scenario.is_none() || held.scenario == *scenario)
+            && scenario
+                .as_ref()
+                .is_none_or(|wanted| held.scenario.as_ref().is_some_and(|own| same(own, wanted)))
     };
     let mut held = state.deps.projector.read(|fold| fold.held_steps());
     held.retain(|(_, held)| is_wanted(held));
     let count = u32::try_from(held.len()).unwrap_or(u32::MAX);
     let mut rest = held.into_iter().filter(|(flag, _)| u64::from(*flag) >= ask.from);
-    let steps = rest.by_ref().take(ask.limit).map(|(_, held)| held).collect();
+    let steps: Vec<_> = rest.by_ref().take(ask.limit).map(|(_, held)| held).collect();
     let next = rest.next().map(|(flag, _)| ask.next(u64::from(flag)));
-    Ok(Json(HeldPage { count, steps, next }))
+    let warning = of_empty_page(&state, (&steps, &query.after), |fold| {
+        [
+            policy.as_ref().and_then(|policy| fold.unknown_policy(policy)),
+            scenario.as_ref().and_then(|scenario| fold.unknown_scenario(scenario)),
+        ]
+    });
+    Ok(Json(HeldPage { count, steps, next, warning }))
 }
 
 /// Lets automation take the steps for these findings now. They do not count for the breaker, which goes on to hold the others.
@@ -51,7 +61,7 @@ pub(super) async fn release(
     Write { body, caller, key, .. }: Write<ReleaseHeld>,
 ) -> Result<Json<AnsweredHeld>, Refused> {
     let ReleaseHeld { flags, policy, by, reason } = body;
-    let policy = policy.map(|policy| words("policy", policy)).transpose()?;
+    let policy = policy.map(|policy| words("policy", names::key(&policy))).transpose()?;
     let (by, reason) = signed(&caller, Some(by), reason)?;
     let allowed = |flag| {
         let (policy, by, reason) = (policy.clone(), by.clone(), reason.clone());

@@ -53,6 +53,7 @@ mod shares;
 mod standings;
 mod status;
 mod steering;
+mod unknown_names;
 mod unread;
 mod updates;
 mod whole_story;

@@ -9,10 +9,12 @@ use super::shapes::{
     CodePage, Cursor, DeviceDetail, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicensePage, LicenseQuery,
     LotPage, OperationPage, OperationQuery, PageQuery, Refusal, SourcePage, Story,
 };
+use super::unknown_names::{self, of_empty_page};
 use axum::Json;
 use axum::extract::State;
 use events::ids::{DeviceId, LotId, Slot};
 use events::time::Timestamp;
+use projector::names::same;
 use projector::view::{Charts, FlagSubject, FlagView, LicenseView, OperationView, StationView};
 use projector::{DeviceView, Projector};
 
@@ -45,7 +47,14 @@ pub(super) async fn devices(
         page(ask, all.map(|device| wanted(fold, &query, &device).then(|| device.summary())))
     };
     let (devices, next) = in_parts(&state, ask, part).await;
-    Ok(Json(DevicePage { devices, next }))
+    let warning = of_empty_page(&state, (&devices, &query.after), |fold| {
+        [
+            lot.and_then(|lot| fold.unknown_name(&FlagSubject::Lot(lot))),
+            source.as_ref().and_then(|source| fold.unknown_source(source)),
+            region.as_ref().and_then(|region| unknown_names::region(&state, fold, region)),
+        ]
+    });
+    Ok(Json(DevicePage { devices, next, warning }))
 }
 
 /// Fills a page from several reads of the fold, each of which gives a [`page`].
@@ -139,7 +148,7 @@ pub(super) async fn flags(State(state): State<ApiState>, Asked(query): Asked<Fla
     };
     let is_by = |flag: &FlagView| {
         let found = flag.found.as_ref();
-        scenario.as_ref().is_none_or(|wanted| found.is_some_and(|found| found.scenario == *wanted))
+        scenario.as_ref().is_none_or(|wanted| found.is_some_and(|found| same(&found.scenario, wanted)))
     };
     let is_wanted = |flag: &FlagView| {
         let (index, at) = flag.last_changed();
@@ -150,11 +159,19 @@ pub(super) async fn flags(State(state): State<ApiState>, Asked(query): Asked<Fla
             && is_by(flag)
             && is_on(&flag.subject)
     };
-    Ok(Json(state.deps.projector.read(|fold| {
+    let page = state.deps.projector.read(|fold| {
         let (flags, next) = page_from_end(&ask, fold.flag_count(), |at| fold.flag_numbered(at), is_wanted);
         let right = flags.iter().filter_map(|flag| Some((flag.id, fold.is_right(flag)?))).collect();
-        FlagPage { flags, right, through: Some(fold.applied()), next }
-    })))
+        FlagPage { flags, right, through: Some(fold.applied()), next, warning: None }
+    });
+    let warning = of_empty_page(&state, (&page.flags, &query.after), |fold| {
+        [
+            unknown_names::device(fold, *device),
+            source.as_ref().and_then(|source| fold.unknown_source(source)),
+            scenario.as_ref().and_then(|scenario| fold.unknown_scenario(scenario)),
+        ]
+    });
+    Ok(Json(FlagPage { warning, ..page }))
 }
 
 /// Orders and how they ended, the latest first.
@@ -179,7 +196,9 @@ pub(super) async fn operations(
             page_from_end(&ask, count, |at| theirs.get(at as usize).copied(), is_wanted)
         }
     });
-    Ok(Json(OperationPage { operations, next }))
+    let warning =
+        of_empty_page(&state, (&operations, &query.after), |fold| [unknown_names::device(fold, *device)]);
+    Ok(Json(OperationPage { operations, next, warning }))
 }
 
 /// Licenses in the order in which they were created.
@@ -194,9 +213,11 @@ pub(super) async fn licenses(
     let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
     let is_wanted = |license: &LicenseView| {
         wanted.is_none_or(|wanted| license.state == wanted)
-            && reseller.as_ref().is_none_or(|wanted| license.reseller == *wanted)
+            && reseller.as_ref().is_none_or(|wanted| same(&license.reseller, wanted))
             && batch.is_none_or(|wanted| license.batch == wanted)
-            && (reference.is_none() || license.reference == *reference)
+            && reference
+                .as_ref()
+                .is_none_or(|wanted| license.reference.as_ref().is_some_and(|own| same(own, wanted)))
             && ends_before.is_none_or(|end| license.expires != Timestamp::ZERO && license.expires < end)
     };
     let part = |fold: &Projector, ask: &PageAsk| {
@@ -210,7 +231,21 @@ pub(super) async fn licenses(
         page(ask, all.map(|license| is_wanted(&license).then_some(license)))
     };
     let (licenses, next) = in_parts(&state, ask, part).await;
-    Ok(Json(LicensePage { licenses, next }))
+    let unknown_reference = match reference {
+        Some(reference) if licenses.is_empty() && query.after.is_none() => {
+            unknown_names::reference(&state, reference).await
+        }
+        Some(_) | None => None,
+    };
+    let warning = of_empty_page(&state, (&licenses, &query.after), |fold| {
+        [
+            unknown_names::device(fold, *device),
+            batch.and_then(|batch| fold.unknown_name(&FlagSubject::Batch(batch))),
+            reseller.as_ref().and_then(|reseller| fold.unknown_reseller(reseller)),
+            unknown_reference,
+        ]
+    });
+    Ok(Json(LicensePage { licenses, next, warning }))
 }
 
 /// Lots and their stations.

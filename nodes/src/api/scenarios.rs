@@ -156,8 +156,9 @@ pub(super) async fn allow(
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state)?;
-    let subject: FlagSubject =
-        allow.subject.parse().map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
+    let subject =
+        FlagSubject::typed(&allow.subject).map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
+    let subject = state.deps.projector.read(|fold| fold.spelled(subject));
     let unknown = allow.until.and_then(|_| state.deps.projector.read(|fold| fold.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as flags and `muster device explain` show it";

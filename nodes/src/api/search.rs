@@ -60,9 +60,14 @@ pub(super) async fn search(
             Some(hits.iter().filter_map(|hit| of_device(fold, hit)).collect::<Vec<_>>())
         };
         look_through(&state, devices, |found| finds.extend(found)).await;
+        let licenses = |fold: &Projector, from, count| {
+            let hits = fold.licenses_like(&sought, from, count)?;
+            Some(hits.iter().filter_map(|hit| of_license(fold, hit)).collect::<Vec<_>>())
+        };
+        look_through(&state, licenses, |found| finds.extend(found)).await;
         let references = |fold: &Projector, from, count| {
             let hits = fold.references_like(&sought, from, count)?;
-            Some(hits.iter().filter_map(|hit| of_reference(fold, hit)).collect::<Vec<_>>())
+            Some(hits.iter().filter_map(|hit| of_license(fold, hit)).collect::<Vec<_>>())
         };
         look_through(&state, references, |found| finds.extend(found)).await;
         if finds.is_empty() {
@@ -166,7 +171,7 @@ async fn similar(state: &ApiState, words: &str, sought: &Sought) -> Vec<Found> {
         let hits = fold.references_almost_like(sought, from, count)?;
         Some(
             hits.iter()
-                .filter_map(|(errors, hit)| Some((*errors, of_reference(fold, hit)?)))
+                .filter_map(|(errors, hit)| Some((*errors, of_license(fold, hit)?)))
                 .collect::<Vec<_>>(),
         )
     };
@@ -205,7 +210,7 @@ impl Finds {
 }
 
 /// Looks at all items, part by part, and yields in between.
-async fn look_through<T>(
+pub(super) async fn look_through<T>(
     state: &ApiState,
     look: impl Fn(&Projector, u32, u32) -> Option<Vec<T>>,
     mut take: impl FnMut(Vec<T>),
@@ -253,9 +258,10 @@ fn of_device(fold: &Projector, hit: &Hit<Slot>) -> Option<Found> {
     Some(Found { whole: hit.whole, device: Some(device), ..plain_find(by) })
 }
 
-fn of_reference(fold: &Projector, hit: &Hit<LicenseId>) -> Option<Found> {
+fn of_license(fold: &Projector, hit: &Hit<LicenseId>) -> Option<Found> {
     let code = CodeDigest::from_bytes(*hit.what.as_bytes());
-    Some(Found { whole: hit.whole, ..of_code(fold, &code, FoundBy::Reference)? })
+    let by = if hit.by_id { FoundBy::LicenseId } else { FoundBy::Reference };
+    Some(Found { whole: hit.whole, ..of_code(fold, &code, by)? })
 }
 
 fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {

@@ -347,7 +347,7 @@ pub struct OrderOperation {
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
     /// Void after so many seconds; without end if left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
     #[schema(minimum = 1)]
     pub for_seconds: Option<u64>,
     /// Of a challenge: what the terminal is to prove; `otp` and `signature` if left out.
@@ -389,7 +389,7 @@ pub struct TransferLeader {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<NodeId>,
     /// The leadership stays there for this time. If left out, it returns to the home region once that is healthy.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
     #[schema(maximum = 604_800)]
     pub hold_seconds: Option<u32>,
 }

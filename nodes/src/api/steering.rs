@@ -16,8 +16,8 @@ use axum::extract::State;
 use events::ids::{DeviceId, RolloutId, Slot};
 use events::limits::UPDATE_CHOSEN_MAX;
 use events::vocabulary::{DeviceGroupChanged, UpdatePushed, UpdateRetried};
-use projector::Decline;
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
+use projector::{Decline, names};
 use std::collections::BTreeSet;
 
 /// Members of a lower level halt at the events of steered rollouts.
@@ -117,20 +117,23 @@ pub(super) async fn groups(
 ) -> Result<Json<DeviceGroups>, Refused> {
     let GroupQuery { group: wanted, devices, .. } = &query;
     let ask = PageAsk::by_name(format!("groups {wanted:?} {devices:?}"), query.after.as_ref(), query.limit)?;
-    let is_wanted =
-        |name: &str| name >= ask.from.as_str() && wanted.as_ref().is_none_or(|wanted| name == wanted);
+    let is_wanted = |name: &str| {
+        name >= ask.from.as_str() && wanted.as_ref().is_none_or(|wanted| names::same(name, wanted))
+    };
     Ok(Json(state.deps.projector.read(|fold| {
         let (mut groups, mut listed) = (Vec::new(), 0);
         for (name, members) in fold.groups().filter(|(name, _)| is_wanted(name)) {
             if groups.len() == ask.limit || listed >= GROUPED_DEVICES_TARGET {
-                return DeviceGroups { groups, next: Some(ask.next(name)) };
+                return DeviceGroups { groups, next: Some(ask.next(name)), warning: None };
             }
             let count = u32::try_from(members.len()).unwrap_or(u32::MAX);
             let devices = if *devices == Some(false) { Vec::new() } else { members.to_vec() };
             listed += devices.len();
             groups.push(DeviceGroup { group: name.to_owned(), count, devices });
         }
-        DeviceGroups { groups, next: None }
+        let known = fold.groups().map(|(name, _)| name);
+        let warning = wanted.as_ref().and_then(|wanted| names::unknown("group", wanted, known));
+        DeviceGroups { groups, next: None, warning }
     })))
 }
 
@@ -146,7 +149,7 @@ pub(super) async fn change_group(
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_all_know_plans(&state)?;
     let (by, reason) = signed(&caller, body.by, body.reason)?;
-    let (joined, left) = (body.joined, body.left);
+    let (group, joined, left) = (names::key(&group), body.joined, body.left);
     refuse_too_many(&state, &group, &joined, &left)?;
     let event = DeviceGroupChanged { group, joined: joined.clone(), left, by, reason };
     let done = super::write::commit(&state, key, event.into()).await;

@@ -22,7 +22,7 @@ use events::vocabulary::{
     Event, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed, WriteKeyed,
 };
 use projector::view::RolloutView;
-use projector::{Decline, Projector};
+use projector::{Decline, Projector, names};
 
 /// Rollouts of one answer.
 const LIST_MAX: usize = 100;
@@ -66,9 +66,7 @@ pub(super) async fn create(
     let update_key = update_key(&state, &body.update_key)?;
     let offer = SignedOffer::parse(&body.offer.0).map_err(|e| malformed("offer", &e))?;
     let offer = offer.verify(&[update_key]).map_err(|e| malformed("offer", &e))?;
-    if !body.same_artifact {
-        refuse_other_version_of(&state, &offer)?;
-    }
+    let way_back = other_version_of(&state, &offer).filter(|_| !body.same_artifact);
     let (by, reason) = signed(&caller, body.by, body.reason)?;
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
     // Members of an older version know rollouts without a plan.
@@ -86,27 +84,23 @@ pub(super) async fn create(
     let Json(done) = done
         .map_err(|refused| name_unknown(&state, &chosen, refused))
         .map_err(|refused| name_one_outside(&state, &offer, &chosen, refused))?;
-    let warning = state.deps.config.update_keys.is_empty().then(|| UNCHECKED.to_owned());
+    let unchecked = state.deps.config.update_keys.is_empty().then(|| UNCHECKED.to_owned());
+    let warning = way_back.into_iter().chain(unchecked).reduce(|one, other| format!("{one}; also, {other}"));
     Ok(Json(UpdateDone { warning, ..done }))
 }
 
-/// The artifact contains its version. If it were offered as another one, it would be installed and then counted as an
-/// update that did not boot.
-fn refuse_other_version_of(state: &ApiState, offer: &Offer) -> Result<(), Refused> {
+/// A warning if the artifact ran as another version. That is the way back, unless the artifact contains its version.
+fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     let digest = HEXLOWER.encode(&offer.digest);
     let runs = |known: &RolloutView| {
         known.sha384 == digest && known.installed > 0 && known.firmware != offer.firmware
     };
-    let Some(known) = state.deps.projector.read(|fold| fold.rollouts().rev().find(runs)) else {
-        return Ok(());
-    };
-    let why = format!(
-        "this artifact runs as firmware {} on the terminals that installed it ({}), and not as {}",
+    let known = state.deps.projector.read(|fold| fold.rollouts().rev().find(runs))?;
+    Some(format!(
+        "this is the same file as firmware {0} ({1}), so terminals go back to it as firmware {2}; if the file contains its \
+         version, they report {0} and count as failed: then build it again as {2}",
         known.firmware, known.rollout, offer.firmware
-    );
-    let what_to_do = "build it again with the new number in it, also to go back to what it holds; if its version is not part of \
-                      the artifact, say so: `--same-artifact`, for programs `same_artifact`";
-    Err(Refused::new(RefusalCode::Declined, why, what_to_do))
+    ))
 }
 
 /// If the log refused a first phase because the offer is not for all of its devices, names one of those.
@@ -128,6 +122,7 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
 fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
     let PlanUpdate { first_devices, first_group, first_seconds, not_before, windows, utc_offset_minutes } =
         plan;
+    let first_group = first_group.as_deref().map(names::key);
     let mut devices = match &first_group {
         None => first_devices,
         Some(_) if !first_devices.is_empty() => {

@@ -4,6 +4,7 @@
 use super::{AccessRole, ApiClient, Limits, MemberConfig, PeersConfig, TelemetryConfig};
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId, RegionName};
+use events::span;
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -65,6 +66,7 @@ pub(super) struct ApiFile {
     pub(super) requests_max: Option<usize>,
     pub(super) watchers_max: Option<usize>,
     pub(super) whole_story_devices_max: Option<usize>,
+    #[serde(default, deserialize_with = "span::millis")]
     pub(super) request_ms_max: Option<u64>,
     pub(super) ready_lag_entries: Option<u64>,
 }
@@ -86,16 +88,22 @@ pub(super) struct WebhookFile {
     #[serde(default)]
     pub(super) events: Vec<String>,
     pub(super) ca_file: Option<PathBuf>,
+    #[serde(default, deserialize_with = "span::millis")]
     pub(super) timeout_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RaftFile {
+    #[serde(deserialize_with = "span::millis")]
     pub(super) round_trip_ms: u64,
+    #[serde(deserialize_with = "span::millis")]
     pub(super) heartbeat_ms: Option<u64>,
+    #[serde(deserialize_with = "span::millis")]
     pub(super) election_ms_min: Option<u64>,
+    #[serde(deserialize_with = "span::millis")]
     pub(super) election_ms_max: Option<u64>,
+    #[serde(deserialize_with = "span::millis")]
     pub(super) proposal_ms_max: u64,
     pub(super) snapshot_entries: u64,
     pub(super) keep_entries: u64,
@@ -121,9 +129,10 @@ impl Default for RaftFile {
 #[serde(deny_unknown_fields)]
 pub(super) struct RetentionFile {
     pub(super) archive_directory: PathBuf,
+    #[serde(default, deserialize_with = "span::days")]
     pub(super) age_days_max: Option<u64>,
     pub(super) bytes_max: Option<u64>,
-    #[serde(default = "retention_check_seconds")]
+    #[serde(default = "retention_check_seconds", deserialize_with = "span::seconds")]
     pub(super) check_seconds: u64,
 }
 

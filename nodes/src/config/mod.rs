@@ -30,6 +30,7 @@ pub use webhooks::WebhookConfig;
 use crate::text_file::read_text;
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId, RegionName};
+use events::span;
 use events::text::with_plain_signs;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -231,6 +232,7 @@ impl RetentionConfig {
 pub struct Limits {
     /// The heartbeat interval that devices are granted, in milliseconds. It is read once, when the cluster is
     /// created.
+    #[serde(deserialize_with = "span::millis")]
     pub heartbeat_ms: u32,
     /// Messages that may wait for admission; further ones are refused as `UNAVAILABLE`.
     pub queue_messages: usize,
@@ -241,6 +243,7 @@ pub struct Limits {
     /// With less free disk space than this, in bytes, the node accepts no messages.
     pub disk_reserve_bytes: u64,
     /// How often a leader signs the head of the log, in milliseconds; 0 is never.
+    #[serde(deserialize_with = "span::millis")]
     pub checkpoint_ms: u64,
     /// Refusals name the check that failed. It helps to develop an agent, and must not be used where attacks are
     /// possible.

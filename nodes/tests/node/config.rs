@@ -97,7 +97,7 @@ fn a_value_of_another_kind_is_refused_with_its_line_and_table() {
     let text = format!("{GOOD}\n[raft]\nheartbeat_ms = \"soon\"\n");
     let (line, field, why) = Folder::new().refusal(&text);
     assert_eq!((line, field.as_str()), (text.lines().count(), "raft.heartbeat_ms"));
-    assert!(why.contains("expected u64"), "{why}");
+    assert!(why.contains("expected a number of milliseconds"), "{why}");
 }
 
 #[test]
@@ -127,6 +127,19 @@ fn rule_19_a_keyring_within_the_data_directory_is_refused_however_it_is_spelt() 
 fn a_node_that_is_no_member_is_refused() {
     let (line, field, _) = Folder::new().refusal(&GOOD.replace("node = 2\n", "node = 5\n"));
     assert_eq!((line, field.as_str()), (2, "node"));
+}
+
+#[test]
+fn a_time_is_a_number_or_a_span_that_is_not_ambiguous() {
+    let limits = |time: &str| format!("{GOOD}\n[limits]\nheartbeat_ms = {time}\n");
+    for time in ["120000", "\"2min\""] {
+        assert_eq!(Folder::new().read(&limits(time)).unwrap().limits.heartbeat_ms, 120_000);
+    }
+    let retention = format!("{GOOD}\n[retention]\narchive_directory = \"archive\"\nage_days_max = \"6m\"\n");
+    for (text, field) in [(limits("\"2M\""), "limits.heartbeat_ms"), (retention, "retention.age_days_max")] {
+        let (_, named, why) = Folder::new().refusal(&text);
+        assert!(named == field && why.contains("is ambiguous"), "{named}: {why}");
+    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes::api::shapes::{CaseDetail, CasePage, DecideCases, DecidedCases, DevicePage};
+use nodes::api::shapes::{CaseDetail, CasePage, DecideCases, DecidedCases, DevicePage, Policies};
 use projector::view::FlagSubject;
 use projector::{AskView, CaseStanding, CaseView};
 use std::collections::BTreeSet;
@@ -134,6 +134,7 @@ async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
     if which.are_known_to_the_api() {
         return listing.print::<CasePage>(&api, "/v1/cases", &query, *limit, "case").await;
     }
+    which.warn_of_policy(&api).await;
     let of_lot = which.devices(&api).await?;
     let is_wanted = |case: &CaseView| which.hold(case, of_lot.as_ref());
     listing.print_those::<CasePage>(&api, "/v1/cases", &query, *limit, "case", is_wanted).await
@@ -146,6 +147,14 @@ impl WhichArguments {
 
     fn are_none(&self) -> bool {
         self.kind.is_none() && self.are_known_to_the_api()
+    }
+
+    /// Warns if no policy of this name is in force. Not every role may ask that.
+    async fn warn_of_policy(&self, api: &Api) {
+        let Some(name) = &self.policy else { return };
+        let Ok(Policies { adopted, .. }) = api.get("/v1/policies").await else { return };
+        let known = adopted.iter().flat_map(|adopted| &adopted.policies).map(|policy| policy.name.as_str());
+        pages::warn(projector::names::unknown("policy", name, known).as_deref());
     }
 
     /// The devices of the lot, if one is named.
@@ -168,6 +177,7 @@ impl WhichArguments {
     async fn undecided(&self, api: &Api) -> Result<Vec<CaseNumber>> {
         let mut query = vec![("open", "true".to_owned())];
         query.extend(self.kind.map(|kind| ("kind", kind.to_string())));
+        self.warn_of_policy(api).await;
         let of_lot = self.devices(api).await?;
         let cases = pages::all::<CasePage>(api, "/v1/cases", &query).await?;
         let is_wanted = |case: &&CaseView| {

@@ -165,7 +165,7 @@ pub(crate) struct InitArguments {
     #[arg(long)]
     gate: bool,
     /// The interval of the devices' heartbeats, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 60_000)]
+    #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = super::millis::<u32>)]
     heartbeat_ms: u32,
 }
 

@@ -72,7 +72,7 @@ pub(crate) struct IssueArguments {
     /// Lifetime of a license token, in hours [default: 72]
     #[arg(long, value_name = "HOURS", value_parser = super::span(Unit::Hours))]
     lease_hours: Option<u64>,
-    /// Allow a term of a hundred years or more
+    /// Do not warn of a term of a hundred years or more
     #[arg(long)]
     far_off: bool,
     /// Who sells them [default: direct]
@@ -97,6 +97,17 @@ impl IssueArguments {
                     .map_or(plan.lease_seconds, |seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
             },
             reseller: self.reseller.clone().unwrap_or_else(|| reseller.clone()),
+        }
+    }
+}
+
+/// How long a license of this plan lasts, and each of its tokens.
+fn term_text(plan: &Plan) -> String {
+    let lease = times::in_words(plan.lease_seconds.into());
+    match plan.term_seconds {
+        0 => format!("a license has no end, and its token lasts {lease}"),
+        term => {
+            format!("a license lasts {} from its activation, and its token {lease}", times::in_words(term))
         }
     }
 }
@@ -165,11 +176,12 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     };
     global.format().print(&said, |said| {
         format!(
-            "{} codes of {} in {}; valid since log index {}",
+            "{} codes of {} in {}; valid since log index {}\n{}",
             said.count,
             said.batch,
             said.file.display(),
-            said.index
+            said.index,
+            term_text(&codes.sold.plan)
         )
     })
 }
@@ -242,7 +254,7 @@ async fn find(global: &Global) -> Result<()> {
     global.format().print(&found, |found| {
         let CodeFound { fate, batch, plan, reseller, reference, license } = found;
         let called = reference.as_ref().map(|reference| format!(" as {reference}")).unwrap_or_default();
-        let sold = format!("plan {}, sold by {reseller}{called} in {batch}", plan.name);
+        let sold = format!("plan {}, sold by {reseller}{called} in {batch}; {}", plan.name, term_text(plan));
         match (fate, license) {
             (CodeFate::Unused, _) => format!("not redeemed yet; {sold}"),
             (CodeFate::Void, _) => format!("void: it can no longer be redeemed; {sold}"),
@@ -302,7 +314,7 @@ fn human_voided(said: &[Voided]) -> String {
 }
 
 fn human_list(list: &CodePage) -> String {
-    let mut table = Table::with_head(&["issue", "plan", "reseller", "issued", "used", "void"]);
+    let mut table = Table::with_head(&["issue", "plan", "reseller", "issued", "used", "void", "term"]);
     for batch in &list.batches {
         table.row([
             batch.batch.to_string(),
@@ -311,6 +323,9 @@ fn human_list(list: &CodePage) -> String {
             batch.issued.to_string(),
             batch.used.to_string(),
             batch.void.to_string(),
+            Some(batch.plan.term_seconds)
+                .filter(|term| *term > 0)
+                .map_or("no end".to_owned(), times::in_words),
         ]);
     }
     table.to_string()

@@ -28,7 +28,7 @@ pub(crate) struct DevArguments {
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
     /// With --once: how long terminals send heartbeats, in seconds; starting and checking take more time
-    #[arg(long, value_name = "S", default_value_t = 30)]
+    #[arg(long, value_name = "S", default_value_t = 30, value_parser = super::seconds::<u64>)]
     seconds: u64,
     /// Determines which terminals are attacked and when; the same seed gives the same choices
     #[arg(long, value_name = "N", default_value_t = 1)]

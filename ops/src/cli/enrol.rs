@@ -29,7 +29,7 @@ pub(crate) struct EnrolArguments {
     /// The last day of the certificate, such as 2027-06-30 or 90d
     #[arg(long, value_name = "TIME")]
     until: String,
-    /// Allow an end that is a hundred years away or more
+    /// Do not warn of an end that is a hundred years away or more
     #[arg(long)]
     far_off: bool,
     /// Folder for `operator.pem`, `operator.key`, `ca.pem` and `context.json`; older certificates in it are renamed
@@ -39,7 +39,7 @@ pub(crate) struct EnrolArguments {
 }
 
 fn parse_role(text: &str) -> Result<AccessRole, String> {
-    let known = AccessRole::ALL.into_iter().find(|role| role.as_str() == text);
+    let known = AccessRole::ALL.into_iter().find(|role| role.as_str().eq_ignore_ascii_case(text));
     known.ok_or_else(|| format!("expected one of {}", AccessRole::ALL.map(AccessRole::as_str).join(", ")))
 }
 

@@ -61,10 +61,10 @@ pub(crate) struct FleetArguments {
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
     /// Spread the terminals' boots over this time, in seconds
-    #[arg(long, value_name = "S", default_value_t = 5)]
+    #[arg(long, value_name = "S", default_value_t = 5, value_parser = super::seconds::<u64>)]
     ramp: u64,
     /// End after this many seconds [default: with Ctrl-C]
-    #[arg(long, value_name = "S")]
+    #[arg(long, value_name = "S", value_parser = super::seconds::<u64>)]
     seconds: Option<u64>,
     /// Write a span for each request to this file (OTLP JSON lines), and send a `traceparent` header with it
     #[arg(long, value_name = "FILE")]

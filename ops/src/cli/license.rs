@@ -106,7 +106,7 @@ pub(crate) struct RenewArguments {
     license: LicenseId,
     #[command(flatten)]
     end: End,
-    /// Allow an end that is a hundred years away or more
+    /// Do not warn of an end that is a hundred years away or more
     #[arg(long)]
     far_off: bool,
     #[command(flatten)]
@@ -303,7 +303,7 @@ fn code_in(file: &Path, sold: Sold) -> Result<ActivationCode> {
 
 fn parse_state(text: &str) -> Result<LicenseState, String> {
     let all = [LicenseState::Active, LicenseState::Suspended, LicenseState::Expired];
-    let known = all.into_iter().find(|state| state_text(*state) == text);
+    let known = all.into_iter().find(|state| state_text(*state).eq_ignore_ascii_case(text));
     known.ok_or_else(|| "expected active, suspended or expired".to_owned())
 }
 

@@ -24,8 +24,13 @@ pub(crate) struct LinkArguments {
     #[arg(value_name = "PORT=HOST:PORT", required = true)]
     ways: Vec<String>,
     /// Round trip in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(0..=10_000))]
+    #[arg(long, value_name = "MS", default_value_t = 100, value_parser = round_trip)]
     round_trip: u64,
+}
+
+fn round_trip(text: &str) -> Result<u64, String> {
+    let millis = super::millis(text)?;
+    if millis <= 10_000 { Ok(millis) } else { Err("expected at most 10 seconds".to_owned()) }
 }
 
 pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()> {

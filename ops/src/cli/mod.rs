@@ -37,6 +37,7 @@ mod station;
 pub(crate) mod terminal;
 mod top;
 mod typed;
+mod typed_values;
 pub(crate) mod update;
 mod webhook;
 
@@ -151,9 +152,23 @@ fn until(text: &str, far_off: bool) -> Result<Timestamp> {
     times::end(text, now(), far_off).map_err(|why| exit::coded(exit::USAGE, format!("--until: {why}")))
 }
 
-/// Reads a number in `unit`, or a span with its own unit.
+/// Reads a number in `unit`, or a span with its own unit, as seconds.
 fn span(unit: times::Unit) -> impl Fn(&str) -> Result<u64, String> + Clone {
-    move |text| times::span(text, unit).map_err(|why| why.to_string())
+    move |text| fitted(times::span(text, unit))
+}
+
+/// Reads a number of seconds, or a span with its own unit.
+fn seconds<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
+    fitted(times::span(text, times::Unit::Seconds))
+}
+
+/// Reads a number of milliseconds, or a span with its own unit.
+fn millis<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
+    fitted(events::span::count(text, times::Unit::Millis, times::Unit::Millis))
+}
+
+fn fitted<T: TryFrom<u64>>(count: Result<u64, events::span::SpanError>) -> Result<T, String> {
+    T::try_from(count.map_err(|why| why.to_string())?).map_err(|_| "this time span is too long".to_owned())
 }
 
 #[derive(Subcommand)]

@@ -29,6 +29,7 @@ pub(crate) enum PolicyCommand {
     /// Show one policy, or the whole file that was adopted, to change it and adopt it again
     Show {
         /// A policy's name [default: the whole file]
+        #[arg(value_parser = super::typed_values::lower_case)]
         name: Option<String>,
         /// The shipped policies instead of those in force; needs no cluster
         #[arg(long)]

@@ -28,6 +28,7 @@ pub(crate) enum ScenarioCommand {
     /// Print the scenarios in force as TOML, or those of a file, a folder or this version
     Show {
         /// Only this one
+        #[arg(value_parser = super::typed_values::lower_case)]
         name: Option<String>,
         #[command(flatten)]
         from: From,
@@ -96,7 +97,7 @@ pub(crate) struct AddArguments {
 #[derive(Args)]
 pub(crate) struct RemoveArguments {
     /// The scenarios' names
-    #[arg(required = true, value_name = "NAME")]
+    #[arg(required = true, value_name = "NAME", value_parser = super::typed_values::lower_case)]
     names: Vec<String>,
     #[command(flatten)]
     how: HowArguments,
@@ -105,7 +106,6 @@ pub(crate) struct RemoveArguments {
 #[derive(Args)]
 pub(crate) struct AllowArguments {
     /// The subject as in a flag: `source eu.shop-7`, `address adr_…`, `reseller corner-shop`
-    #[arg(value_parser = |text: &str| text.parse::<FlagSubject>())]
     subject: FlagSubject,
     /// For this time, such as 8h or 30d
     #[arg(long = "for", value_name = "TIME", value_parser = times::lasting, required_unless_present = "end")]
@@ -271,6 +271,9 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
     global.format().print(&done, |done| match until {
         Some(until) => {
             format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)
+        }
+        None if done.duplicate => {
+            format!("{subject} was not exempt; nothing changed. `muster scenario list` shows who is")
         }
         None => format!("{subject} is no longer exempt (log index {})", done.index),
     })

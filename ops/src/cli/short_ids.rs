@@ -1,86 +1,174 @@
 //! Completes shortened ids. The beginning of an id is enough if only one id in the cluster begins with it.
+//!
+//! | typed | a command that reads | a command that changes something |
+//! |---|---|---|
+//! | `dev_qe3s` | takes it | takes it |
+//! | `qe3s` | takes it | takes it, but a device or license only by 8 letters or more |
+//! | a whole label, reference or case number | takes it | names the id, and does nothing |
+//!
+//! A few letters alone may be a label with a typing error, and by chance the beginning of a stranger's id.
 
 use crate::api::Api;
 use crate::context::Context;
-use clap::error::{ContextKind, ContextValue, ErrorKind};
-use serde_json::Value;
+use crate::exit::in_words;
+use crate::listing::pages;
+use crate::output::say;
+use anyhow::Result;
+use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
+use nodes::api::shapes::{CodePage, FlagPage, Found, FoundBy, LotPage, SearchAnswer, UpdateList};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::path::PathBuf;
+use std::str::FromStr;
 
 /// The least letters after the prefix.
 const LETTERS_MIN: usize = 4;
+/// The least letters without a prefix by which a device or a license is changed.
+const LETTERS_TO_CHANGE: usize = 8;
+/// Ids that an error names.
+const SHOWN_MAX: usize = 5;
 
-/// For each prefix of ids, the request whose answer contains all ids with a beginning.
-const PLACES: [(&str, &str); 6] = [
-    ("dev_", "/v1/search?words="),
-    ("lic_", "/v1/search?words="),
-    ("rol_", "/v1/updates"),
-    ("lot_", "/v1/lots?limit=500"),
-    ("sta_", "/v1/lots?limit=500"),
-    ("fla_", "/v1/flags?limit=500"),
-];
+/// Looks up ids for one command.
+#[derive(Clone)]
+pub(super) struct ShortIds {
+    pub(super) context: Option<PathBuf>,
+    /// The command changes nothing.
+    pub(super) only_reads: bool,
+}
 
-/// The complete id for a refused argument that is the beginning of one.
-///
-/// # Errors
-/// Several ids begin with it. The error names some.
-pub(super) fn whole(error: &clap::Error, arguments: &[OsString]) -> Result<Option<(String, String)>, String> {
-    let (ErrorKind::ValueValidation, Some(ContextValue::String(short))) =
-        (error.kind(), error.get(ContextKind::InvalidValue))
-    else {
-        return Ok(None);
-    };
-    let Some((prefix, question)) = PLACES.iter().find(|(prefix, _)| short.starts_with(prefix)) else {
-        return Ok(None);
-    };
-    let letters = &short[prefix.len()..];
-    if letters.len() < LETTERS_MIN || !letters.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        return Ok(None);
+/// The ids that a text may mean.
+#[derive(Default)]
+struct Candidates {
+    by_id: BTreeSet<String>,
+    /// By a label, a reference or a case.
+    by_name: BTreeSet<String>,
+    /// The search did not list all.
+    more: bool,
+}
+
+impl ShortIds {
+    /// Reads an id with this prefix. If it was completed, standard error says how.
+    pub(super) fn read<T>(&self, prefix: &str, text: &str) -> Result<T, String>
+    where
+        T: FromStr<Err = IdError> + Display,
+    {
+        let lower = text.trim_end_matches(['…', '.', ',']).to_lowercase();
+        let wrong = match lower.parse() {
+            Ok(id) => return Ok(id),
+            Err(wrong) => wrong,
+        };
+        let letters = lower.strip_prefix(prefix).unwrap_or(&lower);
+        let (beginning, is_bare) = (format!("{prefix}{letters}"), letters.len() == lower.len());
+        if let Some(id) = beginning.parse().ok().filter(|id: &T| id.to_string() == beginning) {
+            return Ok(id);
+        }
+        let is_short =
+            letters.len() >= LETTERS_MIN && letters.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let name = Some(text).filter(|text| is_bare && has_names(prefix) && !text.is_empty());
+        if !is_short && name.is_none() {
+            return Err(wrong.to_string());
+        }
+        let candidates = self.ask(prefix, is_short.then_some(beginning.as_str()), name);
+        let candidates = candidates
+            .map_err(|error| format!("{wrong}; it could not be looked up: {}", in_words(&error)))?;
+        let needs_care = name.is_some() && !self.only_reads;
+        let id = candidates.the_one(needs_care, letters.len())?;
+        let id = id.ok_or_else(|| format!("{wrong}; the cluster knows none that begins so"))?;
+        say(&format!("muster: `{text}` is {id}"));
+        id.parse().map_err(|wrong: IdError| wrong.to_string())
     }
-    let question =
-        if question.ends_with('=') { format!("{question}{short}") } else { (*question).to_owned() };
-    let Some(answer) = ask(&question, arguments) else { return Ok(None) };
-    let mut ids = Vec::new();
-    named(&answer, &short.to_lowercase(), &mut ids);
-    ids.sort();
-    ids.dedup();
-    match ids.as_slice() {
-        [] => Ok(None),
-        [id] => Ok(Some((short.clone(), id.clone()))),
-        several => {
-            let some: Vec<_> = several.iter().take(5).map(String::as_str).collect();
-            Err(format!(
-                "`{short}` is the beginning of {} ids, such as {}; give more of it",
-                ids.len(),
-                some.join(", ")
-            ))
+
+    fn ask(&self, prefix: &str, beginning: Option<&str>, name: Option<&str>) -> Result<Candidates> {
+        let api = Api::of(&Context::load(self.context.as_deref())?)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        if has_names(prefix) {
+            return runtime.block_on(search(&api, prefix, beginning, name));
+        }
+        let all = runtime.block_on(all_ids(&api, prefix))?.into_iter();
+        let by_id = all.filter(|id| beginning.is_some_and(|beginning| id.starts_with(beginning))).collect();
+        Ok(Candidates { by_id, ..Candidates::default() })
+    }
+}
+
+impl Candidates {
+    /// `needs_care`: something is changed, and the text has no prefix.
+    fn the_one(&self, needs_care: bool, letters: usize) -> Result<Option<&str>, String> {
+        let ids: Vec<_> = self.by_id.union(&self.by_name).map(String::as_str).collect();
+        match ids[..] {
+            _ if self.more => Err("it matches too much; give more of the id".to_owned()),
+            [] => Ok(None),
+            [id] if needs_care && (letters < LETTERS_TO_CHANGE || !self.by_name.is_empty()) => Err(format!(
+                "this command changes something, so it does not guess; if you mean {id}, give this id"
+            )),
+            [id] => Ok(Some(id)),
+            _ => {
+                let some = ids[..ids.len().min(SHOWN_MAX)].join(", ");
+                Err(format!("it may mean {} ids, such as {some}; give more of the id", ids.len()))
+            }
         }
     }
 }
 
-/// Returns nothing if no cluster is reachable. The error about the argument is then shown.
-fn ask(question: &str, arguments: &[OsString]) -> Option<Value> {
-    let api = Api::of(&Context::load(context(arguments).as_deref()).ok()?).ok()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    runtime.block_on(api.get(question)).ok()
+/// Whether people also know these by a label or a reference.
+fn has_names(prefix: &str) -> bool {
+    [DeviceId::PREFIX, LicenseId::PREFIX].contains(&prefix)
 }
 
-/// The context in a command line that could not be parsed.
-fn context(arguments: &[OsString]) -> Option<PathBuf> {
+async fn search(api: &Api, prefix: &str, beginning: Option<&str>, name: Option<&str>) -> Result<Candidates> {
+    let id_of = |found: &Found| match prefix {
+        DeviceId::PREFIX => Some(found.device.as_ref()?.device.to_string()),
+        _ => Some(found.license.as_ref()?.license?.to_string()),
+    };
+    let ask =
+        async |words: &str| api.get_where::<SearchAnswer>("/v1/search", &[("words", words.to_owned())]).await;
+    let mut candidates = Candidates::default();
+    if let Some(beginning) = beginning {
+        let SearchAnswer { found, more, .. } = ask(beginning).await?;
+        let by_id = found.iter().filter(|found| matches!(found.by, FoundBy::DeviceId | FoundBy::LicenseId));
+        (candidates.by_id, candidates.more) = (by_id.filter_map(id_of).collect(), more);
+    }
+    if let Some(name) = name {
+        let found = ask(name).await?.found;
+        candidates.by_name = found.iter().filter(|found| found.whole).filter_map(id_of).collect();
+    }
+    Ok(candidates)
+}
+
+async fn all_ids(api: &Api, prefix: &str) -> Result<Vec<String>> {
+    Ok(match prefix {
+        FlagId::PREFIX => {
+            let flags = pages::all::<FlagPage>(api, "/v1/flags", &[]).await?;
+            flags.iter().map(|flag| flag.id.to_string()).collect()
+        }
+        CodeBatchId::PREFIX => {
+            let batches = pages::all::<CodePage>(api, "/v1/codes", &[]).await?;
+            batches.iter().map(|batch| batch.batch.to_string()).collect()
+        }
+        RolloutId::PREFIX => {
+            let list: UpdateList = api.get("/v1/updates").await?;
+            list.updates.iter().map(|update| update.rollout.to_string()).collect()
+        }
+        LotId::PREFIX | StationId::PREFIX => {
+            let (mut ids, mut query) = (Vec::new(), Vec::new());
+            loop {
+                let page: LotPage = api.get_where("/v1/lots", &query).await?;
+                ids.extend(page.lots.iter().map(|lot| lot.lot.to_string()));
+                ids.extend(page.stations.iter().map(|station| station.station.to_string()));
+                let Some(next) = page.next else { break ids };
+                query = vec![("after", next.0)];
+            }
+        }
+        _ => Vec::new(),
+    })
+}
+
+/// The context in a command line that is not parsed yet.
+pub(super) fn context(arguments: &[OsString]) -> Option<PathBuf> {
     let after_flag = arguments.windows(2).find(|pair| pair[0] == "--context").map(|pair| pair[1].clone());
     let in_flag =
         || arguments.iter().find_map(|word| word.to_str()?.strip_prefix("--context=").map(Into::into));
     after_flag.or_else(in_flag).or_else(|| std::env::var_os("MUSTER_CONTEXT")).map(PathBuf::from)
-}
-
-/// Every text of an answer that begins with `short`.
-fn named(answer: &Value, short: &str, ids: &mut Vec<String>) {
-    match answer {
-        Value::String(text) if text.starts_with(short) => ids.push(text.clone()),
-        Value::Array(list) => list.iter().for_each(|value| named(value, short, ids)),
-        Value::Object(map) => map.values().for_each(|value| named(value, short, ids)),
-        _ => {}
-    }
 }
 
 #[cfg(test)]
@@ -88,14 +176,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_names_every_id_that_begins_so_wherever_it_stands() {
-        let answer = serde_json::json!({ "found": [
-            { "device": { "device": "dev_65sdbs2x", "label": "dev" } },
-            { "device": { "device": "dev_65sdbs3y" }, "source": "home.shop" },
-        ], "more": false });
-        let mut ids = Vec::new();
-        named(&answer, "dev_65sdbs", &mut ids);
-        assert_eq!(ids, ["dev_65sdbs2x", "dev_65sdbs3y"]);
+    fn nothing_is_chosen_among_several_or_from_an_incomplete_list() {
+        let ids = |ids: &[&str]| ids.iter().map(ToString::to_string).collect();
+        let two = Candidates { by_id: ids(&["dev_a", "dev_b"]), ..Candidates::default() };
+        assert!(two.the_one(false, 20).unwrap_err().contains("dev_a, dev_b"));
+        let cut = Candidates { by_id: ids(&["dev_a"]), more: true, ..Candidates::default() };
+        assert!(cut.the_one(false, 20).is_err());
     }
 
     #[test]

@@ -7,9 +7,10 @@
 //! - A dash before a flag counts as two hyphens, because some programs replace them.
 //! - A guessed command works if it has only one meaning and changes nothing (`muster status`, `device get`, `code
 //!   list`). For any other unknown command the error lists the commands with this verb.
-//! - An id may be shortened ([`short_ids`]).
+//! - An id may be shortened, and a name may have capitals ([`super::typed_values`]).
 
-use super::short_ids;
+use super::short_ids::{self, ShortIds};
+use super::typed_values::with_readers;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
@@ -26,28 +27,19 @@ const LOOKS: [(&[&str], &[&str]); 3] = [
 /// Guesses without a noun.
 const PHRASES: [(&str, [&str; 2]); 2] =
     [("status", ["cluster", "status"]), ("health", ["cluster", "status"])];
-/// The most corrections of one command line: a guessed noun and verb, and shortened ids.
-const GUESSES_MAX: usize = 5;
+/// The most attempts to parse one command line: its noun and its verb may be guessed.
+const GUESSES_MAX: usize = 3;
 
 /// Parses the command line, or ends the program with an error, as clap does.
 pub(super) fn parse<P: Parser>(arguments: impl IntoIterator<Item = OsString>) -> P {
     let mut arguments: Vec<_> = arguments.into_iter().map(plain).collect();
+    let ids = ShortIds { context: short_ids::context(&arguments), only_reads: false };
     for _ in 0..GUESSES_MAX {
-        let error = match P::try_parse_from(&arguments) {
+        let matches = with_readers(P::command(), &ids).try_get_matches_from(&arguments);
+        let error = match matches.and_then(|matches| P::from_arg_matches(&matches)) {
             Ok(parsed) => return parsed,
             Err(error) => error,
         };
-        match short_ids::whole(&error, &arguments) {
-            Ok(None) => {}
-            Ok(Some((short, id))) => {
-                arguments.iter_mut().filter(|word| **word == *short).for_each(|word| *word = (&id).into());
-                continue;
-            }
-            Err(several) => {
-                let _ = writeln!(std::io::stderr(), "muster: {several}");
-                std::process::exit(error.exit_code());
-            }
-        }
         match meant(&P::command(), &error, &arguments) {
             Meant::This(instead) => arguments = instead,
             Meant::OneOf(commands) => {

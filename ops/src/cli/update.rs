@@ -5,14 +5,15 @@ use super::device::when;
 use super::now;
 use crate::exit::{USAGE, coded};
 use crate::output::Table;
-use crate::times::{self, Unit};
+use crate::times::{self, Unit, in_words};
 use crate::views::counted::counted;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
-use humantime::{FormattedDuration, format_duration};
+use events::vocabulary::rollout::UpdateWindow;
+use events::vocabulary::update::RolloutPhase;
 use nodes::api::shapes::{SwitchUpdate, UpdateDone, UpdateList};
 use nodes::entropy::{Entropy as _, OsEntropy};
 use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
@@ -22,15 +23,16 @@ use serde::Serialize;
 use sha2::{Digest, Sha384};
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 mod create;
 mod plan;
 mod steering;
+mod windows;
 
 pub(crate) use create::{SignedFiles, start, usual_rules};
-pub(crate) use plan::{parse_time, parse_window, windows_text};
+pub(crate) use plan::parse_time;
 pub(crate) use steering::last_words;
+pub(crate) use windows::{read_windows, windows_text};
 
 /// The longest validity of an offer, in seconds.
 const VALID_SECONDS_MAX: u64 = 3_650 * 86_400;
@@ -181,7 +183,7 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
         urls: arguments.urls,
     };
     let note = format!("firmware {} for {}. Public.", offer.firmware, offer.scope);
-    let (rollout, firmware) = (offer.rollout, offer.firmware);
+    let (rollout, firmware, not_after) = (offer.rollout, offer.firmware, offer.not_after);
     let signed = offer.sign(&key).map_err(|error| coded(USAGE, error.to_string()))?;
     let text = armor::encode_bytes(Kind::UpdateOffer, &note, &signed.encode());
     crate::files::write_public(&arguments.out, text.as_bytes())
@@ -190,12 +192,13 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     let said = Signed { rollout, firmware, size, sha384, file: arguments.out };
     global.format().print(&said, |said| {
         format!(
-            "{} offers firmware {} ({} bytes, SHA-384 {}…)\nNext: muster update create {} --public-key update.pub \
-             --reason …",
+            "{} offers firmware {} ({} bytes, SHA-384 {}…) for {}, until {not_after}\nNext: muster update create {} \
+             --public-key update.pub --reason …",
             said.rollout,
             said.firmware,
             said.size,
             &said.sha384[..16],
+            in_words(arguments.days),
             said.file.display()
         )
     })
@@ -300,11 +303,7 @@ fn human(view: &RolloutView) -> String {
         format!("last word  {}: {}", view.by, view.reason),
     ];
     lines.extend(first_phase(view));
-    for (n, phase) in view.rules.phases.iter().enumerate() {
-        let mark = if n + 1 == usize::from(view.phase) { "->" } else { "  " };
-        let (part, lasts) = (percent(phase.permille), lasting(phase.seconds));
-        lines.push(format!("phase   {mark} {}: {part} of the terminals for {lasts}", n + 1));
-    }
+    lines.extend(phase_lines(&view.rules.phases, view.phase));
     lines.extend(planned(view));
     lines.push(format!("told       {}", view.offered));
     lines.push(format!("installed  {}", view.installed));
@@ -320,12 +319,37 @@ fn human(view: &RolloutView) -> String {
     lines.join("\n")
 }
 
+/// `present` is counted from 1.
+fn phase_lines(phases: &[RolloutPhase], present: u8) -> impl Iterator<Item = String> {
+    phases.iter().zip(1_usize..).map(move |(phase, number)| {
+        let mark = if number == usize::from(present) { "->" } else { "  " };
+        let (part, lasts) = (percent(phase.permille), in_words(phase.seconds.into()));
+        format!("phase   {mark} {number}: {part} of the terminals for {lasts}")
+    })
+}
+
+/// When a rollout begins, and when terminals install it.
+fn time_lines(not_before: Timestamp, windows: &[UpdateWindow], utc_offset: Option<i16>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if not_before > Timestamp::ZERO {
+        lines.push(format!("begins     {not_before}"));
+    }
+    if !windows.is_empty() {
+        lines.push(format!("installs   {}, {}", windows_text(windows), windows::OWN_TIME));
+    }
+    if let Some(minutes) = utc_offset {
+        let (sign, offset) = (if minutes < 0 { '-' } else { '+' }, windows::clock(minutes.unsigned_abs()));
+        lines.push(format!("offset     UTC{sign}{offset} for agents that know no windows"));
+    }
+    lines
+}
+
 fn first_phase(view: &RolloutView) -> Option<String> {
     let first = view.plan.as_ref()?.first.as_ref()?;
     let mark = if view.phase == 0 { "->" } else { "  " };
     let group = first.group.as_ref().map_or_else(String::new, |group| format!(" of group {group}"));
     let devices = counted(first.devices.len() as u64, "chosen device");
-    Some(format!("first   {mark} {devices}{group} for {}", lasting(first.seconds)))
+    Some(format!("first   {mark} {devices}{group} for {}", in_words(first.seconds.into())))
 }
 
 /// `2.5%` for 25 permille, as `--phase` takes it.
@@ -336,19 +360,9 @@ fn percent(permille: u16) -> String {
     }
 }
 
-fn lasting(seconds: u32) -> FormattedDuration {
-    format_duration(Duration::from_secs(seconds.into()))
-}
-
 fn planned(view: &RolloutView) -> Vec<String> {
-    let mut lines = Vec::new();
-    let Some(plan) = &view.plan else { return lines };
-    if plan.not_before > Timestamp::ZERO {
-        lines.push(format!("begins     {}", when(plan.not_before)));
-    }
-    if !plan.windows.is_empty() {
-        lines.push(format!("installs   {} of the terminal's own time", windows_text(&plan.windows)));
-    }
+    let Some(plan) = &view.plan else { return Vec::new() };
+    let mut lines = time_lines(plan.not_before, &plan.windows, plan.utc_offset_minutes);
     if view.attempt > 1 {
         lines.push(format!("attempt    {}", view.attempt));
     }
@@ -386,11 +400,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_phase_is_shown_in_percent_and_in_the_largest_units_of_time() {
+    fn a_phase_is_shown_in_percent() {
         assert_eq!([10, 25, 1000].map(percent), ["1%", "2.5%", "100%"]);
-        assert_eq!(
-            [20, 86_400, 5_400].map(|seconds| lasting(seconds).to_string()),
-            ["20s", "1day", "1h 30m"]
-        );
     }
 }

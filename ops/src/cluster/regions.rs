@@ -5,6 +5,7 @@ use crate::exit::{USAGE, coded};
 use crate::files::{read_toml, write_public};
 use anyhow::{Context as _, Result};
 use events::ids::RegionName;
+use events::span::{self, Unit};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -134,9 +135,7 @@ pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
     let (pair, ms) = text
         .split_once('=')
         .ok_or_else(|| unfit("expected REGION:REGION=MS, such as eu:us=30".to_owned()))?;
-    let ms = ms.trim().trim_end_matches("ms").trim();
-    let ms: u64 = ms
-        .parse()
+    let ms = span::count(ms, Unit::Millis, Unit::Millis)
         .map_err(|_| unfit(format!("expected the round trip in whole milliseconds, got `{ms}`")))?;
     if !(1..=2_000).contains(&ms) {
         return Err(unfit(format!("expected 1 to 2000 ms, got {ms}")));

@@ -99,7 +99,7 @@ async fn license(console: &Console, form: &Form, what: &str) -> Result<String> {
             body["from"] = json!(device(form)?);
             body["to"] = json!(meant(console, form.get("to")).await?);
         }
-        "renew" => body["expires"] = json!(times::end(form.get("until"), crate::cli::now(), false)?),
+        "renew" => body["expires"] = json!(times::end(form.get("until"), crate::cli::now(), true)?),
         _ => {}
     }
     let done: LicenseDone = console.api.post(&format!("/v1/licenses/{license}/{what}"), &body).await?;
@@ -296,8 +296,9 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
     if !form.get("lasts").is_empty() {
         body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("how long the ban lasts")?);
     }
-    let _: Done = console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
-    Ok(said)
+    let done: nodes::api::shapes::BanDone =
+        console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
+    Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" But {warning}.")))
 }
 
 async fn scenarios(console: &Console, form: &Form) -> Result<String> {

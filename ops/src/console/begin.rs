@@ -1,7 +1,7 @@
 //! Starts a rollout from the files that a person chose in the browser: a signed offer and the key of its signature.
 
 use super::{Console, Shared};
-use crate::cli::update::{SignedFiles, parse_time, parse_window, start, usual_rules};
+use crate::cli::update::{SignedFiles, parse_time, read_windows, start, usual_rules};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::body::Bytes;
 use axum::extract::{Multipart, State};
@@ -43,14 +43,14 @@ async fn start_as_asked(console: &Console, fields: &Fields) -> Result<(RolloutId
 
 fn plan(fields: &Fields) -> Result<Option<PlanUpdate>> {
     let filled = |name| fields.text(name).map(|text| Some(text).filter(|text| !text.is_empty()));
-    let window = filled("window")?.map(parse_window).transpose();
+    let window = filled("window")?.map(read_windows).transpose();
     let not_before = filled("start")?.map(parse_time).transpose();
     let first_group = filled("group")?.map(ToOwned::to_owned);
     let plan = PlanUpdate {
         first_seconds: if first_group.is_some() { FIRST_SECONDS } else { 0 },
         first_group,
         not_before: not_before.map_err(|why| anyhow!("the start: {why}"))?,
-        windows: window.map_err(|why| anyhow!("the hours of installation: {why}"))?.into_iter().collect(),
+        windows: window.map_err(|why| anyhow!("the hours of installation: {why}"))?.unwrap_or_default(),
         ..PlanUpdate::default()
     };
     Ok((plan != PlanUpdate::default()).then_some(plan))

@@ -1,6 +1,7 @@
 //! Reads lists of the operators' API, which come in pages.
 
 use crate::api::{Api, Query};
+use crate::output::say;
 use anyhow::Result;
 use nodes::api::shapes::{
     BanPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage, FlagPage, HeldPage,
@@ -17,29 +18,36 @@ const ITEMS: usize = 1_000;
 pub trait Page: DeserializeOwned {
     type Item;
     fn into_parts(self) -> (Vec<Self::Item>, Option<Cursor>);
+    /// What the node says about the conditions.
+    fn warning(&self) -> Option<&str> {
+        None
+    }
 }
 
 macro_rules! pages {
-    ($($page:ident { $items:ident: $item:ident })*) => {$(
+    ($($page:ident { $items:ident: $item:ident $(, $warning:ident)? })*) => {$(
         impl Page for $page {
             type Item = $item;
             fn into_parts(self) -> (Vec<$item>, Option<Cursor>) {
                 (self.$items, self.next)
             }
+            $(fn warning(&self) -> Option<&str> {
+                self.$warning.as_deref()
+            })?
         }
     )*};
 }
 
 pages! {
-    BanPage { bans: BanView }
-    CasePage { cases: CaseView }
+    BanPage { bans: BanView, warning }
+    CasePage { cases: CaseView, warning }
     CodePage { batches: CodeBatchView }
-    DeviceGroups { groups: DeviceGroup }
-    DevicePage { devices: DeviceSummary }
-    FlagPage { flags: FlagView }
-    HeldPage { steps: HeldStep }
-    LicensePage { licenses: LicenseView }
-    OperationPage { operations: OperationView }
+    DeviceGroups { groups: DeviceGroup, warning }
+    DevicePage { devices: DeviceSummary, warning }
+    FlagPage { flags: FlagView, warning }
+    HeldPage { steps: HeldStep, warning }
+    LicensePage { licenses: LicenseView, warning }
+    OperationPage { operations: OperationView, warning }
 }
 
 /// Reads a list up to `limit` items. `take` gets the items of each page, and returns whether to go on. Returns whether there
@@ -56,7 +64,9 @@ pub async fn read<P: Page>(
         let mut query = query.to_vec();
         query.push(("limit", left.min(ITEMS).to_string()));
         query.extend(after.map(|Cursor(after)| ("after", after)));
-        let (items, next) = api.get_where::<P>(path, &query).await?.into_parts();
+        let page: P = api.get_where(path, &query).await?;
+        warn(page.warning());
+        let (items, next) = page.into_parts();
         left = left.saturating_sub(items.len());
         if !take(items)? || next.is_none() {
             return Ok(next.is_some());
@@ -64,6 +74,13 @@ pub async fn read<P: Page>(
         after = next;
     }
     Ok(after.is_some())
+}
+
+/// Prints a node's warning to standard error, also with `--json`.
+pub fn warn(warning: Option<&str>) {
+    if let Some(warning) = warning {
+        say(&format!("muster: warning: {warning}"));
+    }
 }
 
 /// Reads a whole list.

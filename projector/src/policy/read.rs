@@ -42,16 +42,16 @@ const APPROVALS_MAX: i64 = 2;
 
 /// Reads one file that a person wrote, and checks it as a whole.
 pub fn read(text: &str) -> Read<Vec<Policy>> {
-    read_checked(text, check::limits)
+    read_checked(text, false)
 }
 
 /// Reads a text that was adopted. Limits that came later do not count for it; the fold applies them.
 pub fn read_adopted(text: &str) -> Read<Vec<Policy>> {
-    read_checked(text, |_| Ok(()))
+    read_checked(text, true)
 }
 
-/// `limits` are those that older texts may exceed.
-fn read_checked(text: &str, limits: fn(&Policy) -> check::Checked) -> Read<Vec<Policy>> {
+fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
+    let limits: fn(&Policy) -> check::Checked = if is_adopted { |_| Ok(()) } else { check::limits };
     let refuse = |offset: usize, what: String| Err(RuleError::at(text, Some(offset..offset), what));
     if text.len() > TEXT_BYTES_MAX {
         let what = format!(
@@ -61,7 +61,7 @@ fn read_checked(text: &str, limits: fn(&Policy) -> check::Checked) -> Read<Vec<P
         return refuse(TEXT_BYTES_MAX, what);
     }
     let mut policies = Reader::rules(text, "policy", |reader, name, value| {
-        Ok((name.span().start, reader.policy(name, value, limits)?))
+        Ok((name.span().start, reader.adopted(is_adopted).policy(name, value, limits)?))
     })?;
     if let Some((offset, policy)) = policies.get(POLICIES_MAX) {
         let what = format!(

@@ -42,5 +42,5 @@ shipped! {
 #[allow(clippy::expect_used, reason = "constant files, which a test reads")]
 pub fn shipped() -> ScenarioSet {
     let files: Vec<_> = SHIPPED.iter().map(|file| (file.name, file.text)).collect();
-    ScenarioSet::read_checked(&files, |_| None).expect("the shipped files are sound")
+    ScenarioSet::read_checked(&files, false, |_| None).expect("the shipped files are sound")
 }

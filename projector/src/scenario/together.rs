@@ -21,28 +21,29 @@ impl ScenarioSet {
             Some(known) if known == scenario => None,
             Some(_) | None => sense::doubt(scenario),
         };
-        ScenarioSet::read_checked(&[("", text)], doubt).map_err(|(_, error)| error)
+        ScenarioSet::read_checked(&[("", text)], false, doubt).map_err(|(_, error)| error)
     }
 
     /// Reads a text that was adopted. Whether its scenarios make sense was asked before, perhaps by other rules.
     pub fn read_adopted(text: &str) -> Read<ScenarioSet> {
-        ScenarioSet::read_checked(&[("", text)], |_| None).map_err(|(_, error)| error)
+        ScenarioSet::read_checked(&[("", text)], true, |_| None).map_err(|(_, error)| error)
     }
 
     /// Reads several files that people wrote, each with its name, as one set. An error comes with the number of its file.
     pub fn read_all(files: &[(&str, &str)]) -> Result<ScenarioSet, (usize, RuleError)> {
-        ScenarioSet::read_checked(files, sense::doubt)
+        ScenarioSet::read_checked(files, false, sense::doubt)
     }
 
     /// `doubt` says what is wrong with a scenario that can be read and makes no sense.
     pub(super) fn read_checked(
         files: &[(&str, &str)],
+        is_adopted: bool,
         doubt: impl Fn(&Scenario) -> Option<Doubt>,
     ) -> Result<ScenarioSet, (usize, RuleError)> {
         let mut all = Vec::new();
         for (file, (_, text)) in files.iter().enumerate() {
             let read = Reader::rules(text, "scenario", |reader, name, value| {
-                let (offset, scenario) = reader.scenario(name, value)?;
+                let (offset, scenario) = reader.adopted(is_adopted).scenario(name, value)?;
                 let Some((field, what)) = doubt(&scenario) else { return Ok((offset, scenario)) };
                 let item = value.get_ref().as_table().and_then(|fields| fields.get(field));
                 reader.refuse(&item.map_or_else(|| name.span(), Item::span), what)

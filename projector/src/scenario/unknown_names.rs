@@ -1,10 +1,12 @@
-//! Names that nobody has: a rule or an exception for a misspelled shop would select nothing, and nobody would notice.
+//! Names that nobody has: a rule, an exception, a ban or a filter for a misspelled shop would select nothing, and nobody would notice.
 
 use super::Scenario;
+use crate::names::{self, did_you_mean, same};
 use crate::near;
 use crate::projector::Projector;
 use crate::signal::Value;
 use crate::view::FlagSubject;
+use events::ids::SourceId;
 use std::collections::BTreeSet;
 
 /// Unknown names that are told of one scenario, since the search for what was meant reads all names.
@@ -37,8 +39,63 @@ impl Projector {
         }
         let name = subject.name();
         let meant = self.in_a_region(subject).or_else(|| near::near(&name, self.alike(subject)));
-        let meant = meant.map_or_else(String::new, |nearest| format!(" (did you mean `{nearest}`?)"));
-        Some(format!("the cluster knows no {subject}{meant}"))
+        // Both may look alike, in two Unicode forms.
+        let hint = match meant {
+            Some(known) if same(known, &name) => format!(" in this spelling (copy `{known}`)"),
+            _ => did_you_mean(meant),
+        };
+        Some(format!("the cluster knows no {subject}{hint}"))
+    }
+
+    /// The subject as the cluster spells it. Rules and exceptions compare the name of a reseller exactly.
+    #[must_use]
+    pub fn spelled(&self, subject: FlagSubject) -> FlagSubject {
+        let FlagSubject::Reseller(typed) = &subject else { return subject };
+        let spellings: Vec<_> = self.alike(&subject).into_iter().filter(|known| same(known, typed)).collect();
+        match spellings[..] {
+            [only] => FlagSubject::Reseller(only.to_owned()),
+            _ => subject,
+        }
+    }
+
+    /// As [`Projector::unknown_name`], of a source whose region may be left out.
+    #[must_use]
+    pub fn unknown_source(&self, source: &SourceId) -> Option<String> {
+        if let Some(terminal) = source.at_gate() {
+            return self.unknown_name(&terminal.parse().ok()?);
+        }
+        let subject = FlagSubject::Source(source.clone());
+        if self.in_a_region(&subject).is_some() {
+            return None;
+        }
+        // The name that was typed may lack its region, or have a wrong one.
+        let (known, typed) = (self.alike(&subject), without_region(source.as_str()));
+        let of_name = |name: &str| known.iter().copied().find(|known| without_region(known) == name);
+        let nearest = match source.region() {
+            Some(_) => near::near(source.as_str(), known.iter().copied()).or_else(|| of_name(typed)),
+            None => near::near(typed, known.iter().copied().map(without_region)).and_then(of_name),
+        };
+        Some(format!("the cluster knows no {subject}{}", did_you_mean(nearest)))
+    }
+
+    /// As [`Projector::unknown_name`], of a reseller in any spelling.
+    #[must_use]
+    pub fn unknown_reseller(&self, name: &str) -> Option<String> {
+        names::unknown("reseller", name, self.alike(&FlagSubject::Reseller(name.to_owned())))
+    }
+
+    /// As [`Projector::unknown_name`], among the scenarios in force.
+    #[must_use]
+    pub fn unknown_scenario(&self, name: &str) -> Option<String> {
+        let in_force = self.scenarios().into_iter().flat_map(|set| set.iter());
+        names::unknown("scenario", name, in_force.map(|scenario| scenario.name.as_str()))
+    }
+
+    /// As [`Projector::unknown_name`], among the policies in force.
+    #[must_use]
+    pub fn unknown_policy(&self, name: &str) -> Option<String> {
+        let in_force = self.state.index.reactions.policies.iter().flat_map(|policies| policies.iter());
+        names::unknown("policy", name, in_force.map(|policy| policy.name.as_str()))
     }
 
     /// The source of that name, if its region was left out.
@@ -74,4 +131,8 @@ impl Projector {
         };
         named.filter_map(unknown).take(TOLD_MAX).collect()
     }
+}
+
+fn without_region(source: &str) -> &str {
+    source.split_once('.').map_or(source, |(_, name)| name)
 }

@@ -25,6 +25,18 @@ fn with(from: &str, to: &str) -> String {
 }
 
 #[test]
+fn an_ambiguous_span_is_refused_in_a_new_text_and_keeps_its_meaning_in_a_log() {
+    const MONTH_AND_A_DAY: u64 = 2_716_416_000;
+    let scenario = with("1h", "1M 1d");
+    refused(&scenario, 5, &["`leak_every`", "1min for minutes, or 1months"]);
+    let adopted = ScenarioSet::read_adopted(&scenario).unwrap();
+    assert_eq!(adopted.get("a").unwrap().leak_every_millis, MONTH_AND_A_DAY);
+    let policy = "[policy.p]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1M 1d\" }]";
+    is_said(&projector::policy::read(policy).unwrap_err(), 3, &["`restrict`", "is ambiguous"]);
+    assert_eq!(projector::policy::read_adopted(policy).unwrap()[0].ladder[0].lasts_ms, MONTH_AND_A_DAY);
+}
+
+#[test]
 fn a_field_that_is_missing_is_named_with_an_example() {
     for (field, example) in [
         ("on", "on = \"code_refused\""),

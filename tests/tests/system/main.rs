@@ -23,6 +23,7 @@ mod restarts;
 mod sales;
 mod support;
 mod trace;
+mod typed;
 mod undo;
 mod update;
 mod update_abort;

@@ -190,6 +190,15 @@ async fn a_signed_update_reaches_a_terminal_through_a_cut_connection_and_a_bad_o
         "{}",
         human.stdout
     );
+
+    // The way back: the file of firmware 2, signed as a newer version.
+    next[CUT_AFTER] ^= 1;
+    desk.offer(4, &next, &server.url);
+    let again = "update create offer --public-key updates/update.pub --phase 1000:0h --sample 1 --reason test \
+                 --context context.json";
+    let warning = |line: &str| muster_json(&dir, &line.split(' ').collect::<Vec<_>>())["warning"].to_string();
+    assert!(warning(again).contains("the same file as firmware 2"));
+    assert!(!warning(&format!("{again} --same-artifact")).contains("the same file"));
 }
 
 /// The record of this terminal does not open on the board that it lies on: no key, no session, no verdict. Software

@@ -2,7 +2,7 @@
 
 use super::Cursor;
 use super::pages::page_query;
-use events::ids::SourceId;
+use events::ids::{LogIndex, SourceId};
 use projector::view::BanView;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -15,7 +15,7 @@ pub struct BanSource {
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
     /// The ban ends after this many seconds; never if left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "events::span::seconds")]
     #[schema(minimum = 1)]
     pub for_seconds: Option<u64>,
 }
@@ -27,6 +27,18 @@ pub struct UnbanSource {
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
+}
+
+/// A ban or its end is committed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BanDone {
+    /// As in `Done`.
+    pub index: LogIndex,
+    /// It was so already: nothing was changed.
+    pub duplicate: bool,
+    /// Why this may not do what was meant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 page_query! {
@@ -42,4 +54,7 @@ pub struct BanPage {
     /// In the order in which they were ordered.
     pub bans: Vec<BanView>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }

@@ -68,6 +68,9 @@ pub struct DevicePage {
     pub devices: Vec<DeviceSummary>,
     /// Give this as `after` for the next page.
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 page_query! {
@@ -101,6 +104,9 @@ pub struct FlagPage {
     #[serde(default)]
     pub through: Option<LogIndex>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 page_query! {
@@ -112,7 +118,7 @@ page_query! {
         device: DeviceId,
         /// Licenses of codes of this issue.
         batch: CodeBatchId,
-        /// Licenses with just this reference of a customer or an order.
+        /// Licenses with this whole reference of a customer or an order, in any case.
         reference: String,
         /// Licenses that end before this time, in milliseconds since 1970 or RFC 3339; none that are without end.
         #[serde(deserialize_with = "moment::given")]
@@ -124,6 +130,9 @@ page_query! {
 pub struct LicensePage {
     pub licenses: Vec<LicenseView>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 page_query! {
@@ -142,6 +151,9 @@ pub struct OperationPage {
     /// The latest first.
     pub operations: Vec<OperationView>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 page_query! {

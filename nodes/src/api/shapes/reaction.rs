@@ -74,6 +74,9 @@ pub struct CasePage {
     /// The latest first.
     pub cases: Vec<CaseView>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// One case, and the state of its device.
@@ -132,6 +135,9 @@ pub struct HeldPage {
     /// Those of the earliest findings first.
     pub steps: Vec<HeldStep>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// Findings whose steps automation is to take, although the breaker holds them.

@@ -22,7 +22,7 @@ pub struct CreateUpdate {
     /// Whom it begins with, and when terminals may install.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanUpdate>,
-    /// The artifact does not contain its version, so it may be the artifact of another version too.
+    /// No warning if the artifact ran as another version before.
     #[serde(default)]
     pub same_artifact: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -43,6 +43,7 @@ pub struct PlanUpdate {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_group: Option<String>,
     /// The next phase follows after so long at the earliest.
+    #[serde(deserialize_with = "events::span::seconds")]
     pub first_seconds: u32,
     /// The rollout begins then, in milliseconds since 1970 or RFC 3339; at once if left out.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
@@ -77,7 +78,7 @@ pub struct UpdateDone {
     pub rollout: RolloutId,
     /// As the node that answers knows it; none if it lags.
     pub update: Option<RolloutView>,
-    /// What the node could not check.
+    /// What the node could not check, or finds unusual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -139,6 +140,9 @@ pub struct DeviceGroups {
     /// Where the next page begins; none on the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A named group of devices.

@@ -45,8 +45,11 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
     global.format().print(&done, |done| {
         let warning =
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"));
+        let hold = hold_seconds
+            .map(|seconds| format!(" for {}", times::in_words(seconds.into())))
+            .unwrap_or_default();
         format!(
-            "node {} asked node {} to lead; `muster cluster status` says who does{warning}",
+            "node {} asked node {} to lead{hold}; `muster cluster status` says who does{warning}",
             done.from, done.to
         )
     })

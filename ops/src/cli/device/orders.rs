@@ -141,13 +141,23 @@ async fn to_one(global: &Global, device: DeviceId, order: &OrderOperation) -> Re
         Err(error) => return Err(error),
     };
     let standing = if ordered.duplicate { standing(&api, device).await } else { None };
-    global.format().print(&ordered, |ordered| in_one_line(device, order.kind, ordered, standing))
+    global
+        .format()
+        .print(&ordered, |ordered| in_one_line(device, order.kind, ordered, standing) + &lasts(order))
 }
 
 /// `dev_… is restricted since …`: what a refused order, or one that changed nothing, found.
 async fn standing(api: &Api, device: DeviceId) -> Option<String> {
     let explanation = ask_story(api, device, false).await.ok()?.explanation?;
     Some(format!("{device} is {}", explanation.sentence))
+}
+
+/// The line that repeats `--for` or `--within`.
+fn lasts(order: &OrderOperation) -> String {
+    order
+        .for_seconds
+        .map(|seconds| format!("\nthe order is for {}", crate::times::in_words(seconds)))
+        .unwrap_or_default()
 }
 
 fn in_one_line(device: DeviceId, kind: OperationKind, ordered: &Ordered, standing: Option<String>) -> String {
@@ -199,7 +209,7 @@ async fn to_all(global: &Global, file: &Path, order: &OrderOperation) -> Result<
         };
         done.map_err(|error| interrupted(error, &given, devices.len()))?;
     }
-    global.format().print(&given, |given| in_lines(given, order.kind))?;
+    global.format().print(&given, |given| in_lines(given, order.kind) + &lasts(order))?;
     match given.refused.len() {
         0 => Ok(()),
         some => {

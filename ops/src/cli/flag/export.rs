@@ -62,6 +62,7 @@ async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result
             told.extend(detection_findings(cluster, flag, page.right.get(&flag.id).copied()));
         }
         after = page.next;
+        crate::listing::pages::warn(page.warning.as_deref());
         if after.is_none() {
             break;
         }

@@ -43,7 +43,7 @@ pub(crate) struct MakeArguments {
     #[arg(long, value_name = "N", default_value_t = 256)]
     batch: u32,
     /// Interval of the heartbeats of a device, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = crate::cli::seconds::<u32>)]
     interval: u32,
     /// One heartbeat in this many is lost, late, repeated, from another source, or follows a reboot or an outage
     #[arg(long, value_name = "N", default_value_t = 1024)]

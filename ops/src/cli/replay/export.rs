@@ -130,7 +130,7 @@ fn check_kinds(arguments: &ExportArguments) -> Result<()> {
         Table::Operations => OperationKind::ALL.iter().map(|kind| kind.as_str()).collect(),
         Table::Heartbeats | Table::Devices | Table::Licenses => Vec::new(),
     };
-    match arguments.kind.iter().find(|kind| !known.contains(&kind.as_str())) {
+    match arguments.kind.iter().find(|kind| !known.iter().any(|known| known.eq_ignore_ascii_case(kind))) {
         Some(_) if !arguments.table.has_kinds() => {
             Err(coded(USAGE, "--kind needs one of the tables events, flags and operations"))
         }

@@ -2,13 +2,13 @@
 
 use crate::cli::Global;
 use crate::exit::{USAGE, coded};
-use crate::listing::{Column, Listing};
+use crate::listing::{Column, Listing, pages};
 use crate::times;
 use anyhow::Result;
 use clap::Args;
-use events::ids::{DeviceId, SourceId};
+use events::ids::SourceId;
 use events::time::Timestamp;
-use nodes::api::shapes::{BanPage, BanSource, Done, UnbanSource};
+use nodes::api::shapes::{BanDone, BanPage, BanSource, UnbanSource};
 use projector::view::BanView;
 
 /// Refuse a source everywhere and end its connections. From now on the messages of its terminals are refused; they
@@ -17,9 +17,8 @@ use projector::view::BanView;
 #[derive(Args)]
 pub(crate) struct BanArguments {
     /// `<region>.<source>`, or the device id of a terminal that logs in at the gate
-    #[arg(value_parser = parse_source)]
     source: SourceId,
-    /// End the ban after this time, such as 30m, 12h or 7d [default: no end]
+    /// End the ban after this time, such as 30min, 12h or 7d [default: no end]
     #[arg(long = "for", value_name = "TIME", value_parser = times::lasting)]
     lasts: Option<std::time::Duration>,
     #[command(flatten)]
@@ -30,7 +29,6 @@ pub(crate) struct BanArguments {
 #[derive(Args)]
 pub(crate) struct UnbanArguments {
     /// `<region>.<source>`, or the device id of a terminal that logs in at the gate
-    #[arg(value_parser = parse_source)]
     source: SourceId,
     #[command(flatten)]
     said: Said,
@@ -46,24 +44,21 @@ struct Said {
     by: String,
 }
 
-fn parse_source(text: &str) -> Result<SourceId, String> {
-    if let Ok(device) = text.parse::<DeviceId>() {
-        return Ok(SourceId::of_terminal(device));
-    }
-    text.parse().map_err(|_| "expected <region>.<source>, such as eu.shop-7, or a device id".to_owned())
-}
-
 pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> {
     let BanArguments { source, lasts, said: Said { reason, by } } = arguments;
     if lasts.is_some_and(|lasts| lasts.as_secs() == 0) {
         return Err(coded(USAGE, "--for: expected at least one second"));
     }
     let ban = BanSource { by, reason, for_seconds: lasts.map(|lasts| lasts.as_secs()) };
-    let done: Done = global.api()?.post(&format!("/v1/sources/{source}/ban"), &ban).await?;
+    let done: BanDone = global.api()?.post(&format!("/v1/sources/{source}/ban"), &ban).await?;
+    pages::warn(done.warning.as_deref());
+    let lasts = ban
+        .for_seconds
+        .map_or_else(|| "without end".to_owned(), |seconds| format!("for {}", times::in_words(seconds)));
     global.format().print(&done, |done| match done.duplicate {
         true => format!("{source} was banned already"),
         false => format!(
-            "{source} is banned at log index {}. `muster source unban {source} --reason …` lets it in again",
+            "{source} is banned at log index {}, {lasts}. `muster source unban {source} --reason …` lets it in again",
             done.index
         ),
     })
@@ -71,8 +66,9 @@ pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> 
 
 pub(super) async fn unban(global: &Global, arguments: UnbanArguments) -> Result<()> {
     let UnbanArguments { source, said: Said { reason, by } } = arguments;
-    let done: Done =
+    let done: BanDone =
         global.api()?.post(&format!("/v1/sources/{source}/unban"), &UnbanSource { by, reason }).await?;
+    pages::warn(done.warning.as_deref());
     global.format().print(&done, |done| match done.duplicate {
         true => format!("{source} is not banned; nothing changed"),
         false => format!("{source} may connect again, since log index {}", done.index),

@@ -1,7 +1,7 @@
 //! `muster update create`: starts the rollout of a signed offer. The console starts one in the same way.
 
 use super::plan::PlanArguments;
-use super::{Signature, standing};
+use super::{Signature, phase_lines, standing, time_lines};
 use crate::api::Api;
 use crate::cli::Global;
 use crate::exit::{REFUSED, USAGE, coded, in_words};
@@ -59,7 +59,7 @@ pub(crate) struct CreateArguments {
     per_minute: u32,
     #[command(flatten)]
     plan: PlanArguments,
-    /// Allow an artifact that was already another version, if the file does not contain its version number
+    /// Do not warn if the artifact ran as another version before
     #[arg(long)]
     same_artifact: bool,
     #[command(flatten)]
@@ -170,11 +170,21 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
     global.format().print(&done, |done| match done.duplicate {
         true => format!("{rollout} was started before"),
         false => format!(
-            "{rollout} started at log index {}\nLook: muster update status {rollout}{}",
+            "{rollout} started at log index {}\n{}\nLook: muster update status {rollout}{}",
             done.index,
+            understood(&body).join("\n"),
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"))
         ),
     })
+}
+
+/// The phases and times of a request, in words.
+fn understood(body: &CreateUpdate) -> Vec<String> {
+    let plan = body.plan.clone().unwrap_or_default();
+    let first = format!("first      chosen devices for {}", times::in_words(plan.first_seconds.into()));
+    let first = (plan.first_group.is_some() || !plan.first_devices.is_empty()).then_some(first);
+    let times = time_lines(plan.not_before.unwrap_or_default(), &plan.windows, plan.utc_offset_minutes);
+    first.into_iter().chain(phase_lines(&body.rules.phases, 0)).chain(times).collect()
 }
 
 /// The value of `--phase`: one phase, or several separated by blanks or commas.
@@ -182,8 +192,15 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
 struct Phases(Vec<RolloutPhase>);
 
 fn parse_phases(text: &str) -> Result<Phases, String> {
-    let phases = text.split([' ', ',']).filter(|phase| !phase.is_empty()).map(parse_phase);
-    let phases = phases.collect::<Result<Vec<_>, _>>()?;
+    // A word with a colon begins a phase. Others are part of its span, as in `1%:1 hour 30 minutes`.
+    let mut phases = Vec::<String>::new();
+    for word in text.replace(" %", "%").split([' ', ',']).filter(|word| !word.is_empty()) {
+        match phases.last_mut().filter(|_| !word.contains(':')) {
+            Some(phase) => phase.extend([" ", word]),
+            None => phases.push(word.to_owned()),
+        }
+    }
+    let phases = phases.iter().map(|phase| parse_phase(phase)).collect::<Result<Vec<_>, _>>()?;
     if phases.is_empty() { parse_phase(text).map(|phase| Phases(vec![phase])) } else { Ok(Phases(phases)) }
 }
 
@@ -192,6 +209,7 @@ fn parse_phase(text: &str) -> Result<RolloutPhase, String> {
     let (part, lasts) = text.split_once(':').ok_or(EXPECTED)?;
     let permille = part.strip_suffix('%').map_or_else(|| part.parse().ok(), permille_of_percent);
     let permille = permille.filter(|permille| (1..=1000).contains(permille)).ok_or(EXPECTED)?;
+    let lasts = lasts.trim();
     // A number without a unit would be ambiguous: hours or seconds.
     let has_unit = lasts == "0" || !lasts.bytes().all(|byte| byte.is_ascii_digit());
     let lasts = times::span(lasts, Unit::Seconds).map_err(|error| format!("{EXPECTED}: {error}"))?;
@@ -231,6 +249,11 @@ mod tests {
         }
         let Phases(percent) = parse_phases("1%:24h, 2.5%:24h 100%:0h").unwrap();
         assert_eq!(percent.iter().map(|phase| phase.permille).collect::<Vec<_>>(), [10, 25, 1000]);
+        let Phases(printed) = parse_phases("2.5 %: 1 hour 30 minutes, 100%:0 seconds").unwrap();
+        assert_eq!(printed.iter().map(|phase| phase.seconds).collect::<Vec<_>>(), [5_400, 0]);
+        assert!(
+            ["10:30M", "10:1,5h", "10: 24", "10:24h 100"].iter().all(|wrong| parse_phases(wrong).is_err())
+        );
         let Phases(list) = parse_phases("10:24h 100:24h, 500:24h,1000:0h").unwrap();
         assert_eq!(list.iter().map(|phase| phase.permille).collect::<Vec<_>>(), [10, 100, 500, 1000]);
     }

@@ -37,6 +37,7 @@ pub(crate) enum DeviceState {
     /// They have the offer, and no result yet
     Pending,
     /// The install hook answered "not now"
+    #[value(alias = "not_now", alias = "not now")]
     NotNow,
     Installed,
     Failed,
@@ -156,7 +157,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
     if let Some(name) = group.as_ref().filter(|_| groups.is_empty()) {
         return Err(coded(USAGE, format!("there is no group `{name}`; --add puts a device into it")));
     }
-    global.format().print(&DeviceGroups { groups, next: None }, |groups| {
+    global.format().print(&DeviceGroups { groups, next: None, warning: None }, |groups| {
         match (&group, groups.groups.is_empty()) {
             (_, true) => "no groups; muster update group lab --add dev_…".to_owned(),
             (Some(_), false) => {

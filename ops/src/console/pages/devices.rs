@@ -1,7 +1,7 @@
 //! The list of devices, to which the numbers on the first screen are linked.
 
 use super::labels::named;
-use super::parts::{number, since, source_link, standing, words};
+use super::parts::{number, sentence, since, source_link, standing, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
@@ -9,6 +9,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use maud::{Markup, html};
 use nodes::api::shapes::{Cursor, DevicePage};
+use projector::names::key;
 use projector::view::DeviceSummary;
 use std::time::{Duration, Instant};
 
@@ -24,7 +25,10 @@ pub(in crate::console) async fn show(
     State(console): Shared,
     Query(mut conditions): Query<Conditions>,
 ) -> Page {
+    // Every condition is an id, a name or a state, which have no capitals.
+    conditions.iter_mut().filter(|(name, _)| name != "after").for_each(|(_, value)| *value = key(value));
     conditions.retain(|(_, value)| !value.is_empty());
+    let mut warning = None;
     let (began, mut devices, mut next) = (Instant::now(), Vec::new(), None::<Cursor>);
     loop {
         let mut query: Vec<(&str, String)> =
@@ -36,6 +40,7 @@ pub(in crate::console) async fn show(
         }
         let found: DevicePage = console.api.get_where("/v1/devices", &query).await?;
         devices.extend(found.devices);
+        warning = warning.or(found.warning);
         next = found.next;
         if next.is_none() || devices.len() >= SHOWN || began.elapsed() > LOOK_FOR {
             break;
@@ -44,14 +49,15 @@ pub(in crate::console) async fn show(
     let now = crate::cli::now();
     let source = conditions.iter().find(|(name, _)| name == "source").map(|(_, source)| source.as_str());
     let source = super::source::source(&console.api, source, devices.len(), now).await;
-    Ok(page(&console, "/device", "Devices", &screen(&conditions, &devices, next, &source, now)))
+    let above = html! { @if let Some(warning) = warning { p.said.bad role="alert" { (sentence(&warning)) } } (source) };
+    Ok(page(&console, "/device", "Devices", &screen(&conditions, &devices, next, &above, now)))
 }
 
 fn screen(
     conditions: &Conditions,
     devices: &[DeviceSummary],
     next: Option<Cursor>,
-    source: &Markup,
+    above: &Markup,
     now: Timestamp,
 ) -> Markup {
     let more = next.map(|Cursor(cursor)| {
@@ -63,7 +69,7 @@ fn screen(
     html! {
         div.title { h1 { "Devices" } }
         (filter(conditions))
-        (source)
+        (above)
         @if devices.is_empty() {
             div.nothing {
                 h2 { "No devices found" @if more.is_some() { " yet" } }

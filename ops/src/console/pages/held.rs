@@ -19,7 +19,9 @@ pub(super) async fn read_held(api: &Api, kind: Option<&str>) -> Result<HeldPage>
     let mut query = vec![("limit", SHOWN.to_string())];
     query.extend(kind.map(|kind| ("kind", kind.to_owned())));
     match api.get_where::<HeldPage>("/v1/operations/held", &query).await {
-        Err(error) if code_of(&error) == REFUSED => Ok(HeldPage { count: 0, steps: Vec::new(), next: None }),
+        Err(error) if code_of(&error) == REFUSED => {
+            Ok(HeldPage { count: 0, steps: Vec::new(), next: None, warning: None })
+        }
         held => held,
     }
 }
@@ -96,7 +98,7 @@ mod tests {
 
     #[test]
     fn the_form_names_exactly_the_steps_that_it_shows() {
-        let held = HeldPage { count: 70, steps: vec![step(1), step(2)], next: None };
+        let held = HeldPage { count: 70, steps: vec![step(1), step(2)], next: None, warning: None };
         let labels = Labels::example(DeviceId::from_bytes([1; 16]), "SN <b>1");
         let at = Timestamp::from_millis(601_000);
         let form = |is_chosen| held_form(&held, &labels, is_chosen, &html! {}, at).into_string();
@@ -114,7 +116,7 @@ mod tests {
 
     #[test]
     fn without_held_steps_there_is_no_form() {
-        let none = HeldPage { count: 0, steps: Vec::new(), next: None };
+        let none = HeldPage { count: 0, steps: Vec::new(), next: None, warning: None };
         assert_eq!(held_form(&none, &Labels::default(), false, &html! {}, Timestamp::ZERO).into_string(), "");
     }
 }

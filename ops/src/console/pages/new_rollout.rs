@@ -19,7 +19,7 @@ pub(super) fn new_rollout(groups: &[DeviceGroup]) -> Markup {
                             @for group in groups { option value=(group.group) { (group.group) " (" (number(group.count)) " devices)" } }
                         } }
                     }
-                    label { "Hours of installation" input name="window" placeholder="any, or 02:00-05:00" maxlength="40"; small { "in the local time of the device" } }
+                    label { "Hours of installation" input name="window" placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the local time of the device" } }
                     label { "Start" input name="start" placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in UTC" } }
                 }
                 (reason())

@@ -121,10 +121,7 @@ fn percent(permille: u16) -> String {
 fn lasts(phase: &RolloutPhase) -> String {
     match phase.seconds {
         0 => "final".to_owned(),
-        seconds if seconds.is_multiple_of(86_400) => format!("{} d", seconds / 86_400),
-        seconds if seconds.is_multiple_of(3_600) => format!("{} h", seconds / 3_600),
-        seconds if seconds.is_multiple_of(60) => format!("{} min", seconds / 60),
-        seconds => format!("{seconds} s"),
+        seconds => events::span::in_words(seconds.into()),
     }
 }
 

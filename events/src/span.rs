@@ -1,0 +1,265 @@
+//! Reads and prints spans of time: `90s`, `1h30m`, `12 months`. Flags, requests and configurations all use it.
+//!
+//! A span that can be read in two ways is refused. What [`in_words`] prints can be read again.
+
+use crate::text::trim;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _};
+use serde_json::Value;
+use std::time::Duration;
+
+/// How much of a wrong text an error repeats.
+const SHOWN_CHARS_MAX: usize = 40;
+
+/// Why a text is not a span.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SpanError {
+    #[error("`{0}` is not a time span; expected a number with its unit, such as 90s, 15min, 2h, 3d or 1w")]
+    Unknown(String),
+    #[error("`{0}` is not a time span; expected a number of {1}, or a span such as 90s, 15min, 2h, 3d or 1w")]
+    UnknownIn(String, Unit),
+    #[error("`{0}` is not a whole number of {1}")]
+    NotWhole(String, Unit),
+    #[error("`{text}` is ambiguous; write {choices}")]
+    Ambiguous { text: String, choices: String },
+}
+
+/// The unit of a number without one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    Millis,
+    Seconds,
+    Hours,
+    Days,
+}
+
+impl Unit {
+    const fn millis(self) -> u64 {
+        match self {
+            Unit::Millis => 1,
+            Unit::Seconds => 1_000,
+            Unit::Hours => 3_600_000,
+            Unit::Days => 86_400_000,
+        }
+    }
+}
+
+impl std::fmt::Display for Unit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Unit::Millis => "milliseconds",
+            Unit::Seconds => "seconds",
+            Unit::Hours => "hours",
+            Unit::Days => "days",
+        })
+    }
+}
+
+/// A span with its units, in capitals or not. `m` is minutes; `M` is refused, since it is a month for some programs.
+pub fn read(text: &str) -> Result<Duration, SpanError> {
+    read_with(text, false)
+}
+
+/// As [`read`], of something that usually lasts for months, such as a license. There `12m` is ambiguous too.
+pub fn read_term(text: &str) -> Result<Duration, SpanError> {
+    read_with(text, true)
+}
+
+fn read_with(text: &str, is_term: bool) -> Result<Duration, SpanError> {
+    let unknown = || SpanError::Unknown(shown(text));
+    let ambiguous = |choices| SpanError::Ambiguous { text: shown(text), choices };
+    let parts = parts(trim(text)).ok_or_else(unknown)?;
+    let unit_begins = |at: usize, letters: &[char]| {
+        parts.get(at).is_some_and(|(_, unit)| unit.to_ascii_lowercase().starts_with(letters))
+    };
+    let mut plain = String::new();
+    for (at, (number, unit)) in parts.iter().enumerate() {
+        if number.contains(char::is_whitespace) {
+            return Err(ambiguous("a unit after each number".to_owned()));
+        }
+        // As in `12m`, `1y6m` and `6m15d`.
+        let may_be_months = is_term && parts.len() == 1
+            || at > 0 && unit_begins(at - 1, &['y'])
+            || unit_begins(at + 1, &['w', 'd']);
+        if *unit == "M" || *unit == "m" && may_be_months {
+            let number = shown(number);
+            return Err(ambiguous(format!("{number}min for minutes, or {number}months")));
+        }
+        let unit = unit.to_ascii_lowercase();
+        plain.extend([*number, if unit == "mo" { "months" } else { &unit }]);
+    }
+    humantime::parse_duration(&plain).map_err(|_| unknown())
+}
+
+/// The numbers of a text, each with the letters after it.
+fn parts(mut text: &str) -> Option<Vec<(&str, &str)>> {
+    let mut parts = Vec::new();
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
+        let (unit, rest) =
+            rest.split_at(rest.find(|letter: char| !letter.is_alphabetic()).unwrap_or(rest.len()));
+        let number = number.trim();
+        let is_part_of_number =
+            |letter: char| letter.is_ascii_digit() || letter == '.' || letter.is_whitespace();
+        if number.is_empty() || !number.chars().all(is_part_of_number) {
+            return None;
+        }
+        parts.push((number, unit));
+        text = rest;
+    }
+    Some(parts)
+}
+
+/// A number in `unit`, or a span with its own units, as a whole number of `counted`.
+pub fn count(text: &str, unit: Unit, counted: Unit) -> Result<u64, SpanError> {
+    let unknown = || SpanError::UnknownIn(shown(text), unit);
+    let nanos = match trim(text) {
+        number if number.bytes().all(|byte| byte.is_ascii_digit()) => {
+            let number: u64 = number.parse().map_err(|_| unknown())?;
+            u128::from(number) * u128::from(unit.millis()) * 1_000_000
+        }
+        _ => match read_with(text, unit == Unit::Days) {
+            Err(SpanError::Unknown(_)) => return Err(unknown()),
+            span => span?.as_nanos(),
+        },
+    };
+    let one = u128::from(counted.millis()) * 1_000_000;
+    if !nanos.is_multiple_of(one) {
+        return Err(SpanError::NotWhole(shown(text), counted));
+    }
+    u64::try_from(nanos / one).map_err(|_| unknown())
+}
+
+fn shown(text: &str) -> String {
+    trim(text).chars().take(SHOWN_CHARS_MAX).collect()
+}
+
+/// `365 days`, `1 hour 30 minutes`. There are no months and years, whose lengths differ.
+#[must_use]
+pub fn in_words(seconds: u64) -> String {
+    let counts = [
+        (seconds / 86_400, "day"),
+        (seconds / 3_600 % 24, "hour"),
+        (seconds / 60 % 60, "minute"),
+        (seconds % 60, "second"),
+    ];
+    let part = |(count, unit): &(u64, &str)| format!("{count} {unit}{}", if *count == 1 { "" } else { "s" });
+    let parts: Vec<_> = counts.iter().filter(|(count, _)| *count > 0).map(part).collect();
+    if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") }
+}
+
+/// For `deserialize_with`: a number of milliseconds, or a span as text.
+pub fn millis<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
+    field(from, |text| count(text, Unit::Millis, Unit::Millis))
+}
+
+/// For `deserialize_with`: a number of seconds, or a span as text.
+pub fn seconds<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
+    field(from, |text| count(text, Unit::Seconds, Unit::Seconds))
+}
+
+/// As [`seconds`], with the rule of [`read_term`].
+pub fn term_seconds<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
+    field(from, |text| match read_term(text) {
+        Err(ambiguous @ SpanError::Ambiguous { .. }) => Err(ambiguous),
+        _ => count(text, Unit::Seconds, Unit::Seconds),
+    })
+}
+
+/// For `deserialize_with`: a number of days, or a span as text.
+pub fn days<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<T, D::Error> {
+    field(from, |text| count(text, Unit::Days, Unit::Days))
+}
+
+fn field<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    from: D,
+    count: impl Fn(&str) -> Result<u64, SpanError>,
+) -> Result<T, D::Error> {
+    if !from.is_human_readable() {
+        return T::deserialize(from);
+    }
+    let value = match Value::deserialize(from)? {
+        Value::String(text) => count(&text).map_err(D::Error::custom)?.into(),
+        other => other,
+    };
+    T::deserialize(value).map_err(D::Error::custom)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vocabulary::license::Plan;
+    use proptest::prelude::*;
+
+    const DAY: u64 = 86_400;
+
+    fn seconds_of(text: &str, unit: Unit) -> Result<u64, String> {
+        count(text, unit, Unit::Seconds).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_span_is_a_number_of_the_usual_unit_or_has_its_own() {
+        for (text, seconds) in [
+            ("90", 90 * DAY),
+            (" 8H\r", 8 * 3_600),
+            ("1w", 7 * DAY),
+            ("1.5d", 36 * 3_600),
+            ("1h30m", 5_400),
+            ("1day 30m", DAY + 1_800),
+            ("30 Minutes", 1_800),
+            ("12MIN", 720),
+            ("2\u{a0}Months", 5_260_032),
+            ("2mo", 5_260_032),
+        ] {
+            assert_eq!(seconds_of(text, Unit::Days), Ok(seconds), "{text}");
+        }
+        assert_eq!(seconds_of("30m", Unit::Hours), Ok(1_800));
+        for wrong in ["", "soon", "-1", "-1h", "1.5", "1,5h", "1h30", "99999999999999999999"] {
+            assert!(seconds_of(wrong, Unit::Hours).unwrap_err().contains("a number of hours"), "{wrong}");
+        }
+        assert!(read("30").unwrap_err().to_string().contains("with its unit"));
+    }
+
+    #[test]
+    fn a_span_that_may_be_minutes_or_months_is_refused_with_both() {
+        let refused = read("30M").unwrap_err().to_string();
+        assert_eq!(refused, "`30M` is ambiguous; write 30min for minutes, or 30months");
+        for text in ["30 M", "1H30M", "1M 2d", "1y6m", "6m15d", "1 30m"] {
+            assert!(matches!(read(text), Err(SpanError::Ambiguous { .. })), "{text}");
+        }
+        assert!(seconds_of("12m", Unit::Days).unwrap_err().contains("12min for minutes, or 12months"));
+    }
+
+    #[test]
+    fn a_part_of_a_second_does_not_become_zero_which_means_no_end() {
+        assert_eq!(
+            seconds_of("500ms", Unit::Days),
+            Err("`500ms` is not a whole number of seconds".to_owned())
+        );
+    }
+
+    #[test]
+    fn a_field_takes_a_number_or_a_span_and_is_stored_as_before() {
+        let plan = |term: &str| {
+            let text =
+                format!(r#"{{"name":"tv","entitlements":[],"term_seconds":{term},"lease_seconds":"30m"}}"#);
+            serde_json::from_str::<Plan>(&text).map_err(|error| error.to_string())
+        };
+        let year = plan("\"365d\"").unwrap();
+        assert_eq!((year.term_seconds, year.lease_seconds), (365 * DAY, 1_800));
+        assert_eq!(plan("31536000").as_ref(), Ok(&year));
+        assert!(plan("\"12m\"").unwrap_err().contains("ambiguous") && plan("-1").is_err());
+        assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&year).unwrap()), Ok(year));
+    }
+
+    proptest! {
+        #[test]
+        fn what_is_printed_is_read_back(seconds in prop_oneof![0..200_000_u64, 0..1_u64 << 40]) {
+            prop_assert_eq!(seconds_of(&in_words(seconds), Unit::Days), Ok(seconds));
+        }
+
+        #[test]
+        fn no_text_panics_the_reader(text in "[0-9 .mMdyµé\u{a0}-]{0,12}") {
+            let _ = count(&text, Unit::Days, Unit::Days);
+        }
+    }
+}

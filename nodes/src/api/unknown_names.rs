@@ -1,0 +1,49 @@
+//! Warns of a name in a request that the cluster does not know. Without it, the empty list of a misspelled filter would
+//! look like good news.
+
+use super::ApiState;
+use super::search::look_through;
+use super::shapes::Cursor;
+use events::ids::{DeviceId, RegionName};
+use projector::Projector;
+use projector::find::Sought;
+use projector::names::{same, unknown};
+use projector::view::FlagSubject;
+
+/// What `find` finds, if the first page of a list is empty.
+pub(super) fn of_empty_page<T, const N: usize>(
+    state: &ApiState,
+    (items, after): (&[T], &Option<Cursor>),
+    find: impl FnOnce(&Projector) -> [Option<String>; N],
+) -> Option<String> {
+    if !items.is_empty() || after.is_some() {
+        return None;
+    }
+    let unknown: Vec<_> = state.deps.projector.read(find).into_iter().flatten().collect();
+    (!unknown.is_empty()).then(|| unknown.join("; "))
+}
+
+pub(super) fn device(fold: &Projector, device: Option<DeviceId>) -> Option<String> {
+    fold.unknown_name(&FlagSubject::Device(device?))
+}
+
+/// The fold knows a region only after a terminal spoke there.
+pub(super) fn region(state: &ApiState, fold: &Projector, region: &RegionName) -> Option<String> {
+    let has_node = state.deps.config.members.iter().any(|member| member.region == *region);
+    fold.unknown_name(&FlagSubject::Region(region.clone())).filter(|_| !has_node)
+}
+
+/// Nothing if a code has this reference, redeemed or not.
+pub(super) async fn reference(state: &ApiState, reference: &str) -> Option<String> {
+    let sought = Sought::new(reference)?;
+    let alike = |fold: &Projector, from, count| {
+        let hits = fold.references_almost_like(&sought, from, count)?;
+        let named = hits.iter().filter_map(|(errors, hit)| Some((*errors, fold.reference(&hit.what)?)));
+        let ranked = named.map(|(errors, known)| (!same(known, reference), errors, known));
+        Some(Vec::from_iter(ranked.min().map(|(differs, errors, known)| (differs, errors, known.to_owned()))))
+    };
+    let mut nearest = Vec::new();
+    look_through(state, alike, |found| nearest.extend(found)).await;
+    let nearest = nearest.into_iter().min();
+    unknown("reference", reference, nearest.iter().map(|(_, _, known)| known.as_str()))
+}
