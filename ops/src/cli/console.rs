@@ -12,7 +12,8 @@ use tokio::net::TcpListener;
 /// The fleet in a browser: an overview, cases to decide, devices with their history, scenarios, rollouts.
 ///
 /// Listens only on this machine's loopback, until Ctrl-C, with the rights of the context. The printed address works
-/// once, in one browser, and that browser then has the rights of the context. From another machine use `ssh -L`.
+/// once, in one browser, and that browser then has the rights of the context. From another machine use `ssh -L`
+/// with any local port, and put that port into the address.
 #[derive(Args)]
 pub(crate) struct ConsoleArguments {
     /// Port on the loopback [default: a free one]

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! If an attacker's domain name points to 127.0.0.1, the host is wrong. A page of another site has another origin,
-//! and its requests have no cookie.
+//! and its requests have no cookie. The port of the host may be any, since `ssh -L` may forward another one to the console's.
 
 use super::Console;
 use super::pages::refused;
@@ -64,18 +64,16 @@ impl Guard {
         Zeroizing::new(format!("http://127.0.0.1:{}/enter?token={token}", self.port))
     }
 
-    fn is_own_host(&self, host: &str) -> bool {
-        let name = host.strip_suffix(&format!(":{}", self.port));
-        name.is_some_and(|name| matches!(name, "127.0.0.1" | "localhost" | "[::1]"))
-    }
-
     /// Why a request is refused; none if it is allowed.
     fn is_foreign(&self, method: &Method, headers: &HeaderMap) -> Option<&'static str> {
         let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-        if !text(HOST).is_some_and(|host| self.is_own_host(host)) {
-            return Some("this console answers only under its own address");
+        if loopback_port(headers).is_none() {
+            return Some(
+                "this console answers only under 127.0.0.1 and localhost; from another machine, forward a port with `ssh -L`",
+            );
         }
-        let is_own = |origin: &str| origin.strip_prefix("http://").is_some_and(|host| self.is_own_host(host));
+        // A page from another port of the loopback is foreign, too.
+        let is_own = |origin: &str| origin.strip_prefix("http://") == text(HOST);
         match text(ORIGIN) {
             Some(origin) if !is_own(origin) => Some("this request came from a page of another site"),
             // Browsers send the origin with every form.
@@ -84,13 +82,13 @@ impl Guard {
         }
     }
 
-    fn cookie_name(&self) -> String {
-        // Cookies do not depend on the port, so two consoles need different names.
-        format!("muster-{}", self.port)
+    fn cookie_name(&self, headers: &HeaderMap) -> String {
+        // Cookies do not depend on the port, so two consoles need different names. Only their ports in the browser differ for sure.
+        format!("muster-{}", loopback_port(headers).unwrap_or(self.port))
     }
 
     fn knows(&self, headers: &HeaderMap) -> bool {
-        let name = self.cookie_name();
+        let name = self.cookie_name(headers);
         let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
         let mut pairs =
             cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
@@ -106,6 +104,15 @@ impl Guard {
             *token = None;
         }
         fits
+    }
+}
+
+/// The port in the browser's address, if that names the loopback.
+fn loopback_port(headers: &HeaderMap) -> Option<u16> {
+    let host = headers.get(HOST)?.to_str().ok()?;
+    match ["127.0.0.1", "localhost", "[::1]"].into_iter().find_map(|name| host.strip_prefix(name))? {
+        "" => Some(80),
+        port => port.strip_prefix(':')?.parse().ok(),
     }
 }
 
@@ -142,8 +149,11 @@ async fn answer(guard: &Guard, request: Request, next: Next) -> Response {
                 "this address was used before, or belongs to an earlier run; start `muster console` again";
             return refused(StatusCode::UNAUTHORIZED, why);
         }
-        let cookie =
-            format!("{}={}; Path=/; HttpOnly; SameSite=Strict", guard.cookie_name(), guard.session.as_str());
+        let cookie = format!(
+            "{}={}; Path=/; HttpOnly; SameSite=Strict",
+            guard.cookie_name(request.headers()),
+            guard.session.as_str()
+        );
         return (StatusCode::SEE_OTHER, [(LOCATION, "/".to_owned()), (SET_COOKIE, cookie)]).into_response();
     }
     if !guard.knows(request.headers()) {
@@ -172,7 +182,13 @@ mod tests {
         let own = (HOST, "127.0.0.1:4711");
         assert!(!is_foreign(Method::GET, std::slice::from_ref(&own)));
         assert!(!is_foreign(Method::POST, &[own.clone(), (ORIGIN, "http://127.0.0.1:4711")]));
-        for host in ["muster.example:4711", "127.0.0.1", "127.0.0.1:4712", "127.0.0.1.example:4711", ""] {
+        for host in [
+            "muster.example:4711",
+            "localhost.example",
+            "127.0.0.1:1@shop.example",
+            "127.0.0.1.example:4711",
+            "",
+        ] {
             assert!(is_foreign(Method::GET, &[(HOST, host)]), "{host}");
         }
         for origin in ["https://shop.example", "null", "http://127.0.0.1:80", "https://127.0.0.1:4711"] {
@@ -180,6 +196,23 @@ mod tests {
         }
         assert!(is_foreign(Method::POST, &[own]));
         assert!(is_foreign(Method::GET, &[]));
+    }
+
+    #[test]
+    fn behind_a_forwarded_port_the_console_answers_its_own_pages_and_no_other_page_of_the_loopback() {
+        let guard = Guard::new(4711, &OsEntropy);
+        for host in ["localhost:8080", "127.0.0.1:8080", "[::1]:8080", "localhost"] {
+            let from =
+                |origin: &str| guard.is_foreign(&Method::POST, &headers(&[(HOST, host), (ORIGIN, origin)]));
+            assert_eq!(from(&format!("http://{host}")), None);
+            assert!(
+                from("http://127.0.0.1:4711").is_some() && from("http://localhost:3000").is_some(),
+                "{host}"
+            );
+        }
+        let names =
+            ["localhost:8080", "localhost:8081"].map(|host| guard.cookie_name(&headers(&[(HOST, host)])));
+        assert_ne!(names[0], names[1], "two machines may have their consoles on the same port");
     }
 
     #[test]
