@@ -298,12 +298,15 @@ pub enum ApiError {
     Listen(#[from] std::io::Error),
 }
 
-/// A name under which the API's own certificate can be verified, for clients on the node's own machine.
-pub fn server_name(certificate: &std::path::Path) -> Result<String, TlsError> {
-    let chain = crate::tls::certificates(certificate)?;
-    let unfit = |why: &str| TlsError::Unfit { file: certificate.to_owned(), why: why.to_owned() };
-    let leaf = chain.first().ok_or_else(|| unfit("there is none"))?;
-    let leaf = webpki::EndEntityCert::try_from(leaf).map_err(|e| unfit(&e.to_string()))?;
-    let name = leaf.valid_dns_names().next().map(ToOwned::to_owned);
-    name.ok_or_else(|| unfit("it names no host"))
+/// Whether a server that showed this certificate is the node that has the certificate in `file`. The file may be renewed
+/// while the node runs, so a common host name is enough.
+pub fn is_same_host(shown: &[u8], file: &std::path::Path) -> Result<bool, TlsError> {
+    let names = |certificate: &[u8]| -> Vec<String> {
+        let certificate = rustls::pki_types::CertificateDer::from(certificate);
+        let leaf = webpki::EndEntityCert::try_from(&certificate);
+        leaf.map(|leaf| leaf.valid_dns_names().map(ToOwned::to_owned).collect()).unwrap_or_default()
+    };
+    let own = crate::tls::certificates(file)?.first().map(|leaf| names(leaf)).unwrap_or_default();
+    let shown = names(shown);
+    Ok(shown == own || shown.iter().any(|name| own.contains(name)))
 }

@@ -2,13 +2,14 @@
 
 use super::Global;
 use crate::exit::{DISK_FAILED, LOG_DAMAGED, NOT_HELD, UNREACHABLE, USAGE, answered, coded};
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use nodes::api::shapes::Ready;
 use nodes::config::{NodeConfig, TokenDigest};
 use nodes::entropy::{Entropy, OsEntropy};
 use nodes::node::NodeError;
 use nodes::storage::error::StorageError;
+use reqwest::tls::TlsInfo;
 use serde::Serialize;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -140,7 +141,7 @@ enum Asked {
     Ready,
 }
 
-/// Uses the node's own TLS port, and trusts its own certificate.
+/// Uses the node's own TLS port.
 async fn health(global: &Global, config: &NodeConfig, asked: Asked) -> Result<()> {
     let (path, is) = match asked {
         Asked::Live => ("live", "alive"),
@@ -168,23 +169,25 @@ fn why_not(why: &nodes::api::shapes::WhyNot) -> String {
     format!("  {}: {}; {}", crate::output::name_of(&why.code), why.message, why.what_to_do)
 }
 
+/// The certificate is not verified as a client would: it may be a wildcard, name only addresses, or come from an authority that
+/// this machine does not know, and no restart would change that. The request holds no secret.
 async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
     crate::tls::install_provider();
-    let name = nodes::api::server_name(&config.api.certificate)?;
-    let mut authorities = Vec::new();
-    for file in [&config.api.certificate, &config.peers.authority] {
-        let pem = crate::files::read_pem(file)?;
-        authorities.extend(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?);
-    }
     let http = reqwest::Client::builder()
         .tls_backend_rustls()
-        .tls_certs_only(authorities)
+        .tls_danger_accept_invalid_certs(true)
+        .tls_info(true)
+        .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .timeout(HEALTH_WITHIN)
-        .resolve(&name, reachable(config.api.listen))
         .build()?;
-    let port = config.api.listen.port();
-    let response = http.get(format!("https://{name}:{port}/health/{path}")).send().await?;
+    let response = http.get(format!("https://{}/health/{path}", reachable(config.api.listen))).send().await?;
+    let shown = response.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate);
+    ensure!(
+        nodes::api::is_same_host(shown.unwrap_or_default(), &config.api.certificate)?,
+        "the program at its port has a certificate for other hosts than {}",
+        config.api.certificate.display()
+    );
     Ok((response.status().is_success(), response.bytes().await?.to_vec()))
 }
 

@@ -51,6 +51,27 @@ async fn until_held(dir: &std::path::Path, arguments: &[&str]) {
 }
 
 #[tokio::test]
+async fn a_node_is_alive_with_a_wildcard_certificate_of_any_authority_and_another_node_at_its_port_is_not_taken_for_it()
+ {
+    let dir = tempfile::tempdir().unwrap();
+    let config = laid_out(dir.path());
+    let wildcard = rcgen::generate_simple_self_signed(["*.muster.example".to_owned()]).unwrap();
+    ops::files::write_public(&config.with_file_name("api.pem"), wildcard.cert.pem().as_bytes()).unwrap();
+    let key = wildcard.signing_key.serialize_pem();
+    ops::files::write_secret(&config.with_file_name("api.key"), key.as_bytes()).unwrap();
+    let mut text: toml::Table = std::fs::read_to_string(&config).unwrap().parse().unwrap();
+    (text["api"]["certificate"], text["api"]["key"]) = ("api.pem".into(), "api.key".into());
+    std::fs::write(config.with_file_name("wildcard.toml"), text.to_string()).unwrap();
+    let mut node = Command::new(tests::muster());
+    node.args(["node", "--config"]).arg(config.with_file_name("wildcard.toml"));
+    let _node = children::spawn("node", node, &dir.path().join("log")).unwrap();
+    until_held(dir.path(), &["node", "health", "--live", "--config", "c/nodes/1/wildcard.toml"]).await;
+    until_held(dir.path(), &["node", "health", "--api", "--config", "c/nodes/1/wildcard.toml"]).await;
+    let other = muster(dir.path(), &["node", "health", "--live", "--config", "c/nodes/1/node.toml"]);
+    assert!(other.code == 3 && other.stderr.contains("other hosts"), "{}", other.stderr);
+}
+
+#[tokio::test]
 async fn somebody_with_a_certificate_of_the_cluster_asks_without_a_token_what_the_role_may() {
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
