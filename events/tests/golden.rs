@@ -349,6 +349,7 @@ fn samples() -> Vec<Event> {
         UpdateAborted { rollout, by: "kim".into(), reason: "not fine".into() }.into(),
         RequestKeyed { key: [31; 16], content: [32; 16] }.into(),
         WriteKeyed { caller: [36; 8], key: [37; 16], content: [38; 16], bytes: [39; 16] }.into(),
+        WriteConditioned { subject: WriteSubject::License(license), unchanged_since: 4_711 }.into(),
         UpdatePlanned {
             offer: vec![31; 300],
             rules: RolloutRules {

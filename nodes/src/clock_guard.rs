@@ -103,6 +103,12 @@ impl ClockGuard {
         *self.verdict.borrow()
     }
 
+    /// This node's time, whatever the verdict is.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
     /// Waits for the first verdict.
     pub async fn judged(&self) -> ClockVerdict {
         let mut verdict = self.verdict.subscribe();

@@ -143,6 +143,8 @@ pub enum Decline {
     NoAnswer,
     #[error("no breaker holds such a step because of this finding, or no longer")]
     NothingHeld,
+    #[error("somebody changed it after it was read")]
+    ChangedMeanwhile,
 }
 
 /// A granted session, with everything that the answer needs.

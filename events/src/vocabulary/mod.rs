@@ -46,7 +46,7 @@ pub use policy::{
 };
 pub use provisioning::{DeviceProvisioned, LotCreated, SecretsRewrapped, StationCertified, StationRevoked};
 pub use rejection::{RejectionSummary, TamperReported};
-pub use request::{RequestKeyed, WriteKeyed};
+pub use request::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 pub use rollout::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
@@ -200,6 +200,7 @@ vocabulary! {
     98 => DeviceGroupChanged,
     100 => RequestKeyed,
     101 => WriteKeyed,
+    102 => WriteConditioned,
     old:
 }
 

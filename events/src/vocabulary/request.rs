@@ -1,5 +1,6 @@
-//! Idempotency keys of writes, which may be repeated through any node.
+//! Events in front of a write: its idempotency key, so that it may be repeated through any node, and its condition.
 
+use crate::ids::{LicenseId, LogIndex};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The first event of a batch, whose other events are applied once per key. A repetition with the same content is
@@ -23,4 +24,21 @@ pub struct WriteKeyed {
     pub content: [u8; 16],
     /// Digest of its bytes: what [`RequestKeyed::content`] was of the same request.
     pub bytes: [u8; 16],
+}
+
+/// The events after this one in its batch were computed from a state that somebody read. They are declined if their
+/// subject was changed by a later entry. It follows the key, so that a repetition is not declined because of its own change.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct WriteConditioned {
+    pub subject: WriteSubject,
+    pub unchanged_since: LogIndex,
+}
+
+/// What people read, compute from, and write again.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub enum WriteSubject {
+    License(LicenseId),
+    Policies,
+    Scenarios,
 }

@@ -38,7 +38,7 @@ pub(super) async fn ban(
     check(&state, &source)?;
     let (name, reason) = signed(&caller, Some(ban.by), ban.reason)?;
     let until = ban.for_seconds.map_or(Timestamp::ZERO, |seconds| {
-        state.deps.projector.read(|fold| fold.stamp()).plus_millis(seconds.saturating_mul(1_000))
+        super::freshness::now(&state).plus_millis(seconds.saturating_mul(1_000))
     });
     let warning = state.deps.projector.read(|fold| doubt(&state, fold, &source));
     let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };

@@ -3,12 +3,13 @@
 use super::access::Caller;
 use super::limits::LargePlace;
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
+use super::shapes::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use axum::RequestExt;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
+use events::ids::LogIndex;
 use events::vocabulary::WriteKeyed;
 use projector::names;
 use serde::Serialize;
@@ -143,6 +144,21 @@ fn digest(parts: &[&[u8]]) -> [u8; 16] {
     let mut short = [0; 16];
     short.copy_from_slice(&digest[..16]);
     short
+}
+
+/// The condition of a write: the log index of the last change that its sender knew of.
+pub(super) struct UnchangedSince(pub(super) Option<LogIndex>);
+
+impl<S: Send + Sync> FromRequestParts<S> for UnchangedSince {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Refused> {
+        let Some(value) = parts.headers.get(UNCHANGED_SINCE_HEADER) else { return Ok(UnchangedSince(None)) };
+        match value.to_str().ok().and_then(|text| text.parse().ok()) {
+            Some(index) => Ok(UnchangedSince(Some(index))),
+            None => Err(Refused::malformed("head `Muster-Unchanged-Since`: expected a log index")),
+        }
+    }
 }
 
 /// An id in the path.

@@ -3,19 +3,19 @@
 
 use super::ApiState;
 use super::codes;
-use super::extract::{Id, Write};
+use super::extract::{Id, UnchangedSince, Write};
 use super::refusal::Refused;
 use super::shapes::{
-    LicenseDone, Refusal, ReissueLicense, RenewLicense, SwitchLicense, TokenLeft, TransferLicense,
+    Done, LicenseDone, Refusal, ReissueLicense, RenewLicense, SwitchLicense, TokenLeft, TransferLicense,
 };
-use super::write::{all_know, done, propose_one, propose_with, signed};
+use super::write::{all_know, commit_unless_changed, done, propose_with, signed};
 use axum::Json;
 use axum::extract::State;
 use events::ids::LicenseId;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
     Event, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
-    LicenseTransferred, WriteKeyed,
+    LicenseTransferred, WriteKeyed, WriteSubject,
 };
 use projector::Decline;
 use projector::view::{LicenseView, OperationView};
@@ -55,23 +55,27 @@ pub(super) async fn transfer(
 
 /// Sets a later end. An expired license becomes active again.
 #[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header)),
+    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header),
+        ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if the license has a move after this log index")),
     responses((status = 200, body = LicenseDone), (status = "default", body = Refusal)))]
 pub(super) async fn renew(
     State(state): State<ApiState>,
     Id(license): Id<LicenseId>,
+    since: UnchangedSince,
     Write { body, caller, key, .. }: Write<RenewLicense>,
 ) -> Answer {
     let (by, reason) = signed(&caller, body.by, body.reason)?;
     let expires = body.expires;
-    let done = commit(&state, key, license, LicenseRenewed { license, expires, by, reason }.into()).await;
+    let event = LicenseRenewed { license, expires, by, reason }.into();
+    let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
     // Judged by the log, since a request that comes again may name a time that has passed since.
-    done.map_err(|refused| match refused.0.message == Decline::Malformed.to_string() {
+    let Json(done) = done.map_err(|refused| match refused.0.message == Decline::Malformed.to_string() {
         true => Refused::out_of_bounds(format!(
             "`expires` is {expires}, expected a time to come, or 0 for no end"
         )),
         false => refused,
-    })
+    })?;
+    answer(&state, license, done)
 }
 
 /// No lease is given until it is resumed, and the device deletes the token that it holds with its next verdict. `token` says until
@@ -152,8 +156,11 @@ async fn take_away(
 }
 
 async fn commit(state: &ApiState, key: Option<WriteKeyed>, license: LicenseId, event: Event) -> Answer {
-    let (outcomes, outcome) = propose_one(state, key, event).await?;
-    let done = done(outcomes.index, &outcome)?;
+    let Json(done) = super::write::commit(state, key, event).await?;
+    answer(state, license, done)
+}
+
+fn answer(state: &ApiState, license: LicenseId, done: Done) -> Answer {
     let license = read(state, &license)?;
     Ok(Json(LicenseDone { index: done.index, duplicate: done.duplicate, license, token: None, code: None }))
 }

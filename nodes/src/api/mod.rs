@@ -26,6 +26,7 @@ mod evidence;
 mod extract;
 mod factory;
 mod findings;
+mod freshness;
 mod health;
 mod held;
 mod history;

@@ -132,7 +132,7 @@ fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Gi
         refuse_unless_known(state, LEVEL_THAT_KNOWS_POLICIES, "no terminal is asked for more proof")?;
     }
     let (by, reason) = signed(caller, Some(order.by.clone()), order.reason.clone())?;
-    Ok(Given { by, reason, now: state.deps.projector.read(|fold| fold.stamp()) })
+    Ok(Given { by, reason, now: super::freshness::now(state) })
 }
 
 /// The order for one device.

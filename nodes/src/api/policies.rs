@@ -1,15 +1,15 @@
 //! Policies: what is in force, whether a file makes sense, and its adoption.
 
 use super::ApiState;
-use super::extract::Write;
+use super::extract::{UnchangedSince, Write};
 use super::people::refuse_unless_known;
 use super::refusal::Refused;
 use super::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, Refusal, RefusalCode};
-use super::write::{commit, signed};
+use super::write::{commit_unless_changed, signed};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
 use axum::extract::State;
-use events::vocabulary::PoliciesAdopted;
+use events::vocabulary::{PoliciesAdopted, WriteSubject};
 use projector::AdoptionPreview;
 use projector::policy::{self, Policy, Selectable};
 
@@ -42,10 +42,12 @@ pub(super) async fn check(
 
 /// Adopts policies in place of the former ones.
 #[utoipa::path(post, path = "/v1/policies", tag = "policies", request_body = AdoptPolicies,
-    params(("Idempotency-Key" = Option<String>, Header)),
+    params(("Idempotency-Key" = Option<String>, Header), ("Muster-Unchanged-Since" = Option<u64>, Header,
+        description = "Decline it if policies were adopted after this log index")),
     responses((status = 200, body = Done), (status = "default", body = Refusal)))]
 pub(super) async fn adopt(
     State(state): State<ApiState>,
+    since: UnchangedSince,
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_POLICIES, MEANWHILE)?;
@@ -67,7 +69,8 @@ pub(super) async fn adopt(
         return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
     }
     let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
-    commit(&state, key, PoliciesAdopted { text: body.text, by, reason }.into()).await
+    let event = PoliciesAdopted { text: body.text, by, reason }.into();
+    commit_unless_changed(&state, key, (WriteSubject::Policies, since), event).await
 }
 
 /// Reads policies that can select something. `field` is where the text stood.

@@ -49,6 +49,7 @@ impl Refused {
             Decline::MemberGone | Decline::MemberConflict => {
                 "lay the node out with an id that no member ever had: `muster cluster extend`"
             }
+            Decline::ChangedMeanwhile => "nothing was changed; read it again, and decide by what it says now",
             Decline::KeyReused => "take a new key for a new request",
             Decline::Malformed => "correct the request: lengths, and times that are past",
             Decline::UnknownLicense => "check the id: `muster license show --device …`",

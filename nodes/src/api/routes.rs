@@ -5,8 +5,8 @@ use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
     ApiState, access, bans, cases, clock_times, cluster, codes, connections, evidence, factory, findings,
-    health, held, import, licenses, live, members, metrics, naming, openapi, orders, own_writes, past_events,
-    people, policies, reads, scenarios, search, status, steering, unread, updates, whole_story,
+    freshness, health, held, import, licenses, live, members, metrics, naming, openapi, orders, own_writes,
+    past_events, people, policies, reads, scenarios, search, status, steering, unread, updates, whole_story,
 };
 use crate::config::Right;
 use axum::Router;
@@ -91,7 +91,7 @@ fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
             Bounds::BySize => allowed.layer(large).layer(from_fn_with_state(state, bound_by_size)),
             Bounds::Proofs => allowed.layer(from_fn_with_state(state, bound_proofs)),
             Bounds::Stories => allowed.layer(from_fn_with_state(state, bound_stories)),
-            Bounds::Watching => allowed,
+            Bounds::Watching => allowed.layer(from_fn_with_state(state, freshness::end_streams)),
         }
     };
     groups()
@@ -99,6 +99,7 @@ fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
         .map(guarded)
         .fold(OpenApiRouter::new(), OpenApiRouter::merge)
         .layer(from_fn(clock_times::add_to_answers))
+        .layer(from_fn_with_state(state.clone(), freshness::mark_old_answers))
         .layer(from_fn_with_state(state.clone(), own_writes::wait_for_index))
         .layer(from_fn_with_state(state.clone(), access::identify))
         .merge(open_to_all())

@@ -1,7 +1,7 @@
 //! Detection rules: those in force, a back-test of others, their adoption, and exceptions.
 
 use super::ApiState;
-use super::extract::Write;
+use super::extract::{UnchangedSince, Write};
 use super::history::{History, with_history};
 use super::limits::LargePlace;
 use super::policies;
@@ -11,14 +11,14 @@ use super::shapes::{
     TryScenarios, UNTESTED,
 };
 use super::standings::standings;
-use super::write::{commit, signed};
+use super::write::{commit, commit_unless_changed, signed};
 use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
-use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed};
+use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
 use projector::Projector;
 use projector::policy::{Policy, Selectable};
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, Instead, ScenarioSet};
@@ -71,11 +71,13 @@ pub(super) async fn check(
 
 /// Puts a set of scenarios in force, in place of the one before.
 #[utoipa::path(post, path = "/v1/scenarios", tag = "scenarios", request_body = AdoptScenarios,
-    operation_id = "adopt_scenarios", params(("Idempotency-Key" = Option<String>, Header)),
+    operation_id = "adopt_scenarios", params(("Idempotency-Key" = Option<String>, Header),
+        ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if scenarios were adopted after this log index")),
     responses((status = 200, body = Done), (status = "default", body = Refusal)))]
 pub(super) async fn adopt(
     heads: HeaderMap,
     State(state): State<ApiState>,
+    since: UnchangedSince,
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state)?;
@@ -88,7 +90,8 @@ pub(super) async fn adopt(
         return Err(Refused::new(RefusalCode::Malformed, why, "name those that are to be in force"));
     }
     let (by, reason) = signed(&caller, Some(adopt.by), adopt.reason)?;
-    commit(&state, key, ScenariosAdopted { text: set.text(), by, reason }.into()).await
+    let event = ScenariosAdopted { text: set.text(), by, reason }.into();
+    commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await
 }
 
 /// What these scenarios would have found in this node's whole log, and what these policies would have done about it, beside

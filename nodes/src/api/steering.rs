@@ -92,13 +92,18 @@ pub(super) async fn push(
 ) -> Result<Json<UpdateDone>, Refused> {
     let (by, reason) = signed(&caller, body.by, body.reason)?;
     let view = find(&state, rollout)?;
-    if view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len() {
+    let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
+    let phase = view.phase + 1;
+    // The log judges it, since a repeated request may itself have begun the last phase.
+    let done = commit(&state, key, rollout, UpdatePushed { rollout, phase, by, reason }.into()).await;
+    done.map_err(|refused| {
+        if !is_last || refused.0.code != RefusalCode::Declined {
+            return refused;
+        }
         let what_to_do =
             "nothing is left to begin; `muster update retry …` offers it again to those that failed";
-        return Err(Refused::new(RefusalCode::Declined, "the rollout is in its last phase", what_to_do));
-    }
-    let phase = view.phase + 1;
-    commit(&state, key, rollout, UpdatePushed { rollout, phase, by, reason }.into()).await
+        Refused::new(RefusalCode::Declined, "the rollout is in its last phase", what_to_do)
+    })
 }
 
 fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {

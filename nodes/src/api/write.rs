@@ -2,15 +2,18 @@
 
 use super::ApiState;
 use super::access::Caller;
+use super::extract::UnchangedSince;
 use super::refusal::Refused;
 use super::shapes::{Base64, Done, RefusalCode};
 use axum::Json;
 use events::identity::key::PublicKey;
-use events::vocabulary::{Event, RequestKeyed, WriteKeyed};
+use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 use projector::{Outcome, Outcomes};
 
 /// The level of state with which members know [`WriteKeyed`].
 const LEVEL_THAT_KEEPS_KEYS_FOR_A_DAY: u16 = 10;
+/// The level of state with which members know [`WriteConditioned`].
+const LEVEL_THAT_KNOWS_CONDITIONS: u16 = 11;
 /// A name or a reason, in characters.
 const WORDS_MAX: usize = 200;
 
@@ -22,6 +25,23 @@ pub(super) async fn commit(
 ) -> Result<Json<Done>, Refused> {
     let (outcomes, outcome) = propose_one(state, key, event).await?;
     done(outcomes.index, &outcome).map(Json)
+}
+
+/// Commits one event, unless `subject` was changed after its sender read it.
+///
+/// While older members run, the condition is ignored, as they do. This node cannot judge it alone: it would take the change
+/// of a repeated request for that of somebody else.
+pub(super) async fn commit_unless_changed(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    (subject, UnchangedSince(since)): (WriteSubject, UnchangedSince),
+    event: Event,
+) -> Result<Json<Done>, Refused> {
+    let is_known = state.deps.projector.read(|fold| fold.has_level(LEVEL_THAT_KNOWS_CONDITIONS));
+    let Some(unchanged_since) = since.filter(|_| is_known) else { return commit(state, key, event).await };
+    let condition = WriteConditioned { subject, unchanged_since }.into();
+    let (outcomes, of_condition) = propose_with(state, key, condition, Some(event)).await?;
+    done(outcomes.index, outcomes.events.last().unwrap_or(&of_condition)).map(Json)
 }
 
 /// Gets one event committed; with a key, once per key, whatever node it comes to.

@@ -105,6 +105,27 @@ async fn a_request_with_its_key_is_done_once_even_if_the_state_moved_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_that_names_what_it_read_is_declined_after_the_renewal_of_somebody_else() {
+    let sold = sold().await;
+    let served = &sold.served;
+    let projector = served.members.core(1).projector();
+    let mut applied = projector.applied();
+    let raised = applied.wait_for(|_| projector.read(|fold| fold.has_level(11)));
+    crate::support::in_time("the level", raised).await.map(drop).unwrap();
+    let read: LicenseView = served.get(&format!("/v1/licenses/{}", sold.license)).await;
+    let renew = async |key: &str, since: &str| {
+        let body = json!({ "expires": read.expires.plus_millis(86_400_000), "reason": "paid" });
+        let request = served.http.post(format!("{}/v1/licenses/{}/renew", served.url, sold.license));
+        let request = request.header("Idempotency-Key", key).header("Muster-Unchanged-Since", since);
+        request.bearer_auth(TOKEN).json(&body).send().await.unwrap().status().as_u16()
+    };
+    let since = read.created.to_string();
+    assert_eq!(renew("hers", "yesterday").await, 422);
+    assert_eq!([renew("hers", &since).await, renew("his", &since).await], [200, 409]);
+    assert_eq!(renew("hers", &since).await, 200, "her own change does not count against her");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_move_that_contradicts_the_state_is_refused_with_what_to_do() {
     let sold = sold().await;
     let path = |verb: &str| format!("/v1/licenses/{}/{verb}", sold.license);

@@ -9,6 +9,7 @@ mod api_cases;
 mod api_document;
 mod api_evidence;
 mod api_factory;
+mod api_freshness;
 mod api_health;
 mod api_integrators;
 mod api_licenses;

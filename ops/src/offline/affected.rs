@@ -74,6 +74,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         | Event::BreakerReset(_)
         | Event::BreakerTripped(_)
         | Event::WriteKeyed(_)
+        | Event::WriteConditioned(_)
         | Event::SourceBanned(_)
         | Event::SourceUnbanned(_)
         | Event::RequestKeyed(_) => Vec::new(),

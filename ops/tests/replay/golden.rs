@@ -159,6 +159,7 @@ const AFTER_LEVEL_9: &[&str] = &[
     "AllowanceEnded",
     "LicenseTokenRecalled",
     "WriteKeyed",
+    "WriteConditioned",
     "UnitsLabelled",
     "ReferenceSet",
     "PoliciesAdopted",

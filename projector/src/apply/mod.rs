@@ -180,6 +180,7 @@ impl Step<'_> {
             Event::DeviceGroupChanged(event) => self.device_group_changed(event),
             Event::RequestKeyed(event) => self.request_keyed(event),
             Event::WriteKeyed(event) => self.write_keyed(event),
+            Event::WriteConditioned(event) => self.write_conditioned(&event),
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::step::{RENEWALS_PER_LEASE, Step};
 use crate::outcome::{Decline, DirectiveView, Outcome};
 use crate::state::license::License;
-use crate::view::LicenseState;
-use events::ids::Slot;
+use crate::view::{LicenseMove, LicenseState};
+use events::ids::{DeviceId, LicenseId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
@@ -17,6 +17,9 @@ impl Step<'_> {
         let Some(at) = self.state.license_by_id(&event.license) else {
             return Outcome::Declined(Decline::UnknownLicense);
         };
+        // The node read the owner before it proposed the suspension, and a transfer may have come between.
+        let device = self.owner_if_just_suspended(&event.license, at).unwrap_or(event.device);
+        let event = &LicenseTokenRecalled { device, ..event.clone() };
         let (Some(license), Some(slot)) = (self.state.licenses.get(at), self.state.slot_of(&event.device))
         else {
             return Outcome::Declined(Decline::UnknownDevice);
@@ -42,6 +45,14 @@ impl Step<'_> {
             row.lease_due = Timestamp::ZERO;
         }
         self.direct(slot, place, directive)
+    }
+
+    /// The device of a license that this entry suspended.
+    fn owner_if_just_suspended(&self, license: &LicenseId, at: u32) -> Option<DeviceId> {
+        let last = self.state.moves.get(*self.state.index.moves_of.get(license)?.last()?)?;
+        let owner = self.state.records.get(self.state.licenses.get(at)?.slot)?.birth.device;
+        let is_suspended = last.index == self.index && last.what == LicenseMove::Suspended;
+        (is_suspended && self.state.has_level(11)).then_some(owner)
     }
 
     /// Whether it was recalled since the last change of the license.

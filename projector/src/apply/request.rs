@@ -1,9 +1,10 @@
-//! Writes with an idempotency key: the other events of the batch are applied once per key.
+//! Writes with an idempotency key or a condition: the other events of the batch are applied once per key, and only if the
+//! condition holds.
 
 use super::step::Step;
 use crate::outcome::{Decline, Outcome};
 use events::ids::LogIndex;
-use events::vocabulary::{RequestKeyed, WriteKeyed};
+use events::vocabulary::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 
 /// What the key at the head of the batch means for the events after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,7 +14,7 @@ pub(crate) enum Keyed {
     No,
     New(RequestKeyed),
     NewWrite(WriteKeyed),
-    /// It was done before; the other events get this outcome.
+    /// It was done before, or its condition does not hold; the other events get this outcome.
     Settled(Outcome),
 }
 
@@ -38,6 +39,24 @@ impl Step<'_> {
         }
         self.keyed = Keyed::NewWrite(event);
         Outcome::Accepted
+    }
+
+    pub(crate) fn write_conditioned(&mut self, event: &WriteConditioned) -> Outcome {
+        let state = &*self.state;
+        let changed = match &event.subject {
+            WriteSubject::License(license) => {
+                let last = state.index.moves_of.get(license).and_then(|moves| moves.last());
+                last.and_then(|&at| state.moves.get(at)).map(|last| last.index)
+            }
+            WriteSubject::Policies => state.reactions.adopted.as_ref().map(|adopted| adopted.index),
+            WriteSubject::Scenarios => state.detection.adopted.as_ref().map(|adopted| adopted.index),
+        };
+        if changed.is_none_or(|index| index <= event.unchanged_since) {
+            return Outcome::Accepted;
+        }
+        let declined = Outcome::Declined(Decline::ChangedMeanwhile);
+        self.keyed = Keyed::Settled(declined.clone());
+        declined
     }
 
     fn settled_before(&mut self, is_same: bool, first: LogIndex) -> Outcome {

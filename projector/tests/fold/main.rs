@@ -13,6 +13,7 @@ mod challenges;
 mod charts;
 mod checkpoints;
 mod clones;
+mod conditions;
 mod cool_downs;
 mod explain;
 mod factory;

@@ -49,6 +49,18 @@ fn the_old_device_learns_from_its_next_verdict_that_its_token_is_void() {
 }
 
 #[test]
+fn a_suspension_recalls_the_token_of_the_present_owner_although_its_node_read_the_one_before() {
+    for level in [10, 11] {
+        let mut world = World::of_level(level);
+        let (old, new) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));
+        let license = license_of(&world, &old);
+        world.commit(&[transfer(license, old.id, new.id), recall(license, old.id)]);
+        world.commit(&[suspend(license), recall(license, old.id)]);
+        assert_eq!(world.fold.operations_of(&new.id).count(), usize::from(level == 11));
+    }
+}
+
+#[test]
 fn a_recall_ends_when_the_last_token_does() {
     let mut world = World::new();
     let (old, new) = (Terminal::alive(&mut world, 1), Terminal::burned(&mut world, 2));

@@ -23,7 +23,7 @@ pub(super) fn complete(document: &mut Value) {
             shorten_summary(operation);
             describe_answers(operation);
             if method == "get" && path.starts_with("/v1/") {
-                add_min_index(operation);
+                add_read_parameters(operation);
             }
             let body = &operation["requestBody"]["content"]["application/json"]["schema"]["$ref"];
             sent.extend(body.as_str().and_then(|body| body.strip_prefix(SCHEMAS)).map(ToOwned::to_owned));
@@ -80,7 +80,15 @@ fn shorten_summary(operation: &mut Value) {
 }
 
 /// What every read takes, whatever its own query is.
-fn add_min_index(operation: &mut Value) {
+fn add_read_parameters(operation: &mut Value) {
+    let current = json!({
+        "name": "Muster-Read",
+        "in": "header",
+        "required": false,
+        "description": "`current`: the node first makes sure that it knows every confirmed change. If it cannot, the answer has \
+            the header `Muster-State-Age`, in seconds",
+        "schema": { "type": "string" },
+    });
     let parameter = json!({
         "name": MIN_INDEX,
         "in": "query",
@@ -89,8 +97,8 @@ fn add_min_index(operation: &mut Value) {
         "schema": { "type": "integer", "format": "int64", "minimum": 0 },
     });
     match operation.get_mut("parameters").and_then(Value::as_array_mut) {
-        Some(parameters) => parameters.push(parameter),
-        None => operation["parameters"] = json!([parameter]),
+        Some(parameters) => parameters.extend([parameter, current]),
+        None => operation["parameters"] = json!([parameter, current]),
     }
 }
 

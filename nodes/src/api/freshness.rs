@@ -1,0 +1,121 @@
+//! Says when an answer comes from a state that may lack changes. A node that is cut off from its peers still answers, since
+//! old state is better than none, but its clients must know it.
+//!
+//! ```text
+//!   Muster-Read: current ─▶ where do the logs of a majority end? ─▶ applied that far ─▶ current
+//!   other requests       ─▶ in touch with a leader at the last look? ─────────────────▶ current
+//!                                                 otherwise ─▶ Muster-State-Age: 42
+//! ```
+
+use super::refusal::Refused;
+use super::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER};
+use super::{ApiState, CATCH_UP_WITHIN};
+use crate::peers::{PeerReply, PeerRequest};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::HeaderValue;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use events::ids::{LogIndex, NodeId};
+use events::time::Timestamp;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::watch::WatchReceiver;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A stream ends when its node was out of touch for this long. An election takes less.
+const STREAM_ENDS_AFTER: Duration = Duration::from_secs(3);
+
+/// Adds the age of the state to answers that may lack changes.
+pub(super) async fn mark_old_answers(
+    State(state): State<ApiState>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_current = match request.headers().get(READ_HEADER) {
+        Some(wanted) if wanted == "current" => {
+            matches!(timeout(CATCH_UP_WITHIN, catch_up(&state)).await, Ok(true))
+        }
+        Some(_) | None => is_in_touch(&state),
+    };
+    let age = (!is_current).then(|| age_seconds(&state));
+    let mut response = next.run(request).await;
+    if let Some(seconds) = age {
+        response.headers_mut().insert(STATE_AGE_HEADER, HeaderValue::from(seconds));
+    }
+    response
+}
+
+/// A silent stream says that nothing changes. A node that is out of touch cannot know that, so it offers no stream.
+pub(super) async fn end_streams(State(state): State<ApiState>, request: Request, next: Next) -> Response {
+    if !is_in_touch_within(&state, CATCH_UP_WITHIN).await {
+        let why = format!("this node is cut off or behind: its state is {} s old", age_seconds(&state));
+        return Refused::new(RefusalCode::Unavailable, why, "ask another node").into_response();
+    }
+    let out_of_touch = async move {
+        let mut serving = state.deps.serving.clone();
+        while serving.changed().await.is_ok() && is_in_touch_within(&state, STREAM_ENDS_AFTER).await {}
+    };
+    let response = next.run(request).await;
+    if !response.status().is_success() {
+        return response;
+    }
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(out_of_touch)))
+}
+
+/// The time from which an order "for an hour" counts: that of the log, unless this node's log stands still.
+pub(super) fn now(state: &ApiState) -> Timestamp {
+    let (stamp, clock) = (state.deps.projector.read(|fold| fold.stamp()), &state.deps.clock_guard);
+    if is_in_touch(state) || clock.verdict().is_off() { stamp } else { stamp.max(clock.now()) }
+}
+
+fn age_seconds(state: &ApiState) -> u64 {
+    state.deps.clock_guard.now().millis_since(state.deps.projector.read(|fold| fold.stamp())) / 1_000
+}
+
+/// Whether this node leads a majority, or keeps up with a leader. A node without peers misses nothing.
+fn is_in_touch(state: &ApiState) -> bool {
+    let is_serving = *state.deps.serving.borrow();
+    is_serving || state.deps.roster.peers().is_empty()
+}
+
+async fn is_in_touch_within(state: &ApiState, time: Duration) -> bool {
+    let mut serving = state.deps.serving.clone();
+    is_in_touch(state)
+        || timeout(time, serving.wait_for(|serving| *serving)).await.is_ok_and(|seen| seen.is_ok())
+}
+
+/// Waits until this node applied every entry that was committed before the call. False without a majority.
+async fn catch_up(state: &ApiState) -> bool {
+    let Some(end) = end_of_majority(state).await else { return false };
+    let mut applied = state.deps.projector.applied();
+    applied.wait_for(|applied| *applied >= end).await.is_ok()
+}
+
+/// The last entry in the logs of any majority. Each committed entry is in one of them, whoever leads.
+async fn end_of_majority(state: &ApiState) -> Option<LogIndex> {
+    let deps = &state.deps;
+    let voters = deps.roster.voters();
+    let needed = voters.len() / 2 + 1 - usize::from(voters.contains(&deps.config.node));
+    let mut peers = deps.roster.peers();
+    peers.retain(|peer| voters.contains(&peer.node));
+    // A node that knows that it is cut off does not let its client wait.
+    let reports = deps.reports.borrow().clone();
+    let is_lost = |node: &NodeId| reports.get(node).is_some_and(|report| !report.reachable);
+    if peers.iter().filter(|peer| !is_lost(&peer.node)).count() < needed {
+        return None;
+    }
+    let mut asked = FuturesUnordered::new();
+    for peer in &peers {
+        asked.push(deps.transport.call(peer, PeerRequest::LogStanding, CATCH_UP_WITHIN));
+    }
+    let own = deps.raft.metrics().borrow_watched().last_log_index;
+    let (mut end, mut heard) = (own, 0);
+    while heard < needed {
+        if let Ok(PeerReply::LogStanding(standing)) = asked.next().await? {
+            (end, heard) = (end.max(standing.last), heard + 1);
+        }
+    }
+    end
+}
