@@ -7,22 +7,29 @@
 //!                            └─▶ next node, the same request ─────┴─▶ the first answer counts
 //! ```
 //!
-//! All copies of a write have one idempotency key, so that it is done once.
+//! All copies of a write have one idempotency key, so that it is done once. A read sees every change that was confirmed before
+//! the command began: an answer from old state counts only if no node has a better one, and the person is told so.
 
+mod freshness;
 mod silent;
 
+pub use freshness::OldState;
+
 use crate::context::{ClientCertificate, Context};
-use crate::exit::{REFUSED, UNREACHABLE, USAGE, coded, refused};
-use crate::output::name_of;
+use crate::exit::{REFUSED, UNREACHABLE, USAGE, coded, refusal_of, refused};
+use crate::output::{name_of, say};
 use anyhow::{Context as _, Result, anyhow};
+use events::ids::LogIndex;
+use freshness::Freshness;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use nodes::api::shapes::{Refusal, RefusalCode};
+use nodes::api::shapes::{READ_HEADER, Refusal, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
 use reqwest::{Identity, Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use silent::Silent;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Once;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
@@ -65,6 +72,9 @@ pub struct Api {
     token: Option<Zeroizing<String>>,
     patience: Patience,
     silent: Silent,
+    freshness: Freshness,
+    /// A page shows by itself that its state is old; a command warns on standard error.
+    is_for_pages: bool,
 }
 
 impl Api {
@@ -119,7 +129,12 @@ impl Api {
             .connect_timeout(CONNECT_WITHIN)
             .build()
             .context("preparing the HTTPS client")?;
-        Ok(Api { http, urls, token, patience: USUAL, silent: Silent::default() })
+        Ok(Api::over(http, urls, token))
+    }
+
+    fn over(http: reqwest::Client, urls: Vec<String>, token: Option<Zeroizing<String>>) -> Self {
+        let (silent, freshness) = (Silent::default(), Freshness::default());
+        Api { http, urls, token, patience: USUAL, silent, freshness, is_for_pages: false }
     }
 
     /// For a request that a node may work on for minutes.
@@ -131,13 +146,19 @@ impl Api {
     /// For pages, which a person waits for.
     #[must_use]
     pub fn for_pages(self) -> Api {
-        Api { patience: OF_PAGES, ..self }
+        Api { patience: OF_PAGES, is_for_pages: true, ..self }
     }
 
     /// The URLs of nodes that did not answer lately.
     #[must_use]
     pub fn silent_nodes(&self) -> Vec<String> {
         self.urls.iter().filter(|url| self.silent.has(url)).cloned().collect()
+    }
+
+    /// Where the last read came from, if that state may lack changes.
+    #[must_use]
+    pub fn old_state(&self) -> Option<OldState> {
+        self.freshness.old.lock().clone()
     }
 
     /// Sends a GET request to one node after the other until one answers.
@@ -147,14 +168,49 @@ impl Api {
 
     /// As [`Api::get`], with a query, whose values are encoded here.
     pub async fn get_where<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
-        self.ask_any(Question { method: Method::GET, path, query, body: None::<&()>, key: None }).await
+        self.ask_any(Question { path, query, body: None::<&()>, kind: Kind::Read }).await
+    }
+
+    /// As [`Api::get`], for a POST request that changes nothing.
+    pub async fn look_up<B: Serialize + ?Sized, T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<T> {
+        self.ask_any(Question { path, query: &[], body: Some(body), kind: Kind::Read }).await
     }
 
     /// Sends a POST request to any node, which finds the leader by itself.
     pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned>(&self, path: &str, body: &B) -> Result<T> {
-        // One key for all nodes, so that the next node does not repeat what the first one may have done.
-        let key = Some(idempotency_key());
-        self.ask_any(Question { method: Method::POST, path, query: &[], body: Some(body), key }).await
+        let kind = Kind::Write { key: idempotency_key(), unchanged_since: None };
+        self.ask_any(Question { path, query: &[], body: Some(body), kind }).await
+    }
+
+    /// As [`Api::post`], for a write that was computed from a read. `since` is the log index of the last change that the read
+    /// showed, and `is_changed` reads again. Returns none, and writes nothing, if somebody else changed it meanwhile.
+    pub async fn post_unless_changed<
+        B: Serialize + ?Sized,
+        T: DeserializeOwned,
+        F: Future<Output = Result<bool>>,
+    >(
+        &self,
+        path: &str,
+        body: &B,
+        since: LogIndex,
+        is_changed: impl Fn() -> F,
+    ) -> Result<Option<T>> {
+        // A cluster with members of an earlier version ignores the condition.
+        self.freshness.forget_proof();
+        if is_changed().await? {
+            return Ok(None);
+        }
+        let kind = Kind::Write { key: idempotency_key(), unchanged_since: Some(since) };
+        let refused = match self.ask_any(Question { path, query: &[], body: Some(body), kind }).await {
+            Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
+            other => return other.map(Some),
+        };
+        self.freshness.forget_proof();
+        if matches!(is_changed().await, Ok(true)) { Ok(None) } else { Err(refused) }
     }
 
     /// As [`Api::post`], for a request that knows no idempotency key. If its answer is lost, no other node is asked.
@@ -163,12 +219,12 @@ impl Api {
         path: &str,
         body: &B,
     ) -> Result<T> {
-        self.ask_any(Question { method: Method::POST, path, query: &[], body: Some(body), key: None }).await
+        self.ask_any(Question { path, query: &[], body: Some(body), kind: Kind::WriteOnce }).await
     }
 
     /// Opens a stream of events at the first node that offers one. The stream does not end by itself.
     pub async fn follow(&self, path: &str) -> Result<reqwest::Response> {
-        for url in &self.urls {
+        for url in self.best_first() {
             let mut request = self.http.get(format!("{url}{path}"));
             if let Some(token) = &self.token {
                 request = request.bearer_auth(token.as_str());
@@ -185,7 +241,7 @@ impl Api {
     /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
     /// answered, the others have only a short time.
     pub async fn get_from_each<T: DeserializeOwned>(&self, path: &str) -> Vec<(String, Result<T>)> {
-        let question = &Question { method: Method::GET, path, query: &[], body: None::<&()>, key: None };
+        let question = &Question { path, query: &[], body: None::<&()>, kind: Kind::OfEachNode };
         let were_silent = self.silent_nodes();
         let asks = self.urls.iter().enumerate().map(|(at, url)| async move {
             (at, self.ask(url, question).await.and_then(Answer::into_result))
@@ -214,26 +270,44 @@ impl Api {
         answers.collect()
     }
 
+    /// The nodes in the order of the context, but those with old state later, and silent ones last.
+    fn best_first(&self) -> Vec<&str> {
+        let mut urls: Vec<&str> = self.urls.iter().map(String::as_str).collect();
+        urls.sort_by_cached_key(|url| (self.silent.has(url), self.freshness.behind.has(url)));
+        urls
+    }
+
     /// Asks one node after the other, and goes on to the next one if there is no answer for a while.
     async fn ask_any<B: Serialize + ?Sized, T: DeserializeOwned>(
         &self,
         question: Question<'_, B>,
     ) -> Result<T> {
         let question = &question;
-        let mut left = self.silent.asked_last(&self.urls).into_iter().peekable();
+        let mut left = self.best_first().into_iter().peekable();
         let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
+        // The newest of the answers from old state.
+        let mut old: Option<(OldState, Box<Answer<T>>)> = None;
         loop {
             let latest = left.next();
             asked.extend(latest.map(|url| async move { (url, self.ask(url, question).await) }));
-            let answer = match latest.filter(|_| left.peek().is_some() && question.may_come_twice()) {
-                None => asked.next().await,
-                Some(url) => match timeout(self.patience.next_node, asked.next()).await {
-                    Ok(answer) => answer,
-                    Err(_) => {
-                        self.silent.note(url, true);
-                        continue;
-                    }
-                },
+            let (is_last, was_silent) =
+                (left.peek().is_none(), latest.is_some_and(|url| self.silent.has(url)));
+            let patience = match old {
+                None => (!is_last && question.may_come_twice()).then_some(self.patience.next_node),
+                Some(_) => Some(if was_silent { SILENT_WITHIN } else { self.patience.next_node }),
+            };
+            let answer = match patience {
+                None => Ok(asked.next().await),
+                Some(patience) => timeout(patience, asked.next()).await,
+            };
+            let Ok(answer) = answer else {
+                if let Some(url) = latest.filter(|_| !was_silent) {
+                    self.silent.note(url, true);
+                }
+                if is_last {
+                    break;
+                }
+                continue;
             };
             let Some((url, answer)) = answer else { break };
             match answer {
@@ -248,13 +322,29 @@ impl Api {
                     failures.push(format!("{url}: {why}"));
                 }
                 Ok(Answer::Unreached(why)) => failures.push(format!("{url}: {why}")),
-                Ok(answer) => return answer.into_result(),
+                Ok(Answer::Old(age, answer)) => {
+                    if old.as_ref().is_none_or(|(known, _)| age < known.age) {
+                        old = Some((OldState { url: url.to_owned(), age }, answer));
+                    }
+                }
+                Ok(answer) => {
+                    *self.freshness.old.lock() = None;
+                    return answer.into_result();
+                }
                 Err(error) if !question.may_come_twice() => {
                     let why = format!("{url}: {error:#}; the request may have been carried out");
                     return Err(refused(UNREACHABLE, None, why));
                 }
                 Err(error) => failures.push(format!("{url}: {error:#}")),
             }
+        }
+        if let Some((state, answer)) = old {
+            static WARNED: Once = Once::new();
+            if !self.is_for_pages {
+                WARNED.call_once(|| say(&format!("muster: warning: {state}")));
+            }
+            *self.freshness.old.lock() = Some(state);
+            return answer.into_result();
         }
         let tried = failures.join("\n  ");
         Err(refused(
@@ -267,16 +357,26 @@ impl Api {
     async fn ask<B: Serialize + ?Sized, T: DeserializeOwned>(
         &self,
         url: &str,
-        Question { method, path, query, body, key }: &Question<'_, B>,
+        Question { path, query, body, kind }: &Question<'_, B>,
     ) -> Result<Answer<T>> {
-        let within = if *method == Method::GET { self.patience.read } else { self.patience.write };
-        let request = self.http.request(method.clone(), format!("{url}{path}"));
+        let (method, within) = match body {
+            None => (Method::GET, self.patience.read),
+            Some(_) => (Method::POST, self.patience.write),
+        };
+        let request = self.http.request(method, format!("{url}{path}"));
         let mut request = request.query(query).timeout(within);
         if let Some(token) = &self.token {
             request = request.bearer_auth(token.as_str());
         }
-        if let Some(key) = key {
+        if let Kind::Write { key, unchanged_since } = kind {
             request = request.header("Idempotency-Key", key);
+            if let Some(index) = unchanged_since {
+                request = request.header(UNCHANGED_SINCE_HEADER, *index);
+            }
+        }
+        // Also for a write, which a node may compute from its state.
+        if *kind != Kind::OfEachNode && !self.freshness.is_proven(url) {
+            request = request.header(READ_HEADER, "current");
         }
         if let Some(body) = body {
             request = request.json(body);
@@ -289,48 +389,63 @@ impl Api {
             Err(error) => return Err(anyhow!(root_cause(&error))),
         };
         let status = response.status();
+        let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
-        if status.is_success() {
+        let answer = if status.is_success() {
             let value =
                 serde_json::from_slice(&bytes).with_context(|| format!("{path} answered another shape"))?;
-            return Ok(Answer::Value(value));
-        }
-        let (why, code) = match serde_json::from_slice::<Refusal>(&bytes) {
-            Ok(Refusal { code, message, what_to_do }) => {
-                (format!("{}: {message}; {what_to_do}", name_of(&code)), Some(code))
-            }
-            Err(_) => (format!("{status}: {}", String::from_utf8_lossy(&bytes)), None),
+            Answer::Value(value)
+        } else {
+            Answer::of_failure(status, &bytes)
         };
-        Ok(match status {
-            StatusCode::SERVICE_UNAVAILABLE
-            | StatusCode::GATEWAY_TIMEOUT
-            | StatusCode::TOO_MANY_REQUESTS
-            | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
-            _ => Answer::Refused(why, code),
-        })
+        match answer {
+            Answer::Unavailable(_, None) => self.silent.note(url, true),
+            Answer::Value(_) | Answer::Refused(..) if *kind != Kind::OfEachNode => {
+                self.freshness.note(url, age.is_none());
+                if let Some(seconds) = age.filter(|_| *kind == Kind::Read) {
+                    return Ok(Answer::Old(Duration::from_secs(seconds), Box::new(answer)));
+                }
+            }
+            _ => {}
+        }
+        Ok(answer)
     }
 }
 
 /// Names and values of a query.
 pub type Query<'a> = &'a [(&'a str, String)];
 
+/// A POST request if it has a body, and otherwise a GET request.
 struct Question<'a, B: ?Sized> {
-    method: Method,
     path: &'a str,
     query: Query<'a>,
     body: Option<&'a B>,
-    key: Option<String>,
+    kind: Kind,
+}
+
+#[derive(PartialEq, Eq)]
+enum Kind {
+    /// It reads the state of the cluster.
+    Read,
+    /// It reads what one node knows, however old that is.
+    OfEachNode,
+    /// All nodes get one key, so that the next node does not repeat what the first one may have done.
+    Write { key: String, unchanged_since: Option<LogIndex> },
+    /// It has no key.
+    WriteOnce,
 }
 
 impl<B: ?Sized> Question<'_, B> {
     /// Whether two nodes may get it, without a second effect.
     fn may_come_twice(&self) -> bool {
-        self.method == Method::GET || self.key.is_some()
+        self.kind != Kind::WriteOnce
     }
 }
 
 enum Answer<T> {
     Value(T),
+    /// A value or a refusal from a state of this age, which may lack changes.
+    Old(Duration, Box<Answer<T>>),
     /// There was no connection, so the node did not get the request.
     Unreached(String),
     /// This node cannot answer now, but another may.
@@ -340,9 +455,29 @@ enum Answer<T> {
 }
 
 impl<T> Answer<T> {
+    /// What a node, or a proxy in front of it, answered with another status than 2xx.
+    fn of_failure(status: StatusCode, bytes: &[u8]) -> Self {
+        let (why, code) = match serde_json::from_slice::<Refusal>(bytes) {
+            Ok(Refusal { code, message, what_to_do }) => {
+                (format!("{}: {message}; {what_to_do}", name_of(&code)), Some(code))
+            }
+            // A proxy answers for a node that it cannot reach, mostly with a page of HTML.
+            Err(_) if status.is_server_error() => (format!("a proxy in front of it answered {status}"), None),
+            Err(_) => (format!("{status}: {}", String::from_utf8_lossy(bytes)), None),
+        };
+        match status {
+            // The proxy passed the request on, and gave up waiting.
+            StatusCode::GATEWAY_TIMEOUT => Answer::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
+            _ if status.is_server_error() => Answer::Unavailable(why, code),
+            _ => Answer::Refused(why, code),
+        }
+    }
+
     fn into_result(self) -> Result<T> {
         match self {
             Answer::Value(value) => Ok(value),
+            Answer::Old(_, answer) => answer.into_result(),
             Answer::Unreached(why) => Err(anyhow!(why)),
             Answer::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
             Answer::Refused(why, code) => Err(refused(REFUSED, code, format!("the cluster refused: {why}"))),

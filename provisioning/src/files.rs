@@ -139,7 +139,7 @@ pub(crate) fn text_of(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, Fi
 }
 
 /// Locks a folder against other processes until it is dropped. It waits for a process that has the lock.
-pub(crate) fn lock_folder(folder: &Path) -> Result<File, FileError> {
+pub fn lock_folder(folder: &Path) -> Result<File, FileError> {
     let opened = File::open(folder).map_err(open_error(folder))?;
     opened.lock().map_err(io_error("lock", folder))?;
     Ok(opened)
@@ -155,7 +155,7 @@ pub(crate) fn io_error<'a>(doing: &'static str, path: &'a Path) -> impl Fn(io::E
 }
 
 /// The folder that contains a path.
-pub(crate) fn parent(path: &Path) -> PathBuf {
+pub fn parent(path: &Path) -> PathBuf {
     match path.parent() {
         Some(folder) if !folder.as_os_str().is_empty() => folder.to_owned(),
         _ => PathBuf::from("."),

@@ -25,11 +25,4 @@ impl Silent {
     pub(super) fn has(&self, url: &str) -> bool {
         self.0.lock().get(url).is_some_and(|since| since.elapsed() < AVOIDED_FOR)
     }
-
-    /// The same URLs, with those of silent nodes at the end.
-    pub(super) fn asked_last<'a>(&self, urls: &'a [String]) -> Vec<&'a str> {
-        let (silent, others): (Vec<_>, Vec<_>) =
-            urls.iter().map(String::as_str).partition(|url| self.has(url));
-        others.into_iter().chain(silent).collect()
-    }
 }

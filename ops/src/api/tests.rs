@@ -46,7 +46,7 @@ fn api(urls: &[String]) -> Api {
     crate::tls::install_provider();
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let patience = Patience { next_node: Duration::from_millis(20), ..USUAL };
-    Api { http, urls: urls.to_vec(), token: None, patience, silent: Silent::default() }
+    Api { patience, ..Api::over(http, urls.to_vec(), None) }
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn another_node_answers_for_a_silent_one_which_is_then_asked_last() {
     assert_eq!(api.get::<u32>("/").await.unwrap(), 7);
     assert_eq!(api.silent_nodes(), [silent.url()]);
     assert_eq!(asked.recv().await, Some(None));
-    assert_eq!(api.silent.asked_last(&api.urls), [url.as_str(), silent.url().as_str()]);
+    assert_eq!(api.best_first(), [url.as_str(), silent.url().as_str()]);
 }
 
 #[tokio::test]
@@ -112,6 +112,62 @@ async fn a_write_without_a_key_that_a_node_may_have_done_goes_to_no_other_node()
     let error = api(&[first, url]).post_once::<_, u32>("/", &()).await.unwrap_err().to_string();
     assert!(error.contains("may have been carried out"), "{error}");
     assert!(asked.try_recv().is_err(), "the next node was asked, too");
+}
+
+/// As [`api`], but it waits for each node that answers at all.
+fn patient_api(urls: &[String]) -> Api {
+    api(urls).patient()
+}
+
+#[tokio::test]
+async fn behind_a_proxy_a_stopped_node_is_a_page_of_html_and_the_next_node_gets_the_same_request() {
+    for status in [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT] {
+        let (tell, mut at_proxy) = unbounded_channel();
+        let page = move |headers: HeaderMap| {
+            tell.send(key_of(&headers)).unwrap();
+            std::future::ready((status, "<html><center>nginx</center></html>"))
+        };
+        let (proxy, (url, mut at_node)) = (serve(Router::new().fallback(page)).await, node().await);
+        let urls = [proxy, url];
+        assert_eq!(patient_api(&urls).post::<_, u32>("/", &()).await.unwrap(), 7, "{status}");
+        let key = at_proxy.recv().await.unwrap();
+        assert!(key.is_some() && at_node.recv().await.unwrap() == key);
+        assert_eq!(patient_api(&urls).get::<u32>("/").await.unwrap(), 7, "{status}");
+        let once = patient_api(&urls).post_once::<_, u32>("/", &()).await;
+        assert_eq!(once.is_err(), status == StatusCode::GATEWAY_TIMEOUT, "only then may the node be at work");
+        let alone = patient_api(&urls[..1]).get::<u32>("/").await.unwrap_err();
+        assert_eq!(crate::exit::code_of(&alone), UNREACHABLE);
+        assert!(!alone.to_string().contains("html"), "{alone}");
+    }
+}
+
+/// A node that is cut off. It answers with the age of its state.
+async fn cut_off_node(status: StatusCode, age: u32) -> String {
+    let answer = move || std::future::ready((status, [(STATE_AGE_HEADER, age.to_string())], Json(age)));
+    serve(Router::new().fallback(answer)).await
+}
+
+#[tokio::test]
+async fn old_state_counts_only_if_no_node_has_a_quorum_and_then_the_newest_one_with_its_age() {
+    let (old, older) = (cut_off_node(StatusCode::OK, 40).await, cut_off_node(StatusCode::OK, 90).await);
+    let (unaware, (current, _asked)) = (cut_off_node(StatusCode::NOT_FOUND, 60).await, node().await);
+    let api = patient_api(&[older.clone(), unaware.clone(), current.clone()]);
+    assert_eq!((api.look_up::<_, u32>("/", &()).await.unwrap(), api.old_state()), (7, None));
+    assert_eq!(api.best_first()[0], current);
+
+    let api = patient_api(&[older, old.clone(), unaware]);
+    assert_eq!(api.get::<u32>("/").await.unwrap(), 40);
+    assert_eq!(api.old_state(), Some(OldState { url: old, age: Duration::from_secs(40) }));
+}
+
+#[tokio::test]
+async fn a_node_proves_once_that_it_is_current_and_again_before_a_write_that_was_computed_from_a_read() {
+    let proves = |headers: HeaderMap| std::future::ready(Json(headers.contains_key(READ_HEADER)));
+    let api = api(&[serve(Router::new().fallback(proves)).await]);
+    assert!(api.get::<bool>("/").await.unwrap());
+    assert!(!api.get::<bool>("/").await.unwrap());
+    let written: Option<bool> = api.post_unless_changed("/", &(), 5, || api.get("/")).await.unwrap();
+    assert_eq!(written, None);
 }
 
 #[tokio::test]

@@ -1,7 +1,10 @@
 //! What people are shown before they put other rules in force: which rules change, and whom that would hit at once.
 
-use crate::output::{Table, agrees};
+use crate::api::Api;
+use crate::output::{Table, agrees, say};
 use anyhow::Result;
+use events::ids::LogIndex;
+use nodes::api::shapes::{Done, Policies, ScenariosInForce};
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepBegins};
 use serde::Serialize;
@@ -9,6 +12,51 @@ use std::collections::BTreeMap;
 
 /// Subjects of one step that are shown; --json has more.
 const NAMED: usize = 3;
+
+/// The rules from which a preview is made. It depends on both kinds.
+pub(super) struct InForce {
+    pub policies: Policies,
+    pub scenarios: ScenariosInForce,
+}
+
+impl InForce {
+    pub(super) async fn read(api: &Api) -> Result<Self> {
+        Ok(InForce { policies: api.get("/v1/policies").await?, scenarios: api.get("/v1/scenarios").await? })
+    }
+
+    pub(super) fn policies_since(&self) -> LogIndex {
+        self.policies.adopted.as_ref().map_or(0, |adopted| adopted.index)
+    }
+
+    pub(super) fn scenarios_since(&self) -> LogIndex {
+        self.scenarios.adopted.as_ref().map_or(0, |adopted| adopted.index)
+    }
+
+    /// Posts an adoption in place of the rules that are in force `since`. Returns none if somebody adopted others after these
+    /// were read: the preview is wrong then, and must be shown again.
+    pub(super) async fn replace(
+        &self,
+        api: &Api,
+        path: &str,
+        request: &impl Serialize,
+        since: LogIndex,
+    ) -> Result<Option<Done>> {
+        let is_changed = || async {
+            let now = InForce::read(api).await?;
+            let policies = now.policies.adopted.filter(|adopted| adopted.index > self.policies_since());
+            let scenarios = now.scenarios.adopted.filter(|adopted| adopted.index > self.scenarios_since());
+            let policies = policies.map(|adopted| ("policies", adopted.by));
+            let Some((rules, by)) = policies.or(scenarios.map(|adopted| ("scenarios", adopted.by))) else {
+                return Ok(false);
+            };
+            say(&format!(
+                "other {rules} were adopted meanwhile, by {by}. Nothing was changed; the preview follows again\n"
+            ));
+            Ok(true)
+        };
+        api.post_unless_changed(path, request, since, is_changed).await
+    }
+}
 
 /// The fields of one rule, in the order in which people read them.
 pub(super) type Fields = Vec<(String, String)>;

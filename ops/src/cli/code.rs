@@ -1,13 +1,16 @@
 //! `muster code`: activation codes.
 
+mod unsent;
+
 use super::Global;
+use super::interrupt::Interrupt;
 use super::license::state_text;
 use crate::api::Api;
 use crate::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
 use crate::listing::pages;
 use crate::output::Table;
 use crate::times::{self, Unit};
-use anyhow::Result;
+use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use events::ids::CodeBatchId;
 use events::license::code::{ActivationCode, CodeError};
@@ -19,6 +22,7 @@ use provisioning::codes::{IssuedCodes, Sold, VoidOrder, read_void_list};
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
+use unsent::Unsent;
 use zeroize::Zeroizing;
 
 /// The most bytes that are read of a line with a code.
@@ -57,7 +61,7 @@ pub(crate) struct IssueArguments {
     /// New file for the codes
     #[arg(long, value_name = "FILE", required_unless_present = "resume")]
     out: Option<PathBuf>,
-    /// Send the cluster the codes of an earlier, interrupted issue, with the terms in its file
+    /// Send the cluster the codes of an earlier, interrupted issue, with its terms and its reference
     #[arg(long, value_name = "FILE", conflicts_with_all = ["count", "out"])]
     resume: Option<PathBuf>,
     /// The plan that each code grants [default: basic]
@@ -148,7 +152,12 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         times::plausible(end, super::now(), arguments.far_off)
             .map_err(|why| coded(USAGE, why.to_string()))?;
     }
-    let api = global.api()?;
+    let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
+    if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
+        && let Some(unsent) = Unsent::read(out)?
+    {
+        bail!("{} exists already: {}", out.display(), unsent.what_to_do);
+    }
     let (codes, file) = match (&arguments.resume, arguments.count, &arguments.out) {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
@@ -160,13 +169,16 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         }
         _ => return Err(coded(USAGE, "give --count and --out, or --resume")),
     };
-    let done = register(&api, &codes, arguments.reference.clone()).await.map_err(|error| {
-        let again = format!(
-            "the codes are in {0}; send them to the cluster with `muster code issue --resume {0}`",
-            file.display()
-        );
-        error.context(again)
-    })?;
+    let earlier = Unsent::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
+    let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
+    let what_to_do = how_to_resume(global, &file, reference.as_deref());
+    let unsent = Unsent { what_to_do, batch: codes.batch, reference };
+    if arguments.resume.is_none() {
+        unsent.write(&file).context(unsent.what_to_do.clone())?;
+    }
+    let done = interrupt.or_result_of(register(&api, &codes, unsent.reference)).await;
+    let done = done.context(unsent.what_to_do)?;
+    Unsent::remove(&file);
     let said = Issued {
         batch: codes.batch,
         count: codes.codes.len(),
@@ -184,6 +196,16 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
             term_text(&codes.sold.plan)
         )
     })
+}
+
+fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> String {
+    let (file, reference) = (file.to_string_lossy(), reference.map(|text| format!("--reference={text}")));
+    let words: Vec<&str> =
+        ["code", "issue", "--resume", &file].into_iter().chain(reference.as_deref()).collect();
+    format!(
+        "the codes in {file} may not be valid yet; send them to the cluster with `{}`",
+        global.command(&words)
+    )
 }
 
 /// All issues, as one page.
@@ -250,7 +272,7 @@ async fn find(global: &Global) -> Result<()> {
     let line = text.lines().find(|line| !trim(line).is_empty()).unwrap_or_default();
     let code: ActivationCode = line.parse().map_err(|why: CodeError| coded(USAGE, why.to_string()))?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
-    let found: CodeFound = global.api()?.post("/v1/codes/find", &FindCode { code }).await?;
+    let found: CodeFound = global.api()?.look_up("/v1/codes/find", &FindCode { code }).await?;
     global.format().print(&found, |found| {
         let CodeFound { fate, batch, plan, reseller, reference, license } = found;
         let called = reference.as_ref().map(|reference| format!(" as {reference}")).unwrap_or_default();

@@ -38,6 +38,22 @@ impl Interrupt {
         Ok(Interrupt { asked, left })
     }
 
+    /// For a command that writes to the cluster, and must say how to go on if it gets no answer.
+    pub(super) fn watch_write() -> Result<Self> {
+        Interrupt::watch("the cluster has not answered yet")
+    }
+
+    /// The result of `work`, or an error soon after the first signal.
+    pub(super) async fn or_result_of<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            self.check()?;
+            if let Ok(result) = tokio::time::timeout(std::time::Duration::from_millis(50), &mut work).await {
+                return result;
+            }
+        }
+    }
+
     /// An error after the first signal.
     pub(super) fn check(&self) -> Result<()> {
         match self.asked.load(Ordering::Relaxed) {

@@ -2,15 +2,16 @@
 
 use super::Global;
 use super::device::when;
+use super::interrupt::Interrupt;
 use super::naming::LicenseReferenceArguments;
 use crate::api::Api;
-use crate::exit::{REFUSED, USAGE, coded};
+use crate::exit::{REFUSED, USAGE, code_of, coded};
 use crate::listing::{Column, Listing};
 use crate::times::{self, Unit};
 use crate::views::counted::counted;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use events::ids::{CodeBatchId, DeviceId, LicenseId};
+use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
 use nodes::api::shapes::{
@@ -116,8 +117,8 @@ pub(crate) struct RenewArguments {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct End {
-    /// Days after its present end, or after now if it has ended. To repeat a failed command, give the time in its
-    /// error message with --until
+    /// Days after its present end, or after now if it has ended; those of several people add up. To repeat a failed
+    /// command, give the time in its error message with --until
     #[arg(long, value_name = "DAYS", value_parser = super::span(Unit::Days))]
     days: Option<u64>,
     /// The new end: a day or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
@@ -175,6 +176,16 @@ async fn show(api: &Api, license: LicenseId) -> Result<LicenseView> {
     api.get(&format!("/v1/licenses/{license}")).await
 }
 
+async fn change(api: &Api, license: LicenseId, verb: &str, request: &impl Serialize) -> Result<LicenseDone> {
+    let done: LicenseDone = api.post(&format!("/v1/licenses/{license}/{verb}"), request).await?;
+    Ok(LicenseDone { duplicate: done.duplicate && !has_moved(&done), ..done })
+}
+
+/// Whether the entry of this answer changed the license. A second node that got the same request calls it a duplicate.
+fn has_moved(done: &LicenseDone) -> bool {
+    done.license.moves.iter().any(|moved| moved.index == done.index)
+}
+
 async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
     let detail: DeviceDetail = api.get(&format!("/v1/devices/{device}")).await?;
     let license = detail.license.map(|license| license.license);
@@ -206,7 +217,7 @@ async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> R
     };
     let Signature { reason, by } = signature;
     let request = TransferLicense { from, to, by: Some(by), reason };
-    let done: LicenseDone = api.post(&format!("/v1/licenses/{license}/transfer"), &request).await?;
+    let done = change(api, license, "transfer", &request).await?;
     global.format().print(&done, |done| {
         let how = "it activates with the same code, or without one when its agent starts again";
         human_done(done, &format!("{license} goes from {from} to {to}; {how}"))
@@ -227,36 +238,90 @@ fn owner_before(license: &LicenseView, to: DeviceId) -> Option<DeviceId> {
 
 async fn renew(global: &Global, api: &Api, arguments: RenewArguments) -> Result<()> {
     let RenewArguments { license, end, far_off, signature: Signature { reason, by } } = arguments;
-    let expires = match (end.days, &end.until) {
+    let request = |expires| RenewLicense { expires, by: Some(by.clone()), reason: reason.clone() };
+    let done = match (end.days, &end.until) {
         (Some(seconds), _) => {
             let now = super::now();
-            let later = |from: Timestamp| {
-                let end = from.plus_millis(seconds.saturating_mul(1_000));
+            let checked = |end: Timestamp| {
                 times::plausible(end, now, far_off).map_err(|why| {
                     coded(USAGE, format!("--days: {why}; a day such as 2027-12-31 goes with --until"))
                 })
             };
+            let millis = seconds.saturating_mul(1_000);
             // Checks the number of days before it contacts the cluster.
-            later(now)?;
-            later(show(api, license).await?.expires.max(now))?
+            checked(now.plus_millis(millis))?;
+            extend(api, license, millis, |end| checked(end).map(request)).await?
         }
-        (None, Some(text)) => super::until(text, far_off)?,
-        (None, None) => Timestamp::ZERO,
+        (None, Some(text)) => change(api, license, "renew", &request(super::until(text, far_off)?)).await?,
+        (None, None) => change(api, license, "renew", &request(Timestamp::ZERO)).await?,
     };
-    let request = RenewLicense { expires, by: Some(by), reason };
-    let done: Result<LicenseDone> = api.post(&format!("/v1/licenses/{license}/renew"), &request).await;
-    let done = done.map_err(|error| match end.days {
-        // The change may have happened, and a repeated command would count the days from the new end.
-        Some(_) => error.context(format!("to repeat this, give `--until {expires}` instead of --days")),
-        None => error,
-    })?;
-    global.format().print(&done, |done| human_done(done, &format!("{license} ends {}", end_text(expires))))
+    let ends = end_text(done.license.expires);
+    global.format().print(&done, |done| human_done(done, &format!("{license} ends {ends}")))
+}
+
+/// Adds time to a license. If somebody else changes it meanwhile, the time is added to what that left.
+async fn extend(
+    api: &Api,
+    license: LicenseId,
+    mut millis: u64,
+    request_for: impl Fn(Timestamp) -> Result<RenewLicense>,
+) -> Result<LicenseDone> {
+    let (interrupt, path) = (Interrupt::watch_write()?, format!("/v1/licenses/{license}"));
+    loop {
+        let read = interrupt.or_result_of(show(api, license)).await?;
+        let (since, from) = (last_change(&read), read.expires.max(super::now()));
+        let request = request_for(from.plus_millis(millis))?;
+        let write = async {
+            let is_changed = || async { Ok(last_change(&show(api, license).await?) > since) };
+            let done = api.post_unless_changed(&format!("{path}/renew"), &request, since, is_changed).await?;
+            let Some(mut done): Option<LicenseDone> = done else { return Ok(None) };
+            if !has_moved(&done) {
+                // The node may have answered before it applied the entry.
+                done.license = api.get_where(&path, &[("min_index", done.index.to_string())]).await?;
+            }
+            Ok(Some(done))
+        };
+        let done = interrupt.or_result_of(write).await.map_err(|error| match code_of(&error) {
+            REFUSED => error,
+            // A repeated command would count the days from the new end.
+            _ => error.context(format!(
+                "the days may have been added, which `muster license show` tells; to repeat this, give `--until {}` instead \
+                 of --days",
+                request.expires
+            )),
+        })?;
+        let Some(done) = done else { continue };
+        millis = millis.saturating_sub(added_millis(&done, from));
+        if millis == 0 {
+            return Ok(LicenseDone { duplicate: !has_moved(&done), ..done });
+        }
+    }
+}
+
+fn last_change(license: &LicenseView) -> LogIndex {
+    license.moves.last().map_or(license.created, |last| last.index)
+}
+
+/// The time that this renewal added to a license that ended at `from` when it was read. That is less than was asked for if a
+/// cluster of an earlier version let another renewal come between.
+fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
+    let mut before = from;
+    for moved in &done.license.moves {
+        match moved.what {
+            LicenseMove::Renewed { expires } if moved.index == done.index => {
+                return expires.millis_since(before);
+            }
+            LicenseMove::Renewed { expires } => before = before.max(expires),
+            _ => {}
+        }
+    }
+    0
 }
 
 async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArguments) -> Result<()> {
     let SwitchArguments { license, signature: Signature { reason, by } } = arguments;
     let request = SwitchLicense { by: Some(by), reason };
-    let done: LicenseDone = api.post(&format!("/v1/licenses/{license}/{verb}"), &request).await?;
+    let done = change(api, license, verb, &request).await?;
     global
         .format()
         .print(&done, |done| human_done(done, &format!("{license} is {}", state_text(done.license.state))))
@@ -273,13 +338,16 @@ struct Reissued {
 async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Result<()> {
     let ReissueArguments { license, out, signature: Signature { reason, by } } = arguments;
     let LicenseView { plan, reseller, .. } = show(api, license).await?;
+    let interrupt = Interrupt::watch_write()?;
     let code = code_in(&out, Sold { plan, reseller })?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
     let request = ReissueLicense { code: Some(code), by: Some(by), reason };
-    let done: LicenseDone =
-        api.post(&format!("/v1/licenses/{license}/reissue"), &request).await.map_err(|error| {
-            error.context(format!("the code is in {}; give the same --out to try again", out.display()))
-        })?;
+    let done = interrupt.or_result_of(change(api, license, "reissue", &request)).await.map_err(|error| {
+        error.context(format!(
+            "the code in {} may not be valid yet; give the same --out to try again",
+            out.display()
+        ))
+    })?;
     let said = Reissued { done, file: out };
     global.format().print(&said, |said| {
         human_done(

@@ -1,9 +1,10 @@
 //! `muster lot`: production batches of devices.
 
+use super::interrupt::Interrupt;
 use super::{Global, factory_dir};
 use crate::api::Api;
 use crate::output::Table;
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
@@ -103,9 +104,14 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
     let factory = load_factory_key(&factory_dir.join(FACTORY_KEY_FILE))?;
     let policy = ComponentPolicy::new(arguments.require, arguments.optional, arguments.threshold)?;
     let lots = factory_dir.join(LOTS_FOLDER);
+    let interrupt = Interrupt::watch_write()?;
     let lot = Lot::create(&lots, &factory, &arguments.sku, policy, &mut EntropyRng(&OsEntropy))?;
     let registered_at = match arguments.register {
-        true => Some(register(&global.api()?, lot.firmware()).await?),
+        true => {
+            let done = interrupt.or_result_of(async { register(&global.api()?, lot.firmware()).await }).await;
+            let again = global.command(&["lot", "register", &lot.folder().to_string_lossy()]);
+            Some(done.context(format!("the lot is created; tell the cluster of it with `{again}`"))?)
+        }
         false => None,
     };
     let firmware = lot.folder().join(FIRMWARE_FILE);

@@ -105,6 +105,18 @@ impl Global {
     pub(crate) fn api(&self) -> Result<Api> {
         Api::of(&self.context()?)
     }
+
+    /// A command for the same cluster, as a person can paste it into a shell.
+    fn command(&self, words: &[&str]) -> String {
+        let context = self.context.as_ref().map(|file| file.to_string_lossy());
+        let context = context.iter().flat_map(|file| ["--context", file.as_ref()]);
+        let is_plain = |sign: char| sign.is_alphanumeric() || "-_./:=@".contains(sign);
+        let quoted = |word: &str| match !word.is_empty() && word.chars().all(is_plain) {
+            true => word.to_owned(),
+            false => format!("'{}'", word.replace('\'', r"'\''")),
+        };
+        format!("muster {}", words.iter().copied().chain(context).map(quoted).collect::<Vec<_>>().join(" "))
+    }
 }
 
 /// The file with the factory's public key: the given one, or that of the context's factory.

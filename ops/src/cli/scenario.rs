@@ -136,22 +136,23 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
         ScenarioCommand::Copy { dir } => copy(global, &dir),
         ScenarioCommand::Adopt(AdoptArguments { path, how, .. }) => {
             let set = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
-            adopt::adopt(global, &in_force(global).await?, &set, how).await
+            adopt::adopt(global, &how, |_| Ok(set.clone())).await
         }
         ScenarioCommand::Add(AddArguments { path, how }) => {
-            let (more, known) = (scenarios::read(&path)?, in_force(global).await?);
+            let more = scenarios::read(&path)?;
             // Read again, since the limits are those of the whole set.
-            let all = ScenarioSet::read_adopted(&set_of(&known)?.with(&more).text())
-                .map_err(|error| coded(USAGE, format!("together with those in force: {}", error.what)))?;
-            adopt::adopt(global, &known, &all, how).await
+            let add = |set: ScenarioSet| {
+                ScenarioSet::read_adopted(&set.with(&more).text())
+                    .map_err(|error| coded(USAGE, format!("together with those in force: {}", error.what)))
+            };
+            adopt::adopt(global, &how, add).await
         }
         ScenarioCommand::Remove(RemoveArguments { names, how }) => {
-            let known = in_force(global).await?;
-            let set = set_of(&known)?;
-            if let Some(name) = names.iter().find(|name| set.get(name).is_none()) {
-                return Err(unknown(name, &set));
-            }
-            adopt::adopt(global, &known, &set.without(&names), how).await
+            let remove = |set: ScenarioSet| match names.iter().find(|name| set.get(name).is_none()) {
+                Some(name) => Err(unknown(name, &set)),
+                None => Ok(set.without(&names)),
+            };
+            adopt::adopt(global, &how, remove).await
         }
         ScenarioCommand::Allow(arguments) => allow(global, arguments).await,
     }

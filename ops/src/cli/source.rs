@@ -234,7 +234,7 @@ fn check_plain(file: &Path) -> Result<()> {
 fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let tls = server_tls(&arguments.tls)?;
     let tls = tls.ok_or_else(|| coded(USAGE, "give the certificate: --tls-cert and --tls-key"))?;
-    let mut registry = Registry::load(&arguments.place.dir)?;
+    let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     registry.certify(tls)?;
     let said = serde_json::json!({ "config": registry.config_file(), "encrypted": true });
     global
@@ -249,7 +249,7 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
         Who { token: Some(token), .. } => Inbox::Token(checked(token)?),
         _ => return Err(coded(USAGE, "give the terminals of the source: --device, --lot or --token")),
     };
-    let mut registry = Registry::load(&arguments.place.dir)?;
+    let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     let reload = arguments.is_static || !registry.has_gate();
     let is_terminal = matches!(inbox, Inbox::Device(_) | Inbox::Lot(_));
     let password_file = match arguments.is_static {
@@ -289,7 +289,7 @@ fn checked(token: String) -> Result<String> {
 }
 
 fn remove(global: &Global, source: &SourceName, dir: &Path) -> Result<()> {
-    let mut registry = Registry::load(dir)?;
+    let (_lock, mut registry) = Registry::load_to_change(dir)?;
     let by_gate = registry.sources().any(|(name, entry)| name == source && entry.by_gate);
     let removed = registry.remove(source)?;
     global.format().print(&serde_json::json!({ "source": source, "removed": removed }), |_| {

@@ -1,5 +1,6 @@
 //! `muster station`: a provisioning station on a factory line. Everything but `register` and `revoke` works offline.
 
+use super::interrupt::Interrupt;
 use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
 use crate::api::Api;
@@ -187,9 +188,14 @@ async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
     let factory = load_factory_key(&factory_dir(global, arguments.factory)?.join(FACTORY_KEY_FILE))?;
     let station = setup::load_public(&arguments.station)?;
     let mut lot = Lot::open(&arguments.lot)?;
+    let interrupt = Interrupt::watch_write()?;
     let certified = lot.certify(&factory, station, arguments.quota, until, now())?;
     let registered = match arguments.register {
-        true => Some(register(&global.api()?, &certified, &factory.public()).await?),
+        true => {
+            let done = async { register(&global.api()?, &certified, &factory.public()).await };
+            let again = "the station is certified; give the same command again to tell the cluster";
+            Some(interrupt.or_result_of(done).await.map_err(|error| error.context(again))?)
+        }
         false => None,
     };
     let said = CertifiedFor {

@@ -59,6 +59,8 @@ pub struct Extended {
 /// Writes `DIR/nodes/N` according to the cluster's description, and adds the node's URL to the context.
 pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<Extended> {
     let like = NodeConfig::load(wanted.like).map_err(|error| coded(USAGE, error.to_string()))?;
+    // Two commands at once would take the same id and the same ports.
+    let _lock = provisioning::files::lock_folder(wanted.dir)?;
     let last = last_id(wanted.dir, &like);
     let node = wanted.node.unwrap_or(last + 1);
     if node <= last {

@@ -8,6 +8,7 @@ use super::{Console, Shared};
 use crate::exit::{REFUSED, code_of};
 use crate::times;
 use crate::views::cases::undecided_items;
+use crate::views::scenarios::in_force;
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -17,6 +18,7 @@ use nodes::api::shapes::{
     AnsweredHeld, Done, DropHeld, LabelUnits, Labelled, LicenseDone, Ordered, ReferToLicense, RefusedHeld,
     ReleaseHeld, SearchAnswer, UpdateDone,
 };
+use projector::view::RolloutView;
 use projector::{CaseStanding, CaseView};
 use serde_json::{Value, json};
 
@@ -38,7 +40,11 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "decide" => decide(&console, &form).await,
         "held" => held(&console, &form).await,
         "update" => update(&console, &form).await,
-        "scenarios" => scenarios(&console, &form).await,
+        "scenarios" => match scenarios(&console, &form).await.transpose() {
+            Some(done) => done,
+            // The browser sends the same form there, so the edited text is kept and tested again.
+            None => return Redirect::temporary("/scenarios"),
+        },
         "automation" => automation(&console, &form).await,
         "source" => source(&console, &form).await,
         _ => Err(anyhow::anyhow!("there is no such action")),
@@ -267,6 +273,14 @@ async fn update(console: &Console, form: &Form) -> Result<String> {
         "push" => "The next phase has started.",
         _ => bail!("choose one of the buttons"),
     };
+    if what == "push" {
+        let now: RolloutView = console.api.get(&format!("/v1/updates/{rollout}")).await?;
+        ensure!(
+            form.get("phase") == now.phase.to_string(),
+            "nothing was changed: phase {} has begun since the page was made",
+            now.phase
+        );
+    }
     let body = json!({ "by": console.by, "reason": form.get("reason") });
     let _: UpdateDone = console.api.post(&format!("/v1/updates/{rollout}/{what}"), &body).await?;
     Ok(done.to_owned())
@@ -301,10 +315,15 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
     Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" But {warning}.")))
 }
 
-async fn scenarios(console: &Console, form: &Form) -> Result<String> {
+/// Returns none if somebody adopted other scenarios after the page was made.
+async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
     let body = json!({ "text": form.get("text"), "by": console.by, "reason": form.get("reason") });
-    let done: Done = console.api.post("/v1/scenarios", &body).await?;
-    Ok(format!("The scenarios are active from log index {}.", done.index))
+    let since: LogIndex = form.get("since").parse().context("the form names no log index")?;
+    let is_changed =
+        || async { Ok(in_force(&console.api).await?.is_some_and(|known| known.since() > since)) };
+    let done: Option<Done> =
+        console.api.post_unless_changed("/v1/scenarios", &body, since, is_changed).await?;
+    Ok(done.map(|done| format!("The scenarios are active from log index {}.", done.index)))
 }
 
 fn device(form: &Form) -> Result<DeviceId> {

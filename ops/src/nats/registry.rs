@@ -146,6 +146,12 @@ impl Registry {
         Ok(registry)
     }
 
+    /// As [`Registry::load`], with a lock for which other commands wait, so that none undoes the change of another.
+    pub fn load_to_change(dir: &Path) -> Result<(Option<std::fs::File>, Self)> {
+        let lock = dir.is_dir().then(|| provisioning::files::lock_folder(dir)).transpose()?;
+        Ok((lock, Registry::load(dir)?))
+    }
+
     pub fn load(dir: &Path) -> Result<Self> {
         let file = dir.join(SOURCES_FILE);
         if !file.exists() {

@@ -101,7 +101,12 @@ impl Reader {
         self.measure(newest);
         // A node of an earlier version has no charts. The rest can be shown.
         let (charts, undecided) = (charts.unwrap_or_default(), undecided.unwrap_or_default());
-        Ok(now_of(newest, &answered, &silent_nodes, charts, undecided, self.rate))
+        let mut now = now_of(newest, &answered, &silent_nodes, charts, undecided, self.rate);
+        if let Some(old) = self.api.old_state() {
+            let next_step = "`muster cluster status` shows which nodes reach each other".to_owned();
+            now.troubles.insert(0, Trouble { what: old.to_string(), next_step });
+        }
+        Ok(now)
     }
 
     fn measure(&mut self, newest: &Status) {
@@ -197,6 +202,13 @@ fn troubles(
                 format!("automation stopped: {why}"),
                 "`muster cluster status`, then `muster log verify` on each node",
             );
+        }
+        let mut peers = status.members.iter().filter(|member| member.id != status.node).peekable();
+        if answered.len() > 1
+            && peers.peek().is_some()
+            && peers.all(|peer| !peer.reachable && peer.why.is_some())
+        {
+            say(format!("{} is cut off from the other nodes", status.name), "check the network of that node");
         }
         if let ClockView::Off { by_millis } = status.clock {
             say(format!("the clock of {} is off by {by_millis} ms", status.name), "mend its time service");

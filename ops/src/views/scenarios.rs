@@ -3,6 +3,7 @@
 use crate::api::Api;
 use crate::exit::{REFUSED, code_of};
 use anyhow::Result;
+use events::ids::LogIndex;
 use events::time::Timestamp;
 use projector::view::FlagSubject;
 use serde::Deserialize;
@@ -20,6 +21,14 @@ pub struct InForce {
     pub allowed: Vec<Allowed>,
 }
 
+impl InForce {
+    /// The log index of the last adoption.
+    #[must_use]
+    pub fn since(&self) -> LogIndex {
+        self.adopted.as_ref().map_or(0, |adopted| adopted.index)
+    }
+}
+
 #[derive(Deserialize)]
 pub struct Allowed {
     pub subject: FlagSubject,
@@ -30,6 +39,7 @@ pub struct Allowed {
 
 #[derive(Deserialize)]
 pub struct Adopted {
+    pub index: LogIndex,
     pub by: String,
     pub reason: String,
     /// All of them, as TOML.

@@ -1,7 +1,7 @@
 //! `muster keys stage|promote|retire|status`: rotates key-encryption keys without rewriting the log.
 
 use crate::cli::Global;
-use crate::exit::{NOT_HELD, USAGE, coded};
+use crate::exit::{NOT_HELD, UNREACHABLE, USAGE, coded};
 use crate::files::write_secret;
 use crate::offline::read_keyring;
 use crate::output::Table;
@@ -11,8 +11,10 @@ use events::keyring::Keyring;
 use events::keyring::rotation::{KeyList, RotationError};
 use nodes::api::shapes::KeyUse;
 use nodes::entropy::{EntropyRng, OsEntropy};
+use provisioning::files::{lock_folder, parent};
 use serde::Serialize;
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 
 /// The purposes of key-encryption keys.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -101,7 +103,7 @@ fn rotate(
     mut change: impl FnMut(&mut Keyring, KeyList) -> Result<u32, RotationError>,
 ) -> Result<()> {
     let path = crate::cli::keyring_path(global, arguments.keyring.clone())?;
-    let mut keyring = read_keyring(&path)?;
+    let (_lock, mut keyring) = read_to_change(&path)?;
     let mut rotated = Vec::new();
     for &purpose in &arguments.purpose {
         let list = KeyList::from(purpose);
@@ -115,17 +117,29 @@ fn rotate(
     })
 }
 
+/// Another command that changes the keyring waits for the lock, so that neither loses the other's key.
+fn read_to_change(path: &Path) -> Result<(File, Keyring)> {
+    Ok((lock_folder(&parent(path))?, read_keyring(path)?))
+}
+
 fn refused(list: KeyList, error: RotationError) -> anyhow::Error {
     coded(USAGE, format!("{} keys: {error}", list.as_str()))
 }
 
 pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Result<()> {
     let path = crate::cli::keyring_path(global, arguments.keyring.clone())?;
-    let mut keyring = read_keyring(&path)?;
+    let (_lock, mut keyring) = read_to_change(&path)?;
     let (list, key) = (KeyList::from(arguments.purpose), arguments.key);
     keyring.retire(list, key).map_err(|error| refused(list, error))?;
     if list != KeyList::Segment && !arguments.danger_unasked {
-        let uses: Vec<KeyUse> = global.api()?.get("/v1/keys").await?;
+        let api = global.api()?;
+        let uses: Vec<KeyUse> = api.get("/v1/keys").await?;
+        if api.old_state().is_some() {
+            return Err(coded(
+                UNREACHABLE,
+                "the key stays: only a node with a quorum knows whether it is in use",
+            ));
+        }
         let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key);
         if let Some(kept) = kept.filter(|kept| kept.secrets > 0) {
             return Err(coded(NOT_HELD, still_used(list, kept)));

@@ -3,7 +3,7 @@
 use super::{human_policies, human_policy, human_when, read};
 use crate::api::Api;
 use crate::cli::Global;
-use crate::cli::adoption::{Fields, RuleChange, changes, confirmed, human_preview};
+use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, human_preview};
 use crate::cli::{lot, scenario};
 use crate::exit::{NOT_HELD, answered};
 use crate::output::{Format, line};
@@ -11,7 +11,7 @@ use crate::scenarios::at;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText};
+use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText};
 use projector::AdoptionPreview;
 use projector::policy::{Finds, Policy, Selectable};
 use projector::scenario::{BackTestReport, Hits, ScenarioSet, Status};
@@ -59,7 +59,7 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool) -> Result
         return global.format().print(&planned, |planned| human_policies(&planned.policies));
     }
     let api = global.api().context("without a cluster, --offline checks the file alone")?;
-    let planned = plan(&api, file, text).await?;
+    let planned = plan(&api, &InForce::read(&api).await?, file, text).await?;
     let too_much = planned.preview.devices > planned.preview.allowed;
     global.format().print(&planned, |planned| {
         // The plan shows new ones whole.
@@ -77,13 +77,12 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool) -> Result
 }
 
 /// Compares a file of policies with those in force. Nothing is changed.
-async fn plan(api: &Api, file: &Path, text: String) -> Result<Planned> {
-    let in_force: Policies = api.get("/v1/policies").await?;
-    let scenarios = scenario::set_of(&api.get("/v1/scenarios").await?)?;
+async fn plan(api: &Api, in_force: &InForce, file: &Path, text: String) -> Result<Planned> {
+    let scenarios = scenario::set_of(&in_force.scenarios)?;
     refuse_idle(api, &scenarios, file, &text).await?;
-    let PolicyReport { policies, preview } = api.post("/v1/policies/check", &PolicyText { text }).await?;
-    let before = in_force.adopted.map(|adopted| adopted.policies).unwrap_or_default();
-    Ok(planned(&before, policies, &scenarios, preview))
+    let PolicyReport { policies, preview } = api.look_up("/v1/policies/check", &PolicyText { text }).await?;
+    let before = in_force.policies.adopted.as_ref().map_or(&[][..], |adopted| &adopted.policies[..]);
+    Ok(planned(before, policies, &scenarios, preview))
 }
 
 fn planned(
@@ -175,17 +174,24 @@ fn human_plan(planned: &Planned) -> String {
 pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<()> {
     let AdoptArguments { file, reason, by, beyond_breaker, yes } = arguments;
     let (api, (text, _)) = (global.api()?, read(&file)?);
-    let mut planned = plan(&api, &file, text.clone()).await?;
+    let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;
-    if !is_json {
-        line(&format!("{}\n", human_plan(&planned)))?;
-    }
-    // What the breaker does not allow is refused, so nobody needs to think about it.
-    let is_refused = planned.preview.devices > planned.preview.allowed && !beyond_breaker;
-    if yes || is_json || is_refused || planned.changes.is_empty() || confirmed()? {
-        let request = AdoptPolicies { text, by, reason, beyond_breaker };
-        planned.adopted = Some(api.post("/v1/policies", &request).await?);
-    }
+    let planned = loop {
+        let in_force = InForce::read(&api).await?;
+        let planned = plan(&api, &in_force, &file, request.text.clone()).await?;
+        if !is_json {
+            line(&format!("{}\n", human_plan(&planned)))?;
+        }
+        // What the breaker does not allow is refused, so nobody needs to think about it.
+        let is_refused = planned.preview.devices > planned.preview.allowed && !beyond_breaker;
+        if !(yes || is_json || is_refused || planned.changes.is_empty() || confirmed()?) {
+            break planned;
+        }
+        let adopted = in_force.replace(&api, "/v1/policies", &request, in_force.policies_since()).await?;
+        if adopted.is_some() {
+            break Planned { adopted, ..planned };
+        }
+    };
     global.format().print(&planned, |planned| match planned.adopted {
         None => "nothing was adopted".to_owned(),
         Some(Done { duplicate: true, .. }) => "these policies are in force already".to_owned(),

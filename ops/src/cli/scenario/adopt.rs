@@ -3,7 +3,7 @@
 
 use crate::api::Api;
 use crate::cli::Global;
-use crate::cli::adoption::{Fields, RuleChange, changes, confirmed, human_preview};
+use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::Files;
 use crate::cli::replay::what_if::{Kept, back_test};
@@ -64,22 +64,47 @@ struct Adopted {
     adopted: Option<Done>,
 }
 
-/// Puts `set` in force in place of the scenarios that are `known`.
+/// Puts the set in force that `change` makes of the present one. It begins again if somebody adopts other rules meanwhile.
 pub(super) async fn adopt(
     global: &Global,
-    known: &ScenariosInForce,
-    set: &ScenarioSet,
-    how: HowArguments,
+    how: &HowArguments,
+    change: impl Fn(ScenarioSet) -> Result<ScenarioSet>,
 ) -> Result<()> {
-    let (api, before, text) = (global.api()?, super::set_of(known)?, set.text());
+    let api = global.api()?;
+    loop {
+        let in_force = InForce::read(&api).await?;
+        let set = change(super::set_of(&in_force.scenarios)?)?;
+        let Some(said) = show_and_adopt(global, &api, &in_force, &set, how).await? else { continue };
+        return global.format().print(&said, |said| match said.adopted {
+            None => "nothing was adopted".to_owned(),
+            Some(Done { index, duplicate: true }) => {
+                format!("these are in force already (log index {index})")
+            }
+            Some(Done { index, .. }) => {
+                format!("{} scenarios are in force from log index {index} on", set.len())
+            }
+        });
+    }
+}
+
+/// Returns none if the rules in force changed meanwhile.
+async fn show_and_adopt(
+    global: &Global,
+    api: &Api,
+    in_force: &InForce,
+    set: &ScenarioSet,
+    how: &HowArguments,
+) -> Result<Option<Adopted>> {
+    let known = &in_force.scenarios;
+    let (before, text) = (super::set_of(known)?, set.text());
     let report: ScenarioReport =
-        api.post("/v1/scenarios/check", &ScenarioText { text: text.clone() }).await?;
-    let (back_test, not_tested) = match needs_test(&before, set, &how) {
-        Some(must) => test(global, &api, set, &how, must).await?,
+        api.look_up("/v1/scenarios/check", &ScenarioText { text: text.clone() }).await?;
+    let (back_test, not_tested) = match needs_test(&before, set, how) {
+        Some(must) => test(global, api, set, how, must).await?,
         None => (None, None),
     };
     let changes = changes(&fields(&before), &fields(set));
-    let mut said = Adopted { back_test, not_tested, changes, report, adopted: None };
+    let said = Adopted { back_test, not_tested, changes, report, adopted: None };
     let is_json = global.format() == Format::Json;
     if !is_json {
         if let Some(report) = said.back_test.as_ref().filter(|_| how.dry_run) {
@@ -87,15 +112,12 @@ pub(super) async fn adopt(
         }
         line(&human_plan(&said, known, set))?;
     }
-    let HowArguments { blind, dry_run, yes, reason, by, .. } = how;
-    if !dry_run && (yes || blind || is_json || said.changes.is_empty() || confirmed()?) {
-        said.adopted = Some(api.post("/v1/scenarios", &AdoptScenarios { text, by, reason }).await?);
+    if how.dry_run || !(how.yes || how.blind || is_json || said.changes.is_empty() || confirmed()?) {
+        return Ok(Some(said));
     }
-    global.format().print(&said, |said| match said.adopted {
-        None => "nothing was adopted".to_owned(),
-        Some(Done { index, duplicate: true }) => format!("these are in force already (log index {index})"),
-        Some(Done { index, .. }) => format!("{} scenarios are in force from log index {index} on", set.len()),
-    })
+    let request = AdoptScenarios { text, by: how.by.clone(), reason: how.reason.clone() };
+    let adopted = in_force.replace(api, "/v1/scenarios", &request, in_force.scenarios_since()).await?;
+    Ok(adopted.map(|done| Adopted { adopted: Some(done), ..said }))
 }
 
 /// Whether a test on history tells something new, and if so, whether there must be one. What is removed, demoted or counts

@@ -25,7 +25,7 @@ pub(crate) struct GateArguments {
 
 pub(super) fn open(global: &Global, arguments: GateArguments) -> Result<()> {
     let keyring = read_keyring(&keyring_path(global, arguments.keyring)?)?;
-    let mut registry = Registry::load(&arguments.place.dir)?;
+    let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     registry.open_gate(&keyring)?;
     let said = serde_json::json!({ "config": registry.config_file(), "gate": true });
     global.format().print(&said, |_| {

@@ -82,14 +82,16 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
     )
 }
 
-/// Says which nodes did not answer, so that nobody looks for another reason of a slow page. The first screen lists them as
-/// problems.
+/// Says that the state is old, or which nodes did not answer, so that nobody looks for another reason of a slow page. The first
+/// screen lists both as problems.
 fn silent_nodes(console: &Console, path: &str) -> Markup {
     let urls = if path == "/" { Vec::new() } else { console.api.silent_nodes() };
     let names: Vec<_> = urls.iter().map(|url| url.trim_start_matches("https://")).collect();
     html! {
         div #silent {
-            @if !names.is_empty() {
+            @if let Some(old) = console.api.old_state().filter(|_| path != "/") {
+                p.said.bad role="alert" { (parts::sentence(&old.to_string())) }
+            } @else if !names.is_empty() {
                 p.said.warn {
                     @if names.len() == 1 { "Node " } @else { "Nodes " } strong { (names.join(", ")) }
                     " did not answer in time. This page comes from another node."

@@ -145,6 +145,7 @@ pub(super) fn steer(update: &RolloutView) -> Markup {
         @if !acts.is_empty() {
             form method="post" action="/act/update" {
                 input type="hidden" name="rollout" value=(update.rollout);
+                input type="hidden" name="phase" value=(update.phase);
                 (reason())
                 @for (at, (act, words)) in acts.into_iter().enumerate() { button.plain[at > 0 || act == "pause"].danger[act == "abort"] name="do" value=(act) { (words) } }
             }

@@ -12,6 +12,7 @@ use crate::views::scenarios::{Allowed, BackTest, Finding, InForce, Scenario, bac
 use crate::views::series::flags_of;
 use axum::body::Bytes;
 use axum::extract::State;
+use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::{Policies, RefusalCode};
@@ -24,6 +25,8 @@ const FINDINGS_SHOWN: usize = 20;
 /// The edited set, and the result of its test.
 struct Tried<'a> {
     text: &'a str,
+    /// The log index of the adoption that was in force when the person last saw this page.
+    since: Option<LogIndex>,
     report: Result<BackTest, Untested>,
 }
 
@@ -68,7 +71,11 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
         back_test(&console.api, text)
     );
     let none = || InForce { adopted: None, scenarios: Vec::new(), proven: Vec::new(), allowed: Vec::new() };
-    let tried = Tried { text, report: report.map_err(|error| Untested::of(&error)) };
+    let tried = Tried {
+        text,
+        since: form.get("since").parse().ok(),
+        report: report.map_err(|error| Untested::of(&error)),
+    };
     let main = screen(&known?.unwrap_or_else(none), &charts.unwrap_or_default(), Some(&tried));
     Ok(page(&console, "/scenarios", "Scenarios", &main))
 }
@@ -86,11 +93,21 @@ fn screen(known: &InForce, charts: &Charts, tried: Option<&Tried<'_>>) -> Markup
             h1 { "Scenarios" }
             @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " (prose(&adopted.reason)) } }
         }
+        @if let Some(newer) = adopted.filter(|_| tried.and_then(|tried| tried.since).is_some_and(|since| since < known.since())) {
+            p.said.warn role="alert" {
+                "Other scenarios were adopted while you edited yours, by " bdi { (newer.by) } ". Nothing of yours is adopted yet. "
+                "If you adopt your text as it is, you undo that change."
+            }
+            details.panel.edit {
+                summary { "The scenarios in force now" }
+                textarea readonly rows="22" aria-label="The scenarios in force now" { (newer.text) }
+            }
+        }
         @match tried.map(|tried| (tried.text, &tried.report)) {
-            Some((text, Ok(report))) => (told(report, text)),
+            Some((text, Ok(report))) => (told(report, text, known.since())),
             Some((text, Err(untested))) => {
                 p.said.bad role="alert" { (sentence(&untested.why)) }
-                @if untested.may_be_adopted { section.panel { (adoption(text, "Adopt it without a test")) } }
+                @if untested.may_be_adopted { section.panel { (adoption(text, known.since(), "Adopt it without a test")) } }
             }
             None => {}
         }
@@ -107,6 +124,7 @@ fn screen(known: &InForce, charts: &Charts, tried: Option<&Tried<'_>>) -> Markup
         details.panel.edit open[tried.is_some()] {
             summary { "Edit scenarios" }
             form method="post" action="/scenarios" {
+                input type="hidden" name="since" value=(known.since());
                 label { "Scenarios as TOML; a scenario that is missing here is no longer in force"
                     textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (text.unwrap_or_default()) }
                 }
@@ -156,7 +174,7 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
 }
 
 /// The result of the test, and the button that adopts the same text.
-fn told(report: &BackTest, text: &str) -> Markup {
+fn told(report: &BackTest, text: &str, since: LogIndex) -> Markup {
     let findings = |head: &str, count: u32, findings: &[Finding]| {
         html! {
             @if count > 0 {
@@ -174,15 +192,16 @@ fn told(report: &BackTest, text: &str) -> Markup {
                 div { (findings("only with the new scenarios", report.gained_count, &report.gained)) }
                 div { (findings("found before, but not by the new set", report.lost_count, &report.lost)) }
             }
-            (adoption(text, "Adopt the new set"))
+            (adoption(text, since, "Adopt the new set"))
         }
     }
 }
 
-fn adoption(text: &str, button: &str) -> Markup {
+fn adoption(text: &str, since: LogIndex, button: &str) -> Markup {
     html! {
         form method="post" action="/act/scenarios" {
             input type="hidden" name="text" value=(text);
+            input type="hidden" name="since" value=(since);
             (reason()) button { (button) }
         }
     }

@@ -1,0 +1,50 @@
+//! Remembers which node is known to have the current state, and which ones said that theirs is old.
+
+use super::silent::Silent;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An answer that may lack changes: no node with a majority could be reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OldState {
+    pub url: String,
+    pub age: Duration,
+}
+
+impl std::fmt::Display for OldState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "no node with a quorum answers; this is the state of node {}, which is {} old and may lack changes",
+            self.url.trim_start_matches("https://"),
+            humantime::format_duration(self.age)
+        )
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Freshness {
+    /// Nodes that answered from old state.
+    pub(super) behind: Silent,
+    /// The node that proved that it is current. A proof costs a round trip among the nodes, so it is not asked for again.
+    proven: Arc<Mutex<Option<String>>>,
+    /// Of the last read, if it had to take old state.
+    pub(super) old: Arc<Mutex<Option<OldState>>>,
+}
+
+impl Freshness {
+    pub(super) fn is_proven(&self, url: &str) -> bool {
+        self.proven.lock().as_deref() == Some(url)
+    }
+
+    pub(super) fn note(&self, url: &str, is_current: bool) {
+        self.behind.note(url, !is_current);
+        *self.proven.lock() = is_current.then(|| url.to_owned());
+    }
+
+    /// The next read needs a new proof.
+    pub(super) fn forget_proof(&self) {
+        *self.proven.lock() = None;
+    }
+}

@@ -1,0 +1,44 @@
+//! A note beside a file of codes that the cluster may not know yet. It keeps what the file does not, so that `--resume` drops
+//! nothing, and it shows after a power cut that the codes are not valid.
+//!
+//! The reference is not a column of the file: that file goes to printers and shops, and a reference can be erased.
+
+use crate::exit::{USAGE, coded};
+use crate::files::{read_text, write_secret};
+use anyhow::Result;
+use events::ids::CodeBatchId;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Unsent {
+    /// For a person who finds the note.
+    pub(super) what_to_do: String,
+    pub(super) batch: CodeBatchId,
+    pub(super) reference: Option<String>,
+}
+
+impl Unsent {
+    /// The note beside this file of codes, if there is one.
+    pub(super) fn read(codes: &Path) -> Result<Option<Unsent>> {
+        let note = beside(codes);
+        if !note.exists() {
+            return Ok(None);
+        }
+        let read = events::json::read(&read_text(&note)?);
+        read.map(Some).map_err(|error| coded(USAGE, format!("reading {}: {error}", note.display())))
+    }
+
+    pub(super) fn write(&self, codes: &Path) -> Result<()> {
+        write_secret(&beside(codes), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// The codes are valid now. A note that cannot be removed only leads to a needless `--resume`.
+    pub(super) fn remove(codes: &Path) {
+        let _ = std::fs::remove_file(beside(codes));
+    }
+}
+
+fn beside(codes: &Path) -> PathBuf {
+    codes.with_added_extension("unsent")
+}
