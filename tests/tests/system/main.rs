@@ -18,6 +18,7 @@ mod members;
 mod nats_confinement;
 mod nats_tls;
 mod node_start;
+mod operators;
 mod other_cluster;
 mod restarts;
 mod sales;

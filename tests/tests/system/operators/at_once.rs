@@ -1,0 +1,146 @@
+//! Operators who work at the same time, or at a node that is cut off, lose nothing and are told what they need to know.
+
+use super::{DAY_MILLIS, OPERATORS, Office, Operator, console, interrupted, text, wait_until};
+use crate::support::{muster, muster_json};
+use std::fs::File;
+use std::io::Write as _;
+use std::os::fd::FromRawFd as _;
+use std::process::Command;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_lose_no_change_and_take_no_old_state_for_new() {
+    let mut office = Office::open().await;
+    let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
+    renewals_add_up(&kim, &lee);
+    a_preview_is_shown_again(&kim, &lee);
+    let browser = console::Browser::behind_a_forwarded_port(&kim).await;
+    browser.an_edit_does_not_undo_the_scenarios_of_another(&lee);
+    interrupted::each_command_says_how_to_go_on(&kim).await;
+
+    let device = text(&kim.json("license list")[0]["device"]);
+    let is_restricted = |stdout: &str| stdout.contains(&device);
+    let restricted = "device list --legitimacy restricted";
+    office.cut_off(1);
+    wait_until("a leader", || lee.run(&format!("device restrict {device} --reason stolen")).code == 0);
+    wait_until("a node with a quorum", || {
+        let ran = kim.run(restricted);
+        assert!(is_restricted(&ran.stdout) || ran.stderr.contains("no node with a quorum"), "{}", ran.stdout);
+        is_restricted(&ran.stdout) && ran.stderr.is_empty()
+    });
+    assert_eq!(kim.json("top")["legitimacy"]["restricted"], 1);
+    wait_until("a current page", || is_restricted(&browser.get("/device?legitimacy=restricted")));
+
+    [2, 3].iter().for_each(|node| office.links[&(OPERATORS, *node)].cut(true));
+    let ran = kim.run(restricted);
+    assert!(ran.code == 0 && !is_restricted(&ran.stdout), "{}{}", ran.stdout, ran.stderr);
+    assert!(ran.stderr.contains("no node with a quorum") && ran.stderr.contains("s old"), "{}", ran.stderr);
+    wait_until("a page that says its age", || browser.get("/device").contains("may lack changes"));
+    let top = office.operator("alone", &[1]).json("top");
+    assert!(text(&top["troubles"][0]["what"]).contains("s old"), "{top}");
+    office.heal().await;
+}
+
+/// Runs each command in a thread of its own.
+fn at_once<T: Send>(commands: impl Iterator<Item = impl FnOnce() -> T + Send>) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let running: Vec<_> = commands.map(|command| scope.spawn(command)).collect();
+        running.into_iter().map(|thread| thread.join().unwrap()).collect()
+    })
+}
+
+fn renewals_add_up(kim: &Operator, lee: &Operator) {
+    let before = &kim.json("license list")[0];
+    let license = &text(&before["license"]);
+    let renewals = [(kim, 30), (lee, 30), (kim, 30), (lee, 7), (kim, 90), (lee, 30)].into_iter();
+    let renew = |(who, days): (&Operator, u64)| {
+        who.json(&format!("license renew {license} --days {days} --reason paid"))
+    };
+    let answers = at_once(renewals.map(|renewal| move || renew(renewal)));
+    assert!(answers.iter().all(|done| done["duplicate"] == false), "{answers:?}");
+    let after = kim.json(&format!("license show {license}"));
+    assert_eq!(after["expires"], before["expires"].as_u64().unwrap() + 217 * DAY_MILLIS, "{after}");
+
+    kim.json(&format!("license renew {license} --endless --reason gift"));
+    assert_eq!(
+        kim.run(&format!("license renew {license} --days 30 --reason paid")).code,
+        4,
+        "and is not tried for ever"
+    );
+}
+
+fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
+    let hers = format!("policy adopt {} --reason tried --by lee", lee.policy_file("hers"));
+    let shown =
+        answer_twice(kim, &format!("policy adopt {} --reason tried", kim.policy_file("his")), "no", || {
+            lee.json(&hers);
+        });
+    assert!(shown.contains("for lee") && shown.contains("removed  hers"), "{shown}");
+    assert!(kim.run("policy show").stdout.contains("[policy.hers]"));
+
+    let hers = format!("scenario add {} --blind", lee.scenario_file("hers"));
+    answer_twice(kim, &format!("scenario add {}", kim.scenario_file("his")), "yes", || {
+        lee.json(&hers);
+    });
+    let in_force = kim.run("scenario show").stdout;
+    assert!(in_force.contains("[scenario.hers]") && in_force.contains("[scenario.his]"), "{in_force}");
+}
+
+/// Runs a command at a terminal. `meanwhile` happens before the first question gets its yes. Returns all that the person read.
+fn answer_twice(who: &Operator, line: &str, second: &str, meanwhile: impl FnOnce()) -> String {
+    let ((mut keyboard, terminal), screen) = (terminal(), who.dir.join("screen"));
+    let (mut command, file) = (Command::new(tests::muster()), File::create(&screen).unwrap());
+    command.args(line.split(' ')).args(["--context", &who.context]).current_dir(&who.dir);
+    let mut running = command.stdin(terminal).stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
+    let shown = || std::fs::read_to_string(&screen).unwrap();
+    let mut wait_for_question = |number: usize| {
+        wait_until("a question", || {
+            assert!(running.try_wait().unwrap().is_none(), "it did not ask:\n{}", shown());
+            shown().matches("[y/N]").count() == number
+        });
+    };
+    wait_for_question(1);
+    meanwhile();
+    writeln!(keyboard, "yes").unwrap();
+    wait_for_question(2);
+    writeln!(keyboard, "{second}").unwrap();
+    assert!(running.wait().unwrap().success(), "{}", shown());
+    shown()
+}
+
+/// Both ends of a new pseudo-terminal.
+#[allow(unsafe_code, reason = "openpty(3) has no safe form in std")]
+fn terminal() -> (File, File) {
+    use std::ptr::null_mut;
+    let (mut keyboard, mut terminal) = (0, 0);
+    // SAFETY: it writes two descriptors, which nobody else owns; name and settings may be null.
+    unsafe {
+        assert_eq!(
+            libc::openpty(&raw mut keyboard, &raw mut terminal, null_mut(), null_mut(), null_mut()),
+            0
+        );
+        (File::from_raw_fd(keyboard), File::from_raw_fd(terminal))
+    }
+}
+
+#[test]
+fn commands_that_change_one_file_at_once_keep_each_others_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let done = |line: &str| muster_json(dir.path(), &line.split(' ').collect::<Vec<_>>());
+    let all_done = |lines: Vec<String>| at_once(lines.into_iter().map(|line| move || done(&line)));
+    done("source init --dir sources --region eu --listen 127.0.0.1:4222");
+    all_done(
+        (0..8).map(|shop| format!("source add shop-{shop} --token shop-{shop} --dir sources")).collect(),
+    );
+    assert_eq!(done("source list --dir sources").as_array().unwrap().len(), 8);
+
+    done("cluster init --dir c --nodes 1 --nats nats://127.0.0.1:1");
+    let purposes = ["device", "session", "segment"];
+    all_done(
+        purposes.map(|purpose| format!("keys stage --purpose {purpose} --keyring c/keyring.json")).to_vec(),
+    );
+    for purpose in purposes {
+        let promoted =
+            muster(dir.path(), &["keys", "promote", "--purpose", purpose, "--keyring", "c/keyring.json"]);
+        assert_eq!(promoted.code, 0, "the staged key is lost: {}", promoted.stderr);
+    }
+}

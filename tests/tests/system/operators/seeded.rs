@@ -1,0 +1,208 @@
+//! Operators change the same licenses, devices and rules while nodes are cut off and killed. Each change that was confirmed
+//! has its effect once, and any other at most once.
+//!
+//! The seed decides the commands and the faults, but not how they fall together in time. `MUSTER_OPERATORS_SEED` chooses
+//! another one, and `MUSTER_OPERATORS_SECONDS` a longer run.
+
+use super::{DAY_MILLIS, NODES, OPERATORS, Office, Operator, text, wait_until};
+use ops::dev::chance::Chance;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+const OPERATORS_AT_WORK: usize = 4;
+/// So few licenses and devices that operators meet at them.
+const SHARED: usize = 2;
+
+/// One command, and what the operator was told.
+#[derive(Debug)]
+struct Change {
+    /// Its reason, which no other command has. It is also the name of the rule that it adopts.
+    name: String,
+    what: What,
+    /// The answer, if the change was confirmed.
+    done: Option<Value>,
+}
+
+#[derive(Debug, PartialEq)]
+enum What {
+    Renewal {
+        license: String,
+        days: u64,
+    },
+    /// Of a license: a suspension, or its end.
+    Switch,
+    Order,
+    ScenarioAdded,
+    ScenarioRemoved {
+        name: String,
+    },
+    Policies,
+}
+
+fn setting(name: &str, usual: u64) -> u64 {
+    std::env::var(name).map_or(usual, |number| number.parse().unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_killed() {
+    let seed = setting("MUSTER_OPERATORS_SEED", 1);
+    let mut office = Office::open().await;
+    let auditor = office.operator("auditor", &NODES);
+    let licenses = auditor.json("license list").as_array().unwrap()[..2 * SHARED].to_vec();
+    let (mut chance, time) =
+        (Chance::new(seed), Duration::from_secs(setting("MUSTER_OPERATORS_SECONDS", 20)));
+    let end = Instant::now() + time;
+    let at_work: Vec<_> = (0..OPERATORS_AT_WORK)
+        .map(|number| {
+            let mut nodes = NODES;
+            nodes.rotate_left(number % NODES.len());
+            let who = office.operator(&format!("operator-{number}"), &nodes);
+            let (chance, licenses) = (Chance::new(chance.number()), licenses.clone());
+            std::thread::spawn(move || work(&who, number, chance, &licenses, end))
+        })
+        .collect();
+    let mut faults = Vec::new();
+    while Instant::now() < end {
+        faults.push(fault(&mut office, &mut chance).await);
+    }
+    let changes: Vec<Change> = at_work.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
+    let confirmed = changes.iter().filter(|change| change.done.is_some()).count();
+    eprintln!("seed {seed}: {confirmed} of {} changes were confirmed; {}", changes.len(), faults.join(", "));
+    assert!(confirmed >= OPERATORS_AT_WORK, "{changes:?}");
+
+    // Requests that are still under way end with their nodes, so that the state stays as it is read.
+    NODES.into_iter().for_each(|node| office.staged.stage.cluster.kill(node).unwrap());
+    office.heal().await;
+    wait_until("a last write", || auditor.run("operation trip-breaker --reason audit").code == 0);
+    office.staged.stage.cluster.settle().await.unwrap();
+    check_licenses_and_devices(&auditor, &licenses, &changes);
+    check_rules(&auditor, &changes);
+}
+
+/// One fault, and its end. Most last longer than a command waits before it asks the next node.
+async fn fault(office: &mut Office, chance: &mut Chance) -> String {
+    tokio::time::sleep(Duration::from_millis(300 + chance.below(1_500) as u64)).await;
+    let (any, takes_leader) = (NODES[chance.below(NODES.len())], chance.below(2) == 0);
+    let node = office.staged.stage.cluster.leader().await.filter(|_| takes_leader).unwrap_or(any);
+    let next = node % 3 + 1;
+    let kind = chance.below(5);
+    let said = match kind {
+        0 | 1 => format!("{node} cut off"),
+        2 => format!("{node} killed"),
+        3 => format!("{node} lost to operators"),
+        _ => format!("{node} cut off and {next} killed"),
+    };
+    match kind {
+        0 | 1 => office.cut_off(node),
+        2 => office.staged.stage.cluster.kill(node).unwrap(),
+        3 => office.links[&(OPERATORS, node)].cut(true),
+        _ => {
+            office.cut_off(node);
+            office.staged.stage.cluster.kill(next).unwrap();
+        }
+    }
+    tokio::time::sleep(Duration::from_millis(1_000 + chance.below(5_000) as u64)).await;
+    office.heal().await;
+    said
+}
+
+/// One operator's commands, until the end. The first half of `licenses` is changed, and the devices of the second half.
+fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], end: Instant) -> Vec<Change> {
+    let (mut changes, mut own_scenario) = (Vec::new(), None);
+    while Instant::now() < end {
+        let name = format!("op{number}-{}-x", changes.len());
+        let license = text(&licenses[chance.below(SHARED)]["license"]);
+        let device = text(&licenses[SHARED + chance.below(SHARED)]["device"]);
+        let (line, what) = match chance.below(10) {
+            0..4 => {
+                let days = [7, 30, 30][chance.below(3)];
+                (format!("license renew {license} --days {days}"), What::Renewal { license, days })
+            }
+            4 => (format!("license {} {license}", ["suspend", "resume"][chance.below(2)]), What::Switch),
+            5 | 6 => (format!("device {} {device}", ["restrict", "reinstate"][chance.below(2)]), What::Order),
+            7 | 8 => match own_scenario.take() {
+                Some(name) => (format!("scenario remove {name} --blind"), What::ScenarioRemoved { name }),
+                None => (format!("scenario add {} --blind", who.scenario_file(&name)), What::ScenarioAdded),
+            },
+            _ => (format!("policy adopt {}", who.policy_file(&name)), What::Policies),
+        };
+        let ran = who.run(&format!("{line} --reason {name} --json"));
+        assert!(
+            [0, 3, 4].contains(&ran.code) || ran.stdout.contains("no scenario"),
+            "{line}: {}",
+            ran.stdout
+        );
+        let done = (ran.code == 0).then(|| serde_json::from_str(&ran.stdout).unwrap());
+        if let (Some(_), What::Renewal { license, .. }) = (&done, &what) {
+            let read = who.run(&format!("license show {license}"));
+            let is_told = read.code != 0 || read.stderr.contains("may lack changes");
+            assert!(
+                read.stdout.contains(&name) || is_told,
+                "{name} is missing without a word:\n{}",
+                read.stdout
+            );
+        }
+        // The first one stays to the end, and must survive all that the others do.
+        let is_first = !changes.iter().any(|change: &Change| change.what == What::ScenarioAdded);
+        if done.is_some() && what == What::ScenarioAdded && !is_first {
+            own_scenario = Some(name.clone());
+        }
+        changes.push(Change { name, what, done });
+    }
+    changes
+}
+
+fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[Change]) {
+    let show = |license: &Value| auditor.json(&format!("license show {}", text(&license["license"])));
+    let after: Vec<Value> = before[..SHARED].iter().map(show).collect();
+    let moves: String = after.iter().map(Value::to_string).collect();
+    let orders = auditor.json("operation list").to_string();
+    for change in changes {
+        let effects = match change.what {
+            What::Renewal { .. } | What::Switch => moves.matches(&change.name).count(),
+            What::Order => orders.matches(&change.name).count(),
+            _ => continue,
+        };
+        let allowed = match (&change.done, &change.what) {
+            (Some(_), What::Renewal { .. }) => 1..=1,
+            (Some(done), _) if done["duplicate"] == false => 1..=1,
+            _ => 0..=1,
+        };
+        assert!(allowed.contains(&effects), "{effects} effects of {change:?}");
+    }
+    for (before, after) in before.iter().zip(&after) {
+        let moves = after.to_string();
+        let paid = changes.iter().filter_map(|change| match change.what {
+            What::Renewal { days, .. } if moves.contains(&change.name) => Some(days * DAY_MILLIS),
+            _ => None,
+        });
+        assert_eq!(after["expires"], before["expires"].as_u64().unwrap() + paid.sum::<u64>(), "{after}");
+    }
+}
+
+fn check_rules(auditor: &Operator, changes: &[Change]) {
+    let scenarios = auditor.run("scenario show").stdout;
+    let mut removed = BTreeSet::new();
+    for change in changes.iter().rev() {
+        match &change.what {
+            What::ScenarioRemoved { name } => {
+                assert!(change.done.is_none() || !scenarios.contains(name), "it is back: {change:?}");
+                removed.insert(name);
+            }
+            What::ScenarioAdded if change.done.is_some() && !removed.contains(&change.name) => {
+                assert!(scenarios.contains(&change.name), "it is lost: {change:?}");
+            }
+            _ => {}
+        }
+    }
+    let in_force = &auditor.json("policy list")["adopted"];
+    for change in changes.iter().filter(|change| change.what == What::Policies) {
+        let Some(index) = change.done.as_ref().and_then(|done| done["adopted"]["index"].as_u64()) else {
+            continue;
+        };
+        let (is_own, since) =
+            (text(&in_force["text"]).contains(&change.name), in_force["index"].as_u64().unwrap());
+        assert!(if is_own { since <= index } else { since > index }, "{change:?} against {in_force}");
+    }
+}
