@@ -15,6 +15,11 @@ pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A segment is closed once it is this large, in bytes.
 pub const SEGMENT_BYTES_TARGET: u64 = 64 * 1024 * 1024;
 
+/// A file that people give, in bytes: a configuration, a rule, a key, an offer.
+pub const FILE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A file that grows with the fleet, in bytes: a list, a manifest, a proof.
+pub const LARGE_FILE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
 /// A source's name: what a NATS connection is confined to.
 pub const SOURCE_NAME_BYTES_MAX: usize = 32;
 /// The name of an app on a terminal, as its agent's configuration lists it.
@@ -47,6 +52,10 @@ pub const UPDATE_URLS_MAX: usize = 4;
 pub const UPDATE_URL_BYTES_MAX: usize = 255;
 /// Devices that a rollout begins with, and those of one group.
 pub const UPDATE_CHOSEN_MAX: usize = 10_000;
+/// Groups of devices.
+pub const GROUPS_MAX: usize = 256;
+/// The name of a group, in bytes.
+pub const GROUP_NAME_BYTES_MAX: usize = 32;
 /// Windows of a rollout.
 pub const UPDATE_WINDOWS_MAX: usize = 8;
 /// The last words of an install hook, in bytes.
@@ -55,6 +64,8 @@ pub const UPDATE_WORDS_BYTES_MAX: usize = 160;
 pub const UPDATE_PHASES_MAX: usize = 8;
 /// Codes that one `CodesIssued` event carries.
 pub const CODES_PER_EVENT_MAX: usize = 4096;
+/// Codes of one `muster code issue`.
+pub const CODES_PER_ISSUE_MAX: usize = 100_000;
 /// What people call a unit, a code or a license, in characters.
 pub const NAMING_CHARS_MAX: usize = 64;
 /// Labels that one `UnitsLabelled` event carries.
@@ -88,6 +99,8 @@ pub const REJECTION_ENTRIES_MAX: usize = 64;
 pub const REFUSED_CODES_MAX: usize = 32;
 /// The text of all scenarios that are in force, in bytes.
 pub const SCENARIOS_BYTES_MAX: usize = 48 * 1024;
+/// Exceptions from scenarios at the same time.
+pub const ALLOWANCES_MAX: usize = 1_024;
 /// A node closes its summary this often, in milliseconds.
 pub const REJECTION_WINDOW_MILLIS: u64 = 2_000;
 

@@ -1,6 +1,7 @@
 //! Reads text as people and their programs save, paste and type it.
 //!
 //! ```text
+//!   a file or pipe  ──▶ read_whole ──▶ its bytes, unless they are too many
 //!   bytes of a file ──▶ decode ──▶ UTF-8 without a byte-order mark, lines that end in a line feed
 //!   a value in it   ──▶ trim   ──▶ without blanks, and without marks that nobody sees, around it
 //! ```
@@ -8,6 +9,7 @@
 //! All files that people write are read through this module, so that those from Windows, spreadsheets or mail
 //! programs are accepted too. Errors name the line, as an editor counts lines.
 
+use std::io::{self, ErrorKind, Read};
 use zeroize::Zeroizing;
 
 /// Why a file holds no text, and what to do.
@@ -21,6 +23,37 @@ pub enum TextError {
     Utf32,
     #[error("it contains no text: give the right file")]
     NoText,
+}
+
+/// All bytes of a file, a pipe or a device. More than `most` (whole MiB) are refused with [`ErrorKind::FileTooLarge`]: at once
+/// if `size`, which the file system tells, is larger.
+///
+/// The bytes may be secret: they are wiped when dropped, and no other copy is left.
+pub fn read_whole(reader: &mut dyn Read, size: u64, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+    let too_large = || {
+        let why =
+            format!("it is larger than {} MiB, the limit for such a file: give the right file", most >> 20);
+        io::Error::new(ErrorKind::FileTooLarge, why)
+    };
+    let size = usize::try_from(size).ok().filter(|size| *size <= most).ok_or_else(too_large)?;
+    let (mut bytes, mut filled) = (Zeroizing::new(vec![0; size.max(4_096) + 1]), 0);
+    while filled <= most {
+        if filled == bytes.len() {
+            let mut larger = Zeroizing::new(vec![0; (16 * filled).min(most + 1)]);
+            larger[..filled].copy_from_slice(&bytes);
+            bytes = larger;
+        }
+        match reader.read(&mut bytes[filled..]) {
+            Ok(0) => {
+                bytes.truncate(filled);
+                return Ok(bytes);
+            }
+            Ok(read) => filled += read,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Err(too_large())
 }
 
 /// The text of a file: UTF-8, or UTF-16 as Windows programs save it, with or without a byte-order mark. Every line ends in a
@@ -269,6 +302,20 @@ mod tests {
         fn no_bytes_panic_the_reader(bytes: Vec<u8>) {
             let _ = decode(&bytes);
         }
+    }
+
+    #[test]
+    fn a_pipe_is_read_up_to_the_limit_and_a_file_that_is_too_large_is_not_read_at_all() {
+        const MOST: usize = 1 << 20;
+        let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(MOST).collect();
+        for size in [0, 10, MOST as u64] {
+            assert!(*read_whole(&mut &bytes[..], size, MOST).unwrap() == bytes);
+        }
+        let endless = read_whole(&mut io::repeat(0), 0, MOST).unwrap_err();
+        assert!(endless.to_string().contains("larger than 1 MiB"), "{endless}");
+        let mut unread = &bytes[..];
+        let refused = read_whole(&mut unread, MOST as u64 + 1, MOST).unwrap_err();
+        assert_eq!((refused.kind(), unread.len()), (ErrorKind::FileTooLarge, MOST));
     }
 
     #[test]

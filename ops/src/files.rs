@@ -1,7 +1,8 @@
-//! Writes small files atomically and with the right permissions.
+//! Writes small files atomically and with the right permissions, and reads the files that people give.
 
 use crate::exit::{USAGE, coded};
 use anyhow::{Context, Result};
+use events::limits::{FILE_BYTES_MAX, LARGE_FILE_BYTES_MAX};
 use events::text::{TextError, decode, decode_guessing, pem, trim, with_plain_signs};
 use std::ffi::OsStr;
 use std::io::{ErrorKind, Write as _};
@@ -68,25 +69,38 @@ pub fn close_dir(path: &Path) -> Result<()> {
 /// Reads a text file in any usual encoding. A file that cannot be read counts as a wrong file, and the error contains
 /// its path.
 pub fn read_text(path: &Path) -> Result<String> {
-    read(path, decode).map(|mut text| std::mem::take(&mut *text))
+    read(path, FILE_BYTES_MAX, decode).map(|mut text| std::mem::take(&mut *text))
 }
 
-/// As [`read_text`], for a document whose signature is verified afterwards: it may be in the code page of an old editor.
+/// As [`read_text`], for a list, which may be larger.
+pub fn read_list(path: &Path) -> Result<Zeroizing<String>> {
+    read(path, LARGE_FILE_BYTES_MAX, decode)
+}
+
+/// As [`read_list`], for a document whose signature is verified afterwards: it may be in the code page of an old editor.
 pub fn read_verified(path: &Path) -> Result<Zeroizing<String>> {
-    read(path, decode_guessing)
+    read(path, LARGE_FILE_BYTES_MAX, decode_guessing)
 }
 
 /// Reads a PEM file, also one that a mail program or a word processor changed.
 pub fn read_pem(path: &Path) -> Result<Zeroizing<String>> {
-    read_verified(path).map(|text| pem(&text))
+    read(path, FILE_BYTES_MAX, decode_guessing).map(|text| pem(&text))
 }
 
 type Decode = fn(&[u8]) -> Result<Zeroizing<String>, TextError>;
 
-fn read(path: &Path, decode: Decode) -> Result<Zeroizing<String>> {
-    let bytes = std::fs::read(path).map(Zeroizing::new);
-    let bytes = bytes.map_err(|error| coded(USAGE, format!("reading {}: {error}", path.display())))?;
-    decode(&bytes).map_err(|why| coded(USAGE, format!("{}: {why}", path.display())))
+/// Reads a file that is no text, or whose bytes matter.
+pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
+    read_up_to(path, FILE_BYTES_MAX)
+}
+
+fn read_up_to(path: &Path, most: usize) -> Result<Zeroizing<Vec<u8>>> {
+    let bytes = nodes::text_file::read_bytes(path, most);
+    bytes.map_err(|error| coded(USAGE, format!("reading {}: {error}", path.display())))
+}
+
+fn read(path: &Path, most: usize, decode: Decode) -> Result<Zeroizing<String>> {
+    decode(&read_up_to(path, most)?).map_err(|why| coded(USAGE, format!("{}: {why}", path.display())))
 }
 
 /// Reads a TOML file. Blanks and quotation marks that a word processor or a web page put there become plain ones, if the text is no

@@ -6,15 +6,13 @@
 //! - An existing file is never overwritten, except by functions called `replace`. Even then the old or the new file
 //!   exists at every moment.
 
-use events::text::{TextError, decode};
+use events::limits::{FILE_BYTES_MAX, LARGE_FILE_BYTES_MAX};
+use events::text::{TextError, decode, read_whole};
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
-
-/// The largest file that this crate reads, in bytes.
-const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 const SECRET_FILE: u32 = 0o600;
 const PUBLIC_FILE: u32 = 0o644;
@@ -34,8 +32,8 @@ pub enum FileError {
     ReadableByOthers { path: PathBuf, mode: u32 },
     #[error("folder {path} holds secrets but is open to others (mode {mode:03o}): run `chmod 700 {path}`")]
     FolderOpenToOthers { path: PathBuf, mode: u32 },
-    #[error("{path} is larger than the allowed {max} bytes: it is not a file of muster")]
-    TooLarge { path: PathBuf, max: u64 },
+    #[error("{path}: {source}")]
+    TooLarge { path: PathBuf, source: io::Error },
     #[error("{path}: {why}")]
     NoText { path: PathBuf, why: TextError },
     #[error("could not {doing} {path}: {source}")]
@@ -91,11 +89,11 @@ pub fn replace_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     replace(path, bytes, PUBLIC_FILE)
 }
 
-/// Reads a file of secrets, after checking that nobody but its owner can.
+/// Reads a file of secrets, such as a list of codes, that nobody but its owner can read.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let mut file = File::open(path).map_err(open_error(path))?;
+    let (file, bytes) = read(path, LARGE_FILE_BYTES_MAX)?;
     check_closed(&file, path)?;
-    read_bounded(&mut file, path).map(Zeroizing::new)
+    Ok(bytes)
 }
 
 /// Reads a file of secrets with `parse`, and then checks that nobody but its owner can. A public file in the place of a
@@ -104,8 +102,8 @@ pub fn load_secret<T, E: From<FileError>>(
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<T, E>,
 ) -> Result<T, E> {
-    let mut file = File::open(path).map_err(open_error(path))?;
-    let parsed = parse(&Zeroizing::new(read_bounded(&mut file, path)?))?;
+    let (file, bytes) = read(path, FILE_BYTES_MAX)?;
+    let parsed = parse(&bytes)?;
     check_closed(&file, path)?;
     Ok(parsed)
 }
@@ -120,8 +118,12 @@ fn check_closed(file: &File, path: &Path) -> Result<(), FileError> {
 
 /// Reads a file without secrets.
 pub fn read_public(path: &Path) -> Result<Vec<u8>, FileError> {
-    let mut file = File::open(path).map_err(open_error(path))?;
-    read_bounded(&mut file, path)
+    read(path, FILE_BYTES_MAX).map(|(_, mut bytes)| std::mem::take(&mut *bytes))
+}
+
+/// As [`read_public`], for a file that grows with the number of units.
+pub(crate) fn read_large(path: &Path) -> Result<Vec<u8>, FileError> {
+    read(path, LARGE_FILE_BYTES_MAX).map(|(_, mut bytes)| std::mem::take(&mut *bytes))
 }
 
 /// Reads a text of secrets in any usual encoding.
@@ -217,15 +219,14 @@ fn write_beside(path: &Path, bytes: &[u8], mode: u32) -> Result<PathBuf, FileErr
     Ok(beside)
 }
 
-fn read_bounded(file: &mut File, path: &Path) -> Result<Vec<u8>, FileError> {
-    let len = file.metadata().map_err(io_error("look at", path))?.len();
-    if len > FILE_BYTES_MAX {
-        return Err(FileError::TooLarge { path: path.to_owned(), max: FILE_BYTES_MAX });
-    }
-    // Allocates the whole length at once, because a buffer that grows leaves copies of a secret in memory.
-    let mut bytes = Vec::with_capacity(len as usize);
-    file.take(len).read_to_end(&mut bytes).map_err(io_error("read", path))?;
-    Ok(bytes)
+fn read(path: &Path, most: usize) -> Result<(File, Zeroizing<Vec<u8>>), FileError> {
+    let mut file = File::open(path).map_err(open_error(path))?;
+    let size = file.metadata().map_err(io_error("look at", path))?.len();
+    let bytes = read_whole(&mut file, size, most).map_err(|source| match source.kind() {
+        ErrorKind::FileTooLarge => FileError::TooLarge { path: path.to_owned(), source },
+        _ => io_error("read", path)(source),
+    })?;
+    Ok((file, bytes))
 }
 
 fn open_error(path: &Path) -> impl Fn(io::Error) -> FileError + '_ {

@@ -32,6 +32,6 @@ pub fn text(number: u32, manifest: &Manifest) -> String {
 
 /// Reads a manifest file. Trust it only after `Manifest::verify`.
 pub fn load(path: &Path) -> Result<Manifest, ManifestFileError> {
-    let bytes = armor::decode_bytes(Kind::Manifest, path, &files::read_public(path)?)?;
+    let bytes = armor::decode_bytes(Kind::Manifest, path, &files::read_large(path)?)?;
     Manifest::parse(&bytes).map_err(|why| ManifestFileError::Manifest { path: path.to_owned(), why })
 }

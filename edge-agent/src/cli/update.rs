@@ -76,8 +76,8 @@ pub(super) async fn install(config: &Config, file: &Path, output: Output) -> Res
         LockError::Io { .. } => Failure::new(exit::FAILED, error),
     })?;
     let usage = |why: String| Failure::new(exit::USAGE, why);
-    let bytes =
-        std::fs::read(file).map_err(|error| usage(format!("cannot read `{}`: {error}", file.display())))?;
+    let bytes = crate::platform::text_file::read_bytes(file)
+        .map_err(|error| usage(format!("cannot read `{}`: {error}", file.display())))?;
     let offer = offer_in_file(&bytes).map_err(|error| usage(format!("`{}`: {error}", file.display())))?;
     let signed =
         SignedOffer::parse(&offer).map_err(|error| usage(format!("`{}`: {error}", file.display())))?;

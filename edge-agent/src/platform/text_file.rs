@@ -1,27 +1,32 @@
 //! Reads text files that people wrote, in every usual encoding.
 
-use events::text::{TextError, decode, decode_guessing, pem};
+use events::limits::FILE_BYTES_MAX;
+use events::text::{TextError, decode, decode_guessing, pem, read_whole};
 use std::io::{Error, ErrorKind, Read};
 use std::path::Path;
 use zeroize::Zeroizing;
 
+/// The bytes of a file, as [`read_whole`] gives them.
+pub fn read_bytes(path: &Path) -> std::io::Result<Zeroizing<Vec<u8>>> {
+    let mut file = std::fs::File::open(path)?;
+    let size = file.metadata()?.len();
+    read_whole(&mut file, size, FILE_BYTES_MAX)
+}
+
 /// The text of a file, as [`decode`] gives it.
 pub fn read_text(path: &Path) -> std::io::Result<Zeroizing<String>> {
-    decode(&Zeroizing::new(std::fs::read(path)?)).map_err(no_text)
+    decode(&read_bytes(path)?).map_err(no_text)
 }
 
 /// The text of a PEM file, as [`pem`] gives it. Its comments may be in any encoding.
 pub fn read_pem(path: &Path) -> std::io::Result<Zeroizing<String>> {
-    let text = decode_guessing(&Zeroizing::new(std::fs::read(path)?)).map_err(no_text)?;
+    let text = decode_guessing(&read_bytes(path)?).map_err(no_text)?;
     Ok(pem(&text))
 }
 
 /// The text that a reader gives, such as standard input.
 pub fn read_from(mut reader: impl Read) -> std::io::Result<Zeroizing<String>> {
-    // The buffer has room for a typed secret from the start, so that it never grows.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(4_096));
-    reader.read_to_end(&mut bytes)?;
-    decode(&bytes).map_err(no_text)
+    decode(&read_whole(&mut reader, 0, FILE_BYTES_MAX)?).map_err(no_text)
 }
 
 fn no_text(why: TextError) -> Error {

@@ -76,6 +76,8 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
     let nats = arguments.nats.clone().or_else(|| context.nats.first().cloned());
     let nats = nats.ok_or_else(|| coded(USAGE, "the context has no NATS server; give --nats URL"))?;
     let password = crate::files::read_one_secret(&arguments.password_file)?;
+    // The NATS client reads this file itself, whatever its size.
+    arguments.nats_ca.as_deref().map(crate::files::read_pem).transpose()?;
     let options = FleetOptions {
         connection: FleetConnection {
             url: nats,
@@ -159,8 +161,7 @@ fn read_terminals(arguments: &FleetArguments) -> Result<Vec<TerminalSpec>> {
     homes
         .iter()
         .map(|home| {
-            let record =
-                std::fs::read(home.join("otp.bin")).with_context(|| format!("reading {}", home.display()))?;
+            let record = crate::files::read_bytes(&home.join("otp.bin"))?.to_vec();
             anyhow::ensure!(record.len() <= SLOT_BYTES, "{}: otp.bin is larger than a slot", home.display());
             let components = read_fingerprint(&hardware_of(home))?.components().to_vec();
             Ok(TerminalSpec { record, fuse_secret: None, components, code: codes.pop(), snapshot: None })

@@ -14,7 +14,6 @@ use events::ids::{DeviceId, LotId, RegionName, SourceName};
 use nodes::entropy::OsEntropy;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
-use zeroize::Zeroizing;
 
 #[derive(Subcommand)]
 pub(crate) enum SourceCommand {
@@ -221,7 +220,7 @@ fn check_plain(file: &Path) -> Result<()> {
     let sections = |text: &[u8]| {
         text.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"-----BEGIN ")).count()
     };
-    if sections(&Zeroizing::new(std::fs::read(file)?)) == sections(read_pem(file)?.as_bytes()) {
+    if sections(&crate::files::read_bytes(file)?) == sections(read_pem(file)?.as_bytes()) {
         return Ok(());
     }
     bail!(

@@ -176,7 +176,7 @@ impl AgentHome {
 impl RunningAgent {
     /// All its events so far.
     pub fn said(&self) -> Result<Vec<Said>> {
-        Ok(read_said(&crate::files::read_text(&self.events)?))
+        Ok(read_said(&crate::files::read_list(&self.events)?))
     }
 
     /// Waits until its events match a condition.

@@ -4,7 +4,7 @@
 use super::config::{Permissions, ServerTls, User, config_text};
 use crate::cluster::random_text;
 use crate::exit::{USAGE, coded};
-use crate::files::{create_dir, read_text, write_secret};
+use crate::files::{create_dir, read_list, write_secret};
 use anyhow::{Context, Result, bail};
 use data_encoding::HEXLOWER;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
@@ -158,7 +158,7 @@ impl Registry {
             let why = format!("{} has no {SOURCES_FILE}; `muster source init` makes one", dir.display());
             return Err(coded(USAGE, why));
         }
-        let text = read_text(&file)?;
+        let text = read_list(&file)?;
         let registry: Registry = json::read(&text)
             .map_err(|error| coded(USAGE, format!("reading {}: {error}", file.display())))?;
         Ok(Registry { dir: dir.to_owned(), ..registry })

@@ -1,6 +1,6 @@
 //! Stores the journal's bytes. It is a trait so that tests can cut the power between any two writes.
 
-use crate::files::{FileError, io_error, parent, read_public, replace_secret, sync_folder};
+use crate::files::{FileError, io_error, parent, read_large, replace_secret, sync_folder};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -79,7 +79,7 @@ impl Medium for FileMedium {
     }
 
     fn summary(&mut self) -> Option<Vec<u8>> {
-        read_public(&self.path.with_added_extension(SUMMARY)).ok()
+        read_large(&self.path.with_added_extension(SUMMARY)).ok()
     }
 
     fn keep_summary(&mut self, text: &[u8]) {
