@@ -43,6 +43,16 @@ pub fn thousands(count: u64) -> String {
     text
 }
 
+/// Rising numbers of lines: `line 7`, `lines 2-501, 600`.
+#[must_use]
+pub fn lines_in_words(lines: &[usize]) -> String {
+    let runs = lines.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    format!("{} {}", if lines.len() == 1 { "line" } else { "lines" }, runs.collect::<Vec<_>>().join(", "))
+}
+
 /// Prints one line to stdout. A closed pipe ends the command without an error, as `| head` expects.
 pub fn line(text: &str) -> Result<()> {
     part(&format!("{text}\n"))

@@ -4,10 +4,20 @@
 //! Columns are found by their names, in any order and in upper or lower case; cells are separated by commas,
 //! semicolons or tabs. A title above the header, empty lines, and other columns are ignored. Lines are counted as in
 //! an editor. An error never quotes a cell, which may contain a secret.
+//!
+//! A list of devices needs no header: see [`read_devices`].
 
-use events::text::{bare, trim};
+mod devices;
+
+pub use devices::{Devices, read_devices};
+
+use events::ids::IdError;
+use events::text::{bare, is_blank, trim};
 use std::borrow::Cow;
 use zeroize::Zeroizing;
+
+/// Without it a spreadsheet reads UTF-8 in the code page of its system. Programs read it into the first column's name.
+pub const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// The header must be one of the first lines.
@@ -38,6 +48,19 @@ pub enum TableError {
     OpenQuote { line: usize },
     #[error("line {line} cannot be read")]
     Unreadable { line: usize },
+    #[error("line {line}: {why}")]
+    Id { line: usize, why: IdError },
+    #[error(
+        "line {line}: expected the id of a device (dev_…), or above the ids a header with the column `device`"
+    )]
+    NoId { line: usize },
+    #[error("line {line}: expected the id of one device (dev_…) in the column `device`")]
+    NoIdInColumn { line: usize },
+    #[error(
+        "line {line} names several devices: write one id a line, or a header that calls the right column `device` (separated by \
+         commas, semicolons or tabs)"
+    )]
+    SeveralIds { line: usize },
 }
 
 fn quoted(columns: &[String]) -> String {
@@ -61,8 +84,7 @@ impl Row {
 /// Where the requested columns are.
 struct Head {
     separator: u8,
-    /// Where the header's line ends in the text.
-    end: usize,
+    line: usize,
     /// For each requested column, its index among the cells.
     places: Vec<usize>,
     width: usize,
@@ -71,65 +93,114 @@ struct Head {
 /// The rows of a CSV text (as [`events::text::decode`] gives it), each with the cells of `columns`, in their order.
 pub fn read(text: &str, columns: &[&str]) -> Result<Vec<Row>, TableError> {
     let head = find_head(text, columns)?;
-    let mut lines = LineCounter::new(text);
-    let mut reader = reader(head.separator, &text.as_bytes()[head.end..]);
-    let (mut record, mut rows) = (csv::StringRecord::new(), Vec::new());
-    loop {
-        let begin = head.end + reader.position().byte() as usize;
-        let line = lines.line_at(begin);
-        if !reader.read_record(&mut record).map_err(|_| TableError::Unreadable { line })? {
-            return Ok(rows);
-        }
-        let end = head.end + reader.position().byte() as usize;
-        if record.iter().all(|cell| trim(cell).is_empty()) {
+    let mut rows = Vec::new();
+    for record in Records::new(text, head.separator) {
+        let Record { line, text, cells } = record?;
+        let has_columns = head.places.iter().all(|place| *place < cells.len());
+        if line <= head.line || (is_comment(text) && !has_columns) {
             continue;
         }
-        // Everything after an unclosed quotation mark is one cell.
-        if end >= text.len() && is_open(&text[begin..]) {
-            return Err(TableError::OpenQuote { line });
+        if !has_columns {
+            return Err(TableError::Short { line });
         }
-        if record.iter().skip(head.width).any(|cell| !trim(cell).is_empty()) {
+        if cells.iter().skip(head.width).any(|cell| !cell.is_empty()) {
             return Err(TableError::Long { line });
         }
-        let cell = |place: &usize| {
-            let cell = record.get(*place).ok_or(TableError::Short { line })?;
-            Ok(Zeroizing::new(plain(trim(cell)).to_owned()))
-        };
-        rows.push(Row { line, cells: head.places.iter().map(cell).collect::<Result<_, _>>()? });
+        rows.push(Row { line, cells: head.places.iter().map(|place| cells[*place].clone()).collect() });
     }
-}
-
-fn reader(separator: u8, text: &[u8]) -> csv::Reader<&[u8]> {
-    csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(text)
+    Ok(rows)
 }
 
 fn find_head(text: &str, columns: &[&str]) -> Result<Head, TableError> {
     for separator in SEPARATORS {
-        let mut reader = reader(separator, text.as_bytes());
-        let mut record = csv::StringRecord::new();
-        for _ in 0..HEAD_LINES_MAX {
-            let begin = reader.position().byte() as usize;
-            if !reader.read_record(&mut record).unwrap_or(false) {
-                break;
-            }
-            let names: Vec<_> = record.iter().map(name_of).collect();
-            let place = |column: &&str| names.iter().position(|name| name == column);
+        for Record { line, cells, .. } in Records::new(text, separator).take(HEAD_LINES_MAX).flatten() {
+            let names: Vec<_> = cells.iter().map(|cell| name_of(cell)).collect();
+            let named = |wanted: &str| names.iter().position(|name| name == wanted);
+            let place = |column: &&str| named(column).or_else(|| named(&format!("{column}_id")));
             let Some(places) = columns.iter().map(place).collect::<Option<Vec<_>>>() else { continue };
-            if let Some(twice) =
-                columns.iter().find(|column| names.iter().filter(|name| name == *column).count() > 1)
-            {
-                let line = LineCounter::new(text).line_at(begin);
-                return Err(TableError::Twice { line, column: (*twice).to_owned() });
-            }
-            return Ok(Head {
-                separator,
-                end: reader.position().byte() as usize,
-                places,
-                width: names.len(),
-            });
+            return match places.iter().find(|place| names[**place + 1..].contains(&names[**place])) {
+                Some(twice) => Err(TableError::Twice { line, column: names[*twice].clone() }),
+                None => Ok(Head { separator, line, places, width: names.len() }),
+            };
         }
     }
     Err(TableError::NoHead { columns: columns.iter().map(|column| (*column).to_owned()).collect() })
+}
+
+/// One line of a CSV text, or several if a quoted cell goes on.
+struct Record<'a> {
+    line: usize,
+    /// As it is written.
+    text: &'a str,
+    cells: Vec<Zeroizing<String>>,
+}
+
+/// The records of a text, without those whose cells are all empty.
+struct Records<'a> {
+    text: &'a str,
+    separator: u8,
+    /// Where in the text the reader began.
+    start: usize,
+    reader: csv::Reader<&'a [u8]>,
+    lines: LineCounter<'a>,
+}
+
+impl<'a> Records<'a> {
+    fn new(text: &'a str, separator: u8) -> Self {
+        Records { text, separator, start: 0, reader: reader(separator, text), lines: LineCounter::new(text) }
+    }
+
+    fn offset(&self) -> usize {
+        self.start + self.reader.position().byte() as usize
+    }
+}
+
+impl<'a> Iterator for Records<'a> {
+    type Item = Result<Record<'a>, TableError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut record = csv::StringRecord::new();
+        loop {
+            let line = self.lines.line_at(self.offset());
+            let begin = self.lines.at;
+            match self.reader.read_record(&mut record) {
+                Ok(true) => {}
+                Ok(false) => return None,
+                Err(_) => return Some(Err(TableError::Unreadable { line })),
+            }
+            let whole = self.text;
+            let text = &whole[begin..self.offset()];
+            if let Some((first, _)) = text.trim_end().split_once('\n').filter(|(first, _)| is_comment(first))
+            {
+                // A quotation mark in a comment opens no cell.
+                self.start = begin + first.len();
+                self.reader = reader(self.separator, &whole[self.start..]);
+                return Some(Ok(Record { line, text: first, cells: vec![Zeroizing::new(first.to_owned())] }));
+            }
+            if is_open(text) {
+                return Some(Err(TableError::OpenQuote { line }));
+            }
+            let cells: Vec<_> =
+                record.iter().map(|cell| Zeroizing::new(plain(trim(cell)).to_owned())).collect();
+            if cells.iter().any(|cell| !cell.is_empty()) {
+                return Some(Ok(Record { line, text, cells }));
+            }
+        }
+    }
+}
+
+fn reader(separator: u8, text: &str) -> csv::Reader<&[u8]> {
+    csv::ReaderBuilder::new()
+        .delimiter(separator)
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes())
+}
+
+/// Whether a line begins with `#` and a blank. `#4711` may be a cell.
+fn is_comment(line: &str) -> bool {
+    let rest = trim(line).strip_prefix('#').map(|rest| rest.trim_start_matches('#'));
+    rest.is_some_and(|rest| rest.chars().next().is_none_or(is_blank))
 }
 
 /// `Term seconds` is `term_seconds`.
@@ -137,7 +208,7 @@ fn name_of(cell: &str) -> String {
     bare(cell).to_lowercase().replace([' ', '-'], "_")
 }
 
-/// Whether the last record of a text has an unclosed quoted cell, and so contains further lines.
+/// Whether a record has an unclosed quoted cell, and so contains further lines.
 fn is_open(record: &str) -> bool {
     let record = record.trim();
     record.contains('\n') && record.matches('"').count() % 2 == 1
@@ -211,6 +282,7 @@ mod tests {
         ] {
             assert_eq!(rows(text), [(2, "A1".to_owned(), "lost".to_owned())], "{text}");
         }
+        assert_eq!(rows("code,reason\n# lost,\"in May\nA1,lost\n#B2,\"#7\"\n").len(), 2);
         let titled = "sep=;\nCodes to void;\n\ncode;reason\n;\nA1;lost\n\n\n";
         assert_eq!(rows(titled), [(6, "A1".to_owned(), "lost".to_owned())]);
     }
@@ -229,6 +301,8 @@ mod tests {
         assert!(refused("code,reason,code\nSECRET,lost,x\n").starts_with("line 1: the column `code`"));
         assert!(refused("code,reason\nSECRET,lost, again\n").starts_with("line 2 has more cells"));
         assert!(refused("code,reason\nA1,\"lost\nSECRET,lost\n").starts_with("line 2: a quotation mark"));
+        let swallowed = refused("code,reason\nA1,\"lost\nB2,\"stolen\"\nC3,lost\n");
+        assert!(swallowed.starts_with("line 2: a quotation mark"), "{swallowed}");
         assert!(!refused("SECRET,lost\n").contains("SECRET"));
     }
 
@@ -241,7 +315,9 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics_the_reader(text in "[a,;\"\n]{0,30}") {
+        fn no_text_panics_the_reader(text in "[aä#,; \"\n\u{feff}]{0,30}") {
+            let _ = read_devices(&format!("a,device\n{text}"));
+            let _ = read_devices(&text);
             let _ = read(&format!("code,reason\n{text}"), &["code", "reason"]);
             let _ = read(&text, &["a"]);
         }
