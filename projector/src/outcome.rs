@@ -137,7 +137,10 @@ pub enum Decline {
     CaseWasDecided,
     #[error("nobody is asked to allow anything in this case, or no longer")]
     NothingAsked,
-    #[error("as many sources are banned as can be; lift one of the bans first")]
+    #[error(
+        "{} sources are banned, which is the most; lift one of the bans first",
+        crate::state::bans::BANS_MAX
+    )]
     TooManyBans,
     #[error("the device's software answers no challenges, as far as it said")]
     NoAnswer,

@@ -111,7 +111,11 @@ pub(super) async fn void(
     Write { body: void, key, .. }: Write<VoidCode>,
 ) -> Result<Json<Done>, Refused> {
     let code = digest(&state, &void.code, None)?;
-    commit(&state, key, CodeVoided { code, reason: words("reason", void.reason)? }.into()).await
+    let reason = words("reason", void.reason)?;
+    if !super::missing::codes(&state, &[code]).await.is_empty() {
+        return Err(Refused::declined(projector::Decline::UnknownCode));
+    }
+    commit(&state, key, CodeVoided { code, reason }.into()).await
 }
 
 /// What became of a code: whether it was redeemed, and which license it created. It is a POST, so that the code

@@ -1,7 +1,7 @@
 //! How a request is read: its path, query and body, each refused with a code and a reason.
 
 use super::access::Caller;
-use super::limits::LargePlace;
+use super::limits::{LargePlace, body_limit};
 use super::refusal::Refused;
 use super::shapes::{RefusalCode, UNCHANGED_SINCE_HEADER};
 use axum::RequestExt;
@@ -57,7 +57,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromReque
         let bytes = bytes.map_err(|rejection| match rejection.status() {
             axum::http::StatusCode::PAYLOAD_TOO_LARGE => Refused::new(
                 RefusalCode::Oversized,
-                "the body is larger than this request may be",
+                format!("the body is larger than {}, the limit of this request", body_limit(large.as_ref())),
                 "split it",
             ),
             _ => Refused::malformed("the body cannot be read"),

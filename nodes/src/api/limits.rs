@@ -3,7 +3,7 @@
 use super::ApiState;
 use super::access::Caller;
 use super::refusal::Refused;
-use super::routes::BODY_BYTES_MAX;
+use super::routes::{BODY_BYTES_MAX, LARGE_BODY_BYTES_MAX};
 use super::shapes::RefusalCode;
 use super::shares::{Full, SharePlace, Shares};
 use axum::extract::{Request, State};
@@ -48,6 +48,14 @@ impl LargePlace {
                 "post it again, or to another node",
             )
         })
+    }
+}
+
+/// The largest body of a request, in words.
+pub(super) fn body_limit(large: Option<&LargePlace>) -> String {
+    match large {
+        Some(_) => format!("{} MiB", LARGE_BODY_BYTES_MAX >> 20),
+        None => format!("{} KiB", BODY_BYTES_MAX >> 10),
     }
 }
 

@@ -36,6 +36,7 @@ mod limits;
 mod live;
 mod members;
 mod metrics;
+mod missing;
 mod naming;
 pub mod openapi;
 pub mod orders;

@@ -2,51 +2,81 @@
 
 use super::ApiState;
 use super::codes::digest;
-use super::extract::{Id, Write};
+use super::extract::{Asked, Id, Write};
+use super::missing;
 use super::people::refuse_unless_known;
 use super::refusal::Refused;
-use super::shapes::{Done, LabelUnits, Labelled, ReferToCodes, ReferToLicense, Refusal};
+use super::shapes::{Done, LabelUnits, Labelled, NamedInPart, ReferToCodes, ReferToLicense, Refusal};
+use super::steering::name_unknown;
 use super::write::{author, commit};
 use axum::Json;
 use axum::extract::State;
-use events::ids::LicenseId;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use events::ids::{CodeDigest, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::vocabulary::naming::UnitLabel;
-use events::vocabulary::{ReferenceSet, UnitsLabelled, WriteKeyed};
+use events::vocabulary::{Event, ReferenceSet, UnitsLabelled, WriteKeyed};
+use projector::Decline;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 /// The level of state with which members know these events.
 const LEVEL_THAT_KNOWS_NAMES: u16 = 10;
 /// Codes of one request: their body is small.
 const CODES_MAX: usize = 1_000;
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct NamingQuery {
+    /// Name the known items although others are unknown. Without it nothing is changed then.
+    skip_unknown: Option<bool>,
+}
+
 /// Sets or erases the labels that are printed on the cases of units.
 #[utoipa::path(post, path = "/v1/labels", tag = "devices", request_body = LabelUnits,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("Idempotency-Key" = Option<String>, Header), NamingQuery),
+    responses((status = 200, body = Done), (status = 207, body = NamedInPart), (status = "default", body = Refusal)))]
 pub(super) async fn label(
     State(state): State<ApiState>,
+    Asked(query): Asked<NamingQuery>,
     Write { body, caller, key, .. }: Write<LabelUnits>,
-) -> Result<Json<Done>, Refused> {
+) -> Result<Response, Refused> {
     within("labels", body.labels.len(), LABELS_PER_EVENT_MAX)?;
     knows_names(&state)?;
     let label = |Labelled { device, label }| Ok(UnitLabel { device, label: name("label", label)? });
-    let labels = body.labels.into_iter().map(label).collect::<Result<_, Refused>>()?;
-    commit(&state, key, UnitsLabelled { labels, by: author(&caller, body.by)? }.into()).await
+    let labels: Vec<_> = body.labels.into_iter().map(label).collect::<Result<_, Refused>>()?;
+    let by = author(&caller, body.by)?;
+    let devices: Vec<_> = labels.iter().map(|unit| unit.device).collect();
+    let unknown = missing::devices(&state, &devices).await;
+    if !unknown.is_empty() && query.skip_unknown != Some(true) {
+        return Err(name_unknown(&state, &devices, Refused::declined(Decline::UnknownDevice)));
+    }
+    let event = known(labels, &unknown).map(|labels| UnitsLabelled { labels, by }.into());
+    commit_known(&state, key, event, unknown).await
 }
 
 /// Sets or erases the reference of codes, such as an order number. The request carries the codes in plain text inside
 /// TLS.
 #[utoipa::path(post, path = "/v1/codes/reference", tag = "licenses", request_body = ReferToCodes,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("Idempotency-Key" = Option<String>, Header), NamingQuery),
+    responses((status = 200, body = Done), (status = 207, body = NamedInPart), (status = "default", body = Refusal)))]
 pub(super) async fn refer_to_codes(
     State(state): State<ApiState>,
+    Asked(query): Asked<NamingQuery>,
     Write { body, caller, key, .. }: Write<ReferToCodes>,
-) -> Result<Json<Done>, Refused> {
+) -> Result<Response, Refused> {
     within("codes", body.codes.len(), CODES_MAX)?;
     let codes = body.codes.iter().enumerate().map(|(n, code)| digest(&state, code, Some(n)));
-    let codes = codes.collect::<Result<_, _>>()?;
-    refer(&state, key, codes, body.reference, author(&caller, body.by)?).await
+    let codes: Vec<_> = codes.collect::<Result<_, _>>()?;
+    knows_names(&state)?;
+    let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
+    let unknown = missing::codes(&state, &codes).await;
+    if !unknown.is_empty() && query.skip_unknown != Some(true) {
+        return Err(Refused::declined(Decline::UnknownCode));
+    }
+    let event = known(codes, &unknown).map(|codes| ReferenceSet { codes, reference, by }.into());
+    commit_known(&state, key, event, unknown).await
 }
 
 /// Sets or erases the reference of a license, such as an order number.
@@ -59,19 +89,32 @@ pub(super) async fn refer_to_license(
     Write { body, caller, key, .. }: Write<ReferToLicense>,
 ) -> Result<Json<Done>, Refused> {
     // A license is named by the code that created it.
-    let code = events::ids::CodeDigest::from_bytes(*license.as_bytes());
-    refer(&state, key, vec![code], body.reference, author(&caller, body.by)?).await
+    let codes = vec![CodeDigest::from_bytes(*license.as_bytes())];
+    knows_names(&state)?;
+    let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
+    commit(&state, key, ReferenceSet { codes, reference, by }.into()).await
 }
 
-async fn refer(
+/// The items without those at the places `unknown`, if any is left.
+fn known<T>(items: Vec<T>, unknown: &[usize]) -> Option<Vec<T>> {
+    let known = items.into_iter().enumerate().filter(|(at, _)| unknown.binary_search(at).is_err());
+    Some(known.map(|(_, item)| item).collect::<Vec<_>>()).filter(|items| !items.is_empty())
+}
+
+async fn commit_known(
     state: &ApiState,
     key: Option<WriteKeyed>,
-    codes: Vec<events::ids::CodeDigest>,
-    reference: Option<String>,
-    by: String,
-) -> Result<Json<Done>, Refused> {
-    knows_names(state)?;
-    commit(state, key, ReferenceSet { codes, reference: name("reference", reference)?, by }.into()).await
+    event: Option<Event>,
+    unknown: Vec<usize>,
+) -> Result<Response, Refused> {
+    let Done { index, duplicate } = match event {
+        Some(event) => commit(state, key, event).await?.0,
+        None => Done { index: state.deps.projector.read(|fold| fold.applied()), duplicate: true },
+    };
+    Ok(match unknown.is_empty() {
+        true => Json(Done { index, duplicate }).into_response(),
+        false => (StatusCode::MULTI_STATUS, Json(NamedInPart { index, duplicate, unknown })).into_response(),
+    })
 }
 
 pub(super) fn knows_names(state: &ApiState) -> Result<(), Refused> {

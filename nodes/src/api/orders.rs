@@ -79,8 +79,12 @@ pub(super) async fn order_many(
     let mut named = BTreeSet::new();
     devices.retain(|device| named.insert(*device));
     let given = given(&state, &caller, &order)?;
-    let ordered = devices.iter().map(|device| event(&order, *device, &given));
-    let (index, outcomes) = propose_each(&state, key, ordered).await?;
+    let (index, outcomes) = match super::missing::devices(&state, &devices).await.len() == devices.len() {
+        true => (0, vec![Outcome::Declined(Decline::UnknownDevice); devices.len()]),
+        false => {
+            propose_each(&state, key, devices.iter().map(|device| event(&order, *device, &given))).await?
+        }
+    };
     let results = devices.into_iter().zip(&outcomes);
     let answers = state.deps.projector.read(|fold| {
         let answers = results.map(|(device, outcome)| match answer(index, outcome) {

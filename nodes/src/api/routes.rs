@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 /// A body, in bytes, where nothing else is said.
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024;
 /// A manifest's or an issue of codes' body, in bytes.
-const LARGE_BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const LARGE_BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Everything that is served.
 pub(super) fn router(state: ApiState) -> Router {

@@ -173,7 +173,17 @@ pub(super) async fn allow(
         Some(until) => SubjectAllowed { subject, until, by, reason }.into(),
         None => AllowanceEnded { subject, by, reason }.into(),
     };
-    commit(&state, key, event).await
+    commit(&state, key, event).await.map_err(|refused| {
+        let is_ahead =
+            allow.until.is_some_and(|until| until > state.deps.projector.read(|fold| fold.stamp()));
+        let most = events::limits::ALLOWANCES_MAX;
+        match is_ahead && refused.0.message == projector::Decline::Malformed.to_string() {
+            true => Refused::out_of_bounds(format!(
+                "{most} allowances are in force, which is the most; end one first"
+            )),
+            false => refused,
+        }
+    })
 }
 
 /// Scenarios that are in force already may stay as they are.

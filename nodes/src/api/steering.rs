@@ -14,7 +14,7 @@ use super::write::signed;
 use axum::Json;
 use axum::extract::State;
 use events::ids::{DeviceId, RolloutId, Slot};
-use events::limits::UPDATE_CHOSEN_MAX;
+use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX};
 use events::vocabulary::{DeviceGroupChanged, UpdatePushed, UpdateRetried};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use projector::{Decline, names};
@@ -156,6 +156,9 @@ pub(super) async fn change_group(
     let (by, reason) = signed(&caller, body.by, body.reason)?;
     let (group, joined, left) = (names::key(&group), body.joined, body.left);
     refuse_too_many(&state, &group, &joined, &left)?;
+    if !super::missing::devices(&state, &joined).await.is_empty() {
+        return Err(name_unknown(&state, &joined, Refused::declined(Decline::UnknownDevice)));
+    }
     let event = DeviceGroupChanged { group, joined: joined.clone(), left, by, reason };
     let done = super::write::commit(&state, key, event.into()).await;
     done.map_err(|refused| name_unknown(&state, &joined, refused))
@@ -168,6 +171,18 @@ fn refuse_too_many(
     joined: &[DeviceId],
     left: &[DeviceId],
 ) -> Result<(), Refused> {
+    let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if group.len() > GROUP_NAME_BYTES_MAX || !group.bytes().all(is_letter) {
+        let why = format!("a group's name is 1 to {GROUP_NAME_BYTES_MAX} characters of a-z, 0-9 and `-`");
+        return Err(Refused::out_of_bounds(why));
+    }
+    let is_full =
+        |fold: &projector::Projector| fold.group(group).is_none() && fold.groups().count() >= GROUPS_MAX;
+    if !joined.is_empty() && state.deps.projector.read(is_full) {
+        return Err(Refused::out_of_bounds(format!(
+            "there are {GROUPS_MAX} groups, which is the most; empty one first"
+        )));
+    }
     let asked = joined.len() + left.len();
     if asked > UPDATE_CHOSEN_MAX {
         return Err(too_many(asked));

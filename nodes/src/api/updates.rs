@@ -15,7 +15,7 @@ use axum::extract::State;
 use data_encoding::HEXLOWER;
 use events::identity::key::PublicKey;
 use events::ids::{DeviceId, RolloutId};
-use events::limits::UPDATE_CHOSEN_MAX;
+use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_PHASES_MAX, UPDATE_WINDOWS_MAX};
 use events::update::{Offer, SignedOffer};
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
@@ -71,6 +71,7 @@ pub(super) async fn create(
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
     // Members of an older version know rollouts without a plan.
     let mut chosen = Vec::new();
+    at_most("rules.phases", rules.phases.len(), UPDATE_PHASES_MAX)?;
     let event = match (refuse_unless_all_know_plans(&state), body.plan) {
         (Ok(()), plan) => {
             let plan = plan_of(&state, plan.unwrap_or_default())?;
@@ -80,6 +81,9 @@ pub(super) async fn create(
         (Err(_), None) => UpdateCreated { offer: signed_offer, rules, by, reason }.into(),
         (Err(refused), Some(_)) => return Err(refused),
     };
+    if !super::missing::devices(&state, &chosen).await.is_empty() {
+        return Err(name_unknown(&state, &chosen, Refused::declined(Decline::UnknownDevice)));
+    }
     let done = commit(&state, key, offer.rollout, event).await;
     let Json(done) = done
         .map_err(|refused| name_unknown(&state, &chosen, refused))
@@ -135,6 +139,7 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
             group.ok_or_else(|| Refused::new(RefusalCode::NotFound, why(), what_to_do))?
         }
     };
+    at_most("plan.windows", windows.len(), UPDATE_WINDOWS_MAX)?;
     devices.sort_unstable();
     devices.dedup();
     if devices.len() > UPDATE_CHOSEN_MAX {
@@ -143,6 +148,14 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
     let first =
         (!devices.is_empty()).then_some(FirstPhase { devices, group: first_group, seconds: first_seconds });
     Ok(RolloutPlan { first, not_before: not_before.unwrap_or_default(), windows, utc_offset_minutes })
+}
+
+/// The fold would decline it too, without a number.
+fn at_most(field: &str, count: usize, most: usize) -> Result<(), Refused> {
+    match count <= most {
+        true => Ok(()),
+        false => Err(Refused::out_of_bounds(format!("`{field}` has {count} items, expected at most {most}"))),
+    }
 }
 
 /// The update key that a request names, if the terminals pin it as far as this node was told.

@@ -155,6 +155,7 @@ async fn a_malformed_request_is_refused_with_code_field_and_place() {
     let large = json!({ "code": "x".repeat(100_000), "reason": "y" });
     let (status, refusal) = served.refused("/v1/codes/void", &large).await;
     assert_eq!((status, refusal.code), (StatusCode::PAYLOAD_TOO_LARGE, RefusalCode::Oversized));
+    assert!(refusal.message.contains("64 KiB"), "{}", refusal.message);
 
     for path in ["/v1/devices/dev_nope", "/v1/devices?limit=0", "/v1/devices?colour=blue"] {
         let response =

@@ -1,5 +1,23 @@
 //! Reads forms that browsers send.
 
+use super::FORM_BYTES_MAX;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_LENGTH;
+
+/// Refuses a form that says that it is too large, and names the limit.
+pub(super) async fn refuse_too_large(request: Request) -> Result<Request, (StatusCode, String)> {
+    let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    if length.is_none_or(|length: usize| length <= FORM_BYTES_MAX) {
+        return Ok(request);
+    }
+    let why = format!(
+        "A form with its files has at most {} KiB. Go back, and check what you chose.",
+        FORM_BYTES_MAX >> 10
+    );
+    Err((StatusCode::PAYLOAD_TOO_LARGE, why))
+}
+
 /// Fields and their values, in the order of the page; a field may come several times.
 pub(super) struct Form(Vec<(String, String)>);
 
@@ -23,6 +41,13 @@ impl Form {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_form_that_is_too_large_is_refused_with_the_limit() {
+        let of = |length: usize| Request::post("/").header(CONTENT_LENGTH, length).body(().into()).unwrap();
+        assert!(refuse_too_large(of(FORM_BYTES_MAX)).await.is_ok());
+        assert!(refuse_too_large(of(FORM_BYTES_MAX + 1)).await.unwrap_err().1.contains("256 KiB"));
+    }
 
     #[test]
     fn a_field_may_come_several_times_and_text_is_kept_as_it_was_typed() {

@@ -95,6 +95,7 @@ impl Console {
             .route("/icon.svg", get(|| file("image/svg+xml", include_bytes!("icon.svg"))))
             .route("/inter.woff2", get(|| file("font/woff2", include_bytes!("inter.woff2"))))
             .fallback(pages::nothing_here)
+            .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
             .layer(from_fn_with_state(self.clone(), guard::admit))
             .with_state(self)

@@ -9,15 +9,13 @@ use crate::state::update::{Rollout, Trial, Tried};
 use crate::text::clip;
 use crate::view::RolloutEnding;
 use events::ids::{DeviceId, LotId, Slot};
-use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX};
+use events::limits::{
+    GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
+};
 use events::update::{Offer, UpdateFailure, failure_in};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::{RolloutPlan, UpdateWindow};
 use events::vocabulary::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
-
-/// Named groups of one cluster.
-const GROUPS_MAX: usize = 256;
-const GROUP_NAME_BYTES_MAX: usize = 32;
 
 impl Step<'_> {
     /// The proposing node checked the signature. Lots that a running rollout has too are removed from that one, which

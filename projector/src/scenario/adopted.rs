@@ -10,14 +10,12 @@ use crate::state::State;
 use crate::text::clip;
 use crate::view::FlagSubject;
 use events::ids::LogIndex;
+use events::limits::ALLOWANCES_MAX;
 use events::time::Timestamp;
 use events::vocabulary::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The most exceptions at the same time.
-const ALLOWANCES_MAX: usize = 1_024;
 
 /// Empty before the first adoption; until then the fold behaves as in older levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

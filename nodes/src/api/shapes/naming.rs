@@ -48,3 +48,15 @@ pub struct ReferToLicense {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
+
+/// With `skip_unknown`: the known items have their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NamedInPart {
+    /// As in `Done`. If no item is known, nothing was logged, and this is the node's last entry.
+    pub index: u64,
+    /// Nothing was changed.
+    pub duplicate: bool,
+    /// The places of the unknown items in the request, counted from 0.
+    #[serde(default)]
+    pub unknown: Vec<usize>,
+}
