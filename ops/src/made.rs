@@ -31,6 +31,11 @@ use unfinished::Unfinished;
 /// 2026-01-01T00:00:00Z: the default beginning of a log.
 pub const BEGIN: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 
+/// About 14 GB of log.
+const DEVICES_MAX: u32 = 10_000_000;
+/// About 2 TB of log.
+const HEARTBEATS_MAX: u64 = 100_000_000_000;
+
 /// What to make.
 #[derive(Clone, Copy, Debug)]
 pub struct LogPlan {
@@ -82,6 +87,10 @@ pub struct Written {
 pub enum PlanError {
     #[error("a log needs at least one device; give --devices 1 or more")]
     NoDevices,
+    #[error("a log has at most {DEVICES_MAX} devices, not {0}; give fewer --devices")]
+    Devices(u32),
+    #[error("a log has at most {HEARTBEATS_MAX} heartbeats, not {0}; give fewer --heartbeats")]
+    Heartbeats(u64),
     #[error("an entry holds 1 to {BATCH_HEARTBEATS_MAX} heartbeats, not {0}; give --batch within that")]
     Batch(u32),
     #[error("one heartbeat in 2 or more is an incident, not in {0}; give --incidents 2 or more")]
@@ -94,6 +103,10 @@ impl LogPlan {
     pub fn check(&self) -> Result<(), PlanError> {
         match self {
             LogPlan { devices: 0, .. } => Err(PlanError::NoDevices),
+            LogPlan { devices, .. } if *devices > DEVICES_MAX => Err(PlanError::Devices(*devices)),
+            LogPlan { heartbeats, .. } if *heartbeats > HEARTBEATS_MAX => {
+                Err(PlanError::Heartbeats(*heartbeats))
+            }
             LogPlan { batch, .. } if !(1..=BATCH_HEARTBEATS_MAX as u32).contains(batch) => {
                 Err(PlanError::Batch(*batch))
             }
@@ -124,13 +137,13 @@ pub fn make(
     folder.write_keyring(&keyring)?;
 
     let mut author = Author::begin(&folder.data(), &keyring, plan.begin.as_millis())?;
-    factory::found(&mut author, plan)?;
+    factory::found(&mut author, plan, &mut || go_on(Written { heartbeats: 0, devices: 0 }))?;
     factory::import(&mut author, plan, &mut |devices| go_on(Written { heartbeats: 0, devices }))?;
     let mut fleet = Fleet::new(plan, chance);
     fleet.activate(&mut author, &mut |devices| go_on(Written { heartbeats: 0, devices }))?;
     let beats_from = author.next_index();
     fleet.beat(&mut author, &mut |heartbeats| go_on(Written { heartbeats, devices: plan.devices }))?;
-    fleet.copy(&mut author)?;
+    fleet.copy(&mut author, &mut || go_on(Written { heartbeats: plan.heartbeats, devices: plan.devices }))?;
 
     let written = author.close()?;
     let bytes = bytes_of(&folder.data()).context("measuring the log")?;

@@ -1,11 +1,17 @@
 //! Handles Ctrl-C in long commands: they end in an orderly way, and leave no incomplete files.
 
 use crate::exit::{INTERRUPTED, coded};
+use crate::output::say;
 use crate::unfinished;
 use anyhow::Result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::signal::unix::{SignalKind, signal};
+use std::time::Duration;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// After a signal, a command has this time to end by itself. It may wait for a node, or for the reader of its output.
+const END_WITHIN: Duration = Duration::from_secs(3);
+const SAY_WITHIN: Duration = Duration::from_millis(200);
 
 /// Whether a signal asked the program to end.
 pub(super) struct Interrupt {
@@ -14,26 +20,23 @@ pub(super) struct Interrupt {
 }
 
 impl Interrupt {
-    /// From now on SIGINT, SIGTERM and SIGHUP do not end the program at once. A second signal does, and also leaves
-    /// no incomplete files. `left` describes what an interrupted command leaves.
+    /// From now on SIGINT, SIGTERM and SIGHUP do not end the program at once. It ends at a second signal, or if it does not end
+    /// by itself in time, and leaves no incomplete files then either. `left` describes what an interrupted command leaves.
     pub(super) fn watch(left: &'static str) -> Result<Self> {
         let asked = Arc::new(AtomicBool::new(false));
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut hangup = signal(SignalKind::hangup())?;
+        let hangup = (!ignores_hangup()).then(SignalKind::hangup);
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
+        let mut signals = kinds.map(signal).collect::<Result<Vec<_>, _>>()?;
         let noted = Arc::clone(&asked);
         tokio::spawn(async move {
-            loop {
-                tokio::select! {
-                    _ = interrupt.recv() => {}
-                    _ = terminate.recv() => {}
-                    _ = hangup.recv() => {}
-                }
-                if noted.swap(true, Ordering::Relaxed) {
-                    unfinished::remove_all();
-                    std::process::exit(INTERRUPTED);
-                }
-            }
+            any(&mut signals).await;
+            noted.store(true, Ordering::Relaxed);
+            let _ = tokio::time::timeout(END_WITHIN, any(&mut signals)).await;
+            unfinished::remove_all();
+            // On another thread, because nobody may read stderr any more.
+            let said = tokio::task::spawn_blocking(move || say(&format!("muster: interrupted; {left}")));
+            let _ = tokio::time::timeout(SAY_WITHIN, said).await;
+            std::process::exit(INTERRUPTED);
         });
         Ok(Interrupt { asked, left })
     }
@@ -61,4 +64,16 @@ impl Interrupt {
             false => Ok(()),
         }
     }
+}
+
+async fn any(signals: &mut [Signal]) {
+    futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+}
+
+/// Whether the program was started with `nohup`.
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (libc::SIGHUP - 1)) != 0)
 }

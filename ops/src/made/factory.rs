@@ -26,7 +26,11 @@ const COMPONENTS: [ComponentKind; 4] =
     [ComponentKind::SocSerial, ComponentKind::EmmcCid, ComponentKind::MacAddress, ComponentKind::BoardSerial];
 
 /// Cluster, lots, stations and codes.
-pub(super) fn found(author: &mut Author, plan: &LogPlan) -> Result<()> {
+pub(super) fn found(
+    author: &mut Author,
+    plan: &LogPlan,
+    go_on: &mut dyn FnMut() -> Result<()>,
+) -> Result<()> {
     author.tell([cluster(plan).into()])?;
     for number in 0..plan.devices.div_ceil(LOT_UNITS) {
         author.pass(1000);
@@ -38,6 +42,7 @@ pub(super) fn found(author: &mut Author, plan: &LogPlan) -> Result<()> {
         author.pass(1000);
         author.tell([codes(plan, first..end).into()])?;
         first = end;
+        go_on()?;
     }
     Ok(())
 }

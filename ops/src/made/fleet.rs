@@ -160,7 +160,7 @@ impl<'a> Fleet<'a> {
     }
 
     /// A heartbeat of each of the first terminals comes twice with different contents: a copy has the same keys.
-    pub(super) fn copy(&mut self, author: &mut Author) -> Result<()> {
+    pub(super) fn copy(&mut self, author: &mut Author, go_on: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         for unit in 0..self.plan.copied.min(self.plan.devices) {
             author.pass(100);
             let own = self.observed(author, unit)?;
@@ -168,6 +168,7 @@ impl<'a> Fleet<'a> {
             let of_copy = HeartbeatObserved { digest: !own.digest, source: elsewhere, ..own.clone() };
             author.tell([own.into()])?;
             author.tell([of_copy.into()])?;
+            go_on()?;
         }
         Ok(())
     }

@@ -147,6 +147,8 @@ fn a_plan_that_cannot_be_is_refused_before_anything_is_written() {
     let plan = ["--devices", "1", "--heartbeats", "1"];
     for (more, why) in [
         (&["--devices", "0", "--heartbeats", "1"][..], "--devices"),
+        (&["--devices", "1000000000", "--heartbeats", "1"][..], "at most 10000000 devices"),
+        (&["--devices", "1", "--heartbeats", "18446744073709551615"][..], "--heartbeats"),
         (&[&plan[..], &["--batch", "0"]].concat(), "--batch"),
         (&[&plan[..], &["--batch", "20000"]].concat(), "--batch"),
         (&[&plan[..], &["--interval", "0"]].concat(), "--interval"),
@@ -170,6 +172,19 @@ fn interrupted_it_leaves_nothing_half_written() {
     assert!(said.next().unwrap().unwrap().contains("written"));
     assert_eq!(names_in(dir.path()).len(), 1, "it is writing beside");
     assert!(Command::new("kill").args(["-INT", &running.id().to_string()]).status().unwrap().success());
+    assert_eq!(running.wait().unwrap().code(), Some(130));
+    assert!(names_in(dir.path()).is_empty());
+}
+
+#[test]
+fn the_largest_log_stops_when_it_is_told_before_a_device_is_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut muster = command(&["log", "make", "--devices", "10000000", "--heartbeats", "1", "--progress"]);
+    muster.args(["--out", path(&dir.path().join("fleet"))]).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut running = muster.spawn().unwrap();
+    let mut said = BufReader::new(running.stderr.take().unwrap()).lines();
+    assert!(said.next().unwrap().unwrap().contains("0 devices"));
+    assert!(Command::new("kill").args(["-TERM", &running.id().to_string()]).status().unwrap().success());
     assert_eq!(running.wait().unwrap().code(), Some(130));
     assert!(names_in(dir.path()).is_empty());
 }

@@ -27,7 +27,7 @@ use std::path::PathBuf;
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct MakeArguments {
-    /// Devices of the fleet
+    /// Devices of the fleet, at most 10,000,000
     #[arg(long, value_name = "N")]
     devices: u32,
     /// Routine heartbeats of all devices together
