@@ -34,6 +34,8 @@ use whole_file::WholeFile;
 pub struct Export<'a> {
     pub table: Table,
     pub format: FileFormat,
+    /// CSV with a byte-order mark, and with no cell longer than a spreadsheet allows.
+    pub for_spreadsheet: bool,
     pub filter: Filter,
     pub until: Moment,
     /// Called before each entry. An error ends the export, and no file is left.
@@ -51,10 +53,10 @@ impl Export<'_> {
 
     /// Writes to any writer. Returns the number of rows.
     pub fn to_writer(self, fold: &mut Fold, out: Box<dyn Write + Send>) -> Result<u64> {
-        let Export { table, format, filter, until, go_on } = self;
+        let Export { table, format, for_spreadsheet, filter, until, go_on } = self;
         let mut sheet: Box<dyn Sheet> = match format {
             FileFormat::Jsonl => Box::new(lines::Lines::new(table.columns(), out)),
-            FileFormat::Csv => Box::new(commas::Commas::new(table.columns(), out)?),
+            FileFormat::Csv => Box::new(commas::Commas::new(table.columns(), out, for_spreadsheet)?),
             FileFormat::Parquet => Box::new(columns::Columns::new(table.columns(), out)?),
         };
         let mut count = 0;

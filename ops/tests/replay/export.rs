@@ -3,6 +3,9 @@
 use crate::author::Author;
 use crate::story::{Fleet, Unit, fleet, found};
 use crate::{command, muster, muster_json, path};
+use events::ids::CodeBatchId;
+use events::vocabulary::CodesIssued;
+use events::vocabulary::license::Plan;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use parquet::record::Field;
 use serde_json::Value;
@@ -84,6 +87,36 @@ fn every_format_holds_the_same_rows() {
         }
         assert_eq!(in_columns.len(), rows.len());
     }
+}
+
+#[test]
+fn cells_are_whole_and_only_a_spreadsheet_gets_them_cut_and_a_byte_order_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut author = Author::begin(dir.path());
+    found(&mut author);
+    author.accept(CodesIssued {
+        batch: CodeBatchId::from_bytes([8; 8]),
+        plan: Plan { name: "basic".into(), entitlements: vec![], term_seconds: 0, lease_seconds: 60 },
+        reseller: "Büro Süd".into(),
+        codes: (1_000_000..1_001_500).map(crate::story::code).collect(),
+    });
+    author.stop();
+    let [data, folder, keyring, file] = &author.flags();
+    let run = |more: &[&str]| muster(&[&["replay", "export", data, folder, keyring, file], more].concat());
+    let last_cell = |text: &str| {
+        let row = csv::Reader::from_reader(text.as_bytes()).records().last().unwrap().unwrap();
+        row.iter().next_back().unwrap().to_owned()
+    };
+    let whole = run(&["--kind", "CodesIssued", "--format", "csv"]).stdout;
+    let cell: Value = serde_json::from_str(&last_cell(&whole)).unwrap();
+    assert_eq!(cell["codes"].as_array().unwrap().len(), 1_500);
+    let cut = run(&["--kind", "CodesIssued", "--spreadsheet"]).stdout;
+    assert!(last_cell(&cut).len() <= 32_767 && cut.contains("codes_left_out"));
+    assert_eq!(cut.strip_prefix('\u{feff}').unwrap().lines().next(), whole.lines().next());
+    assert_eq!(run(&["--spreadsheet", "--format", "jsonl"]).code, 2);
+
+    let said = run(&["--since", "2020-03-01", "--until", "2020-03-02"]).stderr;
+    assert!(said.contains("from 2020-03-01T00:00:00.000Z through 2020-03-02T23:59:59.999Z"), "{said}");
 }
 
 #[test]
@@ -179,6 +212,15 @@ fn an_interrupted_export_to_stdout_does_not_say_that_nothing_was_written() {
     let said = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(130), "{said}");
     assert!(said.contains("interrupted; the rows end early"), "{said}");
+
+    // It ends also if nobody reads its rows any more.
+    let mut child = command(&["replay", "export", "--table", "heartbeats", data, folder, keyring, file]);
+    let mut child = child.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut rows = BufReader::new(child.stdout.take().unwrap()).lines();
+    rows.next().unwrap().unwrap();
+    let pid = child.id().to_string();
+    assert!(std::process::Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+    assert_eq!(child.wait().unwrap().code(), Some(130));
 }
 
 #[test]

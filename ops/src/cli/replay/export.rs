@@ -7,6 +7,7 @@ use crate::exit::{USAGE, coded};
 use crate::offline::export::{Export, FileFormat, Filter, Table};
 use crate::offline::{Fold, Moment};
 use crate::output::say;
+use crate::times::DAY_MILLIS;
 use anyhow::Result;
 use clap::Args;
 use events::ids::{DeviceId, LogIndex};
@@ -25,13 +26,16 @@ pub(super) struct ExportArguments {
     /// The format [default: by the file's extension, otherwise jsonl]
     #[arg(long, value_enum)]
     format: Option<FileFormat>,
+    /// CSV for a spreadsheet: with a byte-order mark, and with lists cut to the 32,767 characters of a cell
+    #[arg(long)]
+    spreadsheet: bool,
     /// The file; it appears only when it is complete, and replaces an existing one [default: stdout]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Leave out everything before this moment
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
-    /// Leave out everything after this moment, and export the state at this moment
+    /// Leave out everything after this moment, and export the state at this moment; a day is included whole
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
     /// Only rows about this device; may be given again
@@ -56,6 +60,9 @@ struct Exported {
 pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) -> Result<()> {
     let format = format_of(&arguments)?;
     check_kinds(&arguments)?;
+    if let Some(period) = period_in_words(arguments.since, arguments.until) {
+        say(&format!("muster: {period}"));
+    }
     let (mut fold, mut progress) = files.open(global)?;
     let interrupt = Interrupt::watch(match arguments.out {
         Some(_) => "nothing was written",
@@ -68,6 +75,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     let export = Export {
         table: arguments.table,
         format,
+        for_spreadsheet: arguments.spreadsheet,
         filter: Filter {
             since: arguments.since.unwrap_or(Moment::Index(0)),
             devices: arguments.device,
@@ -108,14 +116,30 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     })
 }
 
+/// How typed times were understood. Release 0.1.0 took a day after `--until` for its beginning, and its scripts now get a day more.
+fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<String> {
+    [since, until].iter().find(|moment| matches!(moment, Some(Moment::Time(_))))?;
+    let from = since.map_or_else(|| "the first entry".to_owned(), |since| since.to_string());
+    let through = until.map_or_else(|| "the last entry".to_owned(), |until| until.to_string());
+    let is_whole_day =
+        matches!(until, Some(Moment::Time(time)) if time.as_millis() % DAY_MILLIS == DAY_MILLIS - 1);
+    let hint = if is_whole_day { "; --until includes its whole day" } else { "" };
+    Some(format!("exporting from {from} through {through}{hint}"))
+}
+
 fn format_of(arguments: &ExportArguments) -> Result<FileFormat> {
     let ending = arguments.out.as_deref().and_then(Path::extension).and_then(|ending| ending.to_str());
     let ending = ending.map(str::to_ascii_lowercase);
     let format = arguments.format.unwrap_or(match ending.as_deref() {
         Some("parquet") => FileFormat::Parquet,
         Some("csv") => FileFormat::Csv,
+        Some("jsonl") => FileFormat::Jsonl,
+        _ if arguments.spreadsheet => FileFormat::Csv,
         _ => FileFormat::Jsonl,
     });
+    if arguments.spreadsheet && format != FileFormat::Csv {
+        return Err(coded(USAGE, "--spreadsheet is for CSV; give --format csv, or a file that ends in .csv"));
+    }
     match (format, &arguments.out) {
         (FileFormat::Parquet, None) => Err(coded(USAGE, "Parquet needs a file; give --out FILE")),
         _ => Ok(format),

@@ -1,36 +1,48 @@
-//! Writes CSV (RFC 4180) with a header; a missing value is an empty field. No cell looks like a formula, and none is
-//! longer than a spreadsheet allows.
+//! Writes CSV (RFC 4180) with a header; a missing value is an empty field. No cell looks like a formula. For a
+//! spreadsheet the text begins with a byte-order mark, and no cell is longer than it allows.
 
 use super::sheet::{Cell, Column, Sheet};
 use anyhow::{Context as _, Result};
-use provisioning::table::shown;
+use provisioning::table::{BYTE_ORDER_MARK, shown};
 use serde_json::{Value, json};
 use std::io::Write;
 
-/// The longest cell in Excel, in UTF-16 units. Python's `csv` allows four times as much.
+/// The longest cell in Excel, in UTF-16 units.
 const CELL_LENGTH_MAX: usize = 32_767;
 
-pub(super) struct Commas(csv::Writer<Box<dyn Write + Send>>);
+pub(super) struct Commas {
+    writer: csv::Writer<Box<dyn Write + Send>>,
+    for_spreadsheet: bool,
+}
 
 impl Commas {
-    pub(super) fn new(columns: &'static [Column], out: Box<dyn Write + Send>) -> Result<Self> {
+    pub(super) fn new(
+        columns: &'static [Column],
+        mut out: Box<dyn Write + Send>,
+        for_spreadsheet: bool,
+    ) -> Result<Self> {
+        if for_spreadsheet {
+            out.write_all(BYTE_ORDER_MARK).context("writing the head")?;
+        }
         let mut writer = csv::Writer::from_writer(out);
         writer.write_record(columns.iter().map(|column| column.name)).context("writing the head")?;
-        Ok(Commas(writer))
+        Ok(Commas { writer, for_spreadsheet })
     }
 }
 
 impl Sheet for Commas {
     fn row(&mut self, cells: Vec<Cell>) -> Result<()> {
+        let for_spreadsheet = self.for_spreadsheet;
         let fields = cells.into_iter().map(|cell| match cell {
-            Cell::Json(value) => within_a_cell(value),
+            Cell::Json(value) if for_spreadsheet => within_a_cell(value),
+            Cell::Json(value) => value.to_string(),
             other => shown(&other.into_text().unwrap_or_default()).into_owned(),
         });
-        self.0.write_record(fields).context("writing a row")
+        self.writer.write_record(fields).context("writing a row")
     }
 
     fn finish(mut self: Box<Self>) -> Result<()> {
-        self.0.flush().context("writing the last row")
+        self.writer.flush().context("writing the last row")
     }
 }
 
