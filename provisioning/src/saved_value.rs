@@ -62,6 +62,39 @@ pub fn check(kind: ComponentKind, value: &[u8]) -> Result<(), UnlikelyValue> {
     rules.into_iter().find(|(broken, _)| *broken).map_or(Ok(()), |(_, why)| Err(why))
 }
 
+/// Names for all that is unusual in a value; none if [`check`] accepts it. Stations store these names.
+pub(crate) fn spelling(kind: ComponentKind, value: &[u8]) -> Vec<&'static str> {
+    let Err(why) = check(kind, value) else { return Vec::new() };
+    let name = match why {
+        UnlikelyValue::Marked => "marked",
+        UnlikelyValue::Lines => "lines",
+        UnlikelyValue::Quoted => "quoted",
+        UnlikelyValue::Labelled => "labelled",
+        UnlikelyValue::Separated => "end-mark",
+        UnlikelyValue::NotAscii => "not-ascii",
+        UnlikelyValue::MacSpelling | UnlikelyValue::CidSpelling => {
+            let has = |byte: u8| value.trim_ascii().contains(&byte);
+            let is_mac = why == UnlikelyValue::MacSpelling;
+            let signs = [
+                (value.iter().any(u8::is_ascii_uppercase), "capitals"),
+                (has(b':') != is_mac, if is_mac { "no-colons" } else { "colons" }),
+                (has(b'-'), "hyphens"),
+                (has(b'.'), "dots"),
+                (has(b' '), "blanks"),
+                (has(b'x'), "0x"),
+            ];
+            let names: Vec<_> = signs.into_iter().filter(|(is, _)| *is).map(|(_, name)| name).collect();
+            return if names.is_empty() { vec!["other-groups"] } else { names };
+        }
+    };
+    vec![name]
+}
+
+/// Whether the kernel writes this component as a hexadecimal number.
+pub(crate) fn is_hexadecimal(kind: ComponentKind) -> bool {
+    matches!(kind, ComponentKind::MacAddress | ComponentKind::EmmcCid)
+}
+
 /// Whether the value is ASCII text in units of two bytes.
 fn is_wide(value: &[u8]) -> bool {
     let (units, rest) = value.as_chunks::<2>();

@@ -4,7 +4,7 @@ use super::interrupt::Interrupt;
 use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
 use crate::api::Api;
-use crate::exit::{NOT_HELD, USAGE, answered, check_failed, coded};
+use crate::exit::{NOT_HELD, USAGE, answered, coded};
 use crate::views::counted::counted;
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -277,7 +277,7 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
         true => BurnConsent::Permanently,
         false => BurnConsent::DevelopmentOnly,
     };
-    let unit = arguments.terminal.with_terminal(|station, terminal| {
+    let unit = arguments.terminal.burn(|station, terminal| {
         let burned = station.burn_unit(terminal, consent, &mut EntropyRng(&OsEntropy), now());
         burned.map_err(|error| match &error {
             BurnError::Seal(SealError::ComponentMissing(kind)) => {
@@ -313,9 +313,7 @@ struct Verified {
 }
 
 fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
-    let unit = arguments.with_terminal(|station, terminal| {
-        station.verify_unit(terminal).map_err(|error| check_failed(&error))
-    })?;
+    let unit = arguments.verify()?;
     let said = Verified {
         unit: unit.unit,
         device: unit.device,

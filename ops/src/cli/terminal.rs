@@ -1,15 +1,17 @@
 //! Flags for the memory and the components of the terminal that is connected to a station.
 
-use crate::exit::{USAGE, coded};
-use anyhow::Result;
+use crate::exit::{USAGE, check_failed, coded};
+use crate::output::say;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::identity::otp::{FuseSecret, RECORD_BYTES};
 use events::vocabulary::shared::ComponentKind;
 use provisioning::otp::{FileOtp, NvmemOtp, OtpMemory};
-use provisioning::saved_value;
-use provisioning::station::{Memory, Station, Terminal};
-use std::path::{Path, PathBuf};
+use provisioning::saved_value::{self, UnlikelyValue};
+use provisioning::station::{Memory, Spellings, Station, Terminal, VerifiedUnit};
+use std::path::PathBuf;
+use zeroize::Zeroizing;
 
 /// Size of a development slot, which is larger than a record.
 pub(crate) const SLOT_BYTES: usize = 256;
@@ -37,29 +39,70 @@ pub(crate) struct TerminalArguments {
     /// A hardware component and the file with its value; may be given again
     #[arg(long = "component", value_name = "KIND=FILE", required = true, value_parser = parse_component_file)]
     components: Vec<(ComponentKind, PathBuf)>,
-    /// Accept component values that a terminal would probably read differently (labels, byte-order marks, other
-    /// notations of MAC addresses)
+    /// Burn component values that a terminal would probably read differently (labels, byte-order marks, other
+    /// notations of MAC addresses); the station accepts that spelling from then on
     #[arg(long)]
     raw_components: bool,
 }
 
 impl TerminalArguments {
-    /// Opens the station and the terminal that is connected to it.
-    pub(super) fn with_terminal<T>(
+    /// Burns with `work`, unless a value has an unusual spelling that this station never burned.
+    pub(super) fn burn<T>(
         &self,
         work: impl FnOnce(&mut Station, &mut Terminal<'_>) -> Result<T>,
     ) -> Result<T> {
-        if !self.raw_components {
-            self.components.iter().try_for_each(|(kind, file)| check_saved(*kind, file))?;
-        }
+        let values = read_values(&self.components)?;
         let mut station = super::station::open(&self.dir)?;
-        let fingerprint = read_fingerprint(&self.components)?;
+        let mut spellings = Spellings::open(&self.dir, &station)?;
+        for value in
+            values.iter().filter(|value| !self.raw_components && !spellings.has(value.kind, &value.bytes))
+        {
+            let Some((why, doubt)) = value.doubt() else { continue };
+            if !spellings.may_have(value.kind, why) {
+                let what_to_do = "The terminal compares with what it reads itself, and what is burned stays: put the bare value \
+                    there, as the running terminal shows it, or say --raw-components if it reads just this";
+                return Err(coded(USAGE, format!("{doubt}. {what_to_do}")));
+            }
+            say(&format!(
+                "muster: warning: {doubt}. An earlier version may have burned such values at this station, so it goes on with \
+                 this spelling: check that this terminal passes its boot check"
+            ));
+        }
+        let burned = self.with_terminal(&mut station, &values, work)?;
+        if let Err(error) = values.iter().try_for_each(|value| spellings.note(value.kind, &value.bytes)) {
+            say(&format!("muster: warning: {error}"));
+        }
+        Ok(burned)
+    }
+
+    /// The record decides, whatever the spelling of the values is. An unusual one is named if it may be why they differ.
+    pub(super) fn verify(&self) -> Result<VerifiedUnit> {
+        let values = read_values(&self.components)?;
+        let verified =
+            self.with_terminal(&mut super::station::open(&self.dir)?, &values, |station, terminal| {
+                station.verify_unit(terminal).map_err(|error| check_failed(&error))
+            });
+        let may_differ =
+            |value: &&Value| !verified.as_ref().is_ok_and(|unit| !unit.mismatched.contains(&value.kind));
+        for (_, doubt) in values.iter().filter(may_differ).filter_map(Value::doubt) {
+            say(&format!("muster: warning: {doubt}"));
+        }
+        verified
+    }
+
+    fn with_terminal<T>(
+        &self,
+        station: &mut Station,
+        values: &[Value],
+        work: impl FnOnce(&mut Station, &mut Terminal<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let fingerprint = fingerprint_of(values)?;
         let mut slot = self.slot()?;
         let memory = match &self.record {
             None => Memory::Full(&mut *slot),
             Some(record) => Memory::Seed { fuses: &mut *slot, record },
         };
-        work(&mut station, &mut Terminal { fingerprint: &fingerprint, memory })
+        work(station, &mut Terminal { fingerprint: &fingerprint, memory })
     }
 
     /// Whether there is a value for this component.
@@ -81,38 +124,42 @@ impl TerminalArguments {
     }
 }
 
-/// Refuses a value that somebody saved or copied in another form than a terminal reads. Values in the kernel's files
-/// are right.
-fn check_saved(kind: ComponentKind, file: &Path) -> Result<()> {
-    let real = file.canonicalize().unwrap_or_default();
-    if real.starts_with("/sys") || real.starts_with("/proc") {
-        return Ok(());
-    }
-    let value = read_value(kind, file)?;
-    saved_value::check(kind, &value).map_err(|why| {
-        let file = file.display();
-        coded(
-            USAGE,
-            format!(
-                "component {kind} in {file}: {why}. The terminal compares with what it reads itself, and what is burned stays: \
-                 put the bare value there, as the running terminal shows it, or say --raw-components if it reads just this"
-            ),
-        )
-    })
+/// The value of a component. Its file is read once, because it may be a pipe.
+struct Value {
+    kind: ComponentKind,
+    file: PathBuf,
+    bytes: Zeroizing<Vec<u8>>,
 }
 
-fn read_value(kind: ComponentKind, file: &Path) -> Result<Vec<u8>> {
-    let read = std::fs::read(file);
-    read.map_err(|error| coded(USAGE, format!("reading component {kind} from {}: {error}", file.display())))
+impl Value {
+    /// Why somebody probably saved or copied it in another form than a terminal reads, also in words. Values in the kernel's
+    /// files are right.
+    fn doubt(&self) -> Option<(UnlikelyValue, String)> {
+        let real = self.file.canonicalize().unwrap_or_default();
+        let is_of_kernel = real.starts_with("/sys") || real.starts_with("/proc");
+        let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !is_of_kernel)?;
+        Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))
+    }
+}
+
+fn read_values(files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
+    let read = |(kind, file): &(ComponentKind, PathBuf)| {
+        let bytes = crate::files::read_bytes(file).with_context(|| format!("component {kind}"))?;
+        Ok(Value { kind: *kind, file: file.clone(), bytes })
+    };
+    files.iter().map(read).collect()
 }
 
 /// Reads every component as the terminal's agent does.
 pub(crate) fn read_fingerprint(files: &[(ComponentKind, PathBuf)]) -> Result<Fingerprint> {
-    let read = |(kind, file): &(ComponentKind, PathBuf)| {
-        let value = read_value(*kind, file)?;
-        Component::new(*kind, &value).map_err(|why| coded(USAGE, format!("{}: {why}", file.display())))
+    fingerprint_of(&read_values(files)?)
+}
+
+fn fingerprint_of(values: &[Value]) -> Result<Fingerprint> {
+    let component = |Value { kind, file, bytes }: &Value| {
+        Component::new(*kind, bytes).map_err(|why| coded(USAGE, format!("{}: {why}", file.display())))
     };
-    let components = files.iter().map(read).collect::<Result<_>>()?;
+    let components = values.iter().map(component).collect::<Result<_>>()?;
     Fingerprint::new(components).map_err(|why| coded(USAGE, why.to_string()))
 }
 

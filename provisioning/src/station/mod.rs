@@ -9,6 +9,7 @@
 //!
 //!   journal.rs   one durable line per step (step.rs) on a medium.rs; ledger.rs has the units, summary.rs stores them
 //!   terminal.rs  the connected terminal: components and memory
+//!   spellings.rs unusual spellings of components that were burned before
 //! ```
 //!
 //! Invariants:
@@ -25,6 +26,7 @@ mod medium;
 mod open;
 mod settle;
 pub mod setup;
+mod spellings;
 mod step;
 mod summary;
 mod terminal;
@@ -36,6 +38,7 @@ pub use journal::JournalError;
 pub use ledger::{ExportedManifest, Ledger, LedgerError, Unit, UnitState};
 pub use medium::{FileMedium, Medium};
 pub use open::{OpenError, StationParts};
+pub use spellings::Spellings;
 pub use step::{Bytes, ManifestNumber, PlannedUnit, Tag, UnitNumber, VoidReason};
 pub use terminal::{Memory, Terminal, TerminalError};
 pub use verify::{VerifiedUnit, VerifyError};

@@ -5,6 +5,10 @@ use std::path::Path;
 
 /// A factory with one lot and one equipped station; returns the lot's folder.
 fn factory(dir: &Path) -> String {
+    factory_with_quota(dir, "2")
+}
+
+fn factory_with_quota(dir: &Path, quota: &str) -> String {
     muster_json(dir, &["cluster", "init", "--dir", "c", "--nats", "nats://127.0.0.1:4222"]);
     muster_json(dir, &["keys", "create", "--dir", "factory"]);
     let create = ["lot", "create", "--factory", "factory", "--sku", "STB-7"];
@@ -15,7 +19,7 @@ fn factory(dir: &Path) -> String {
     muster_json(dir, &["station", "create", "--dir", "station"]);
     let certify =
         ["station", "certify", "--factory", "factory", "--lot", &lot, "--station", "station/station.pub"];
-    muster_json(dir, &[&certify[..], &["--quota", "2", "--until", "2099-12-31"]].concat());
+    muster_json(dir, &[&certify[..], &["--quota", quota, "--until", "2099-12-31"]].concat());
     let cluster = "c/cluster.public.json";
     muster_json(
         dir,
@@ -73,6 +77,40 @@ fn a_record_on_another_board_does_not_pass_and_one_replaced_part_does() {
     hardware(dir, "0002");
     let other = muster(dir, &terminal("verify", "otp-1"));
     assert_eq!(other.code, 5, "{}", other.stdout);
+}
+
+#[test]
+fn a_spelling_that_a_station_burned_before_goes_on_and_is_verified_and_another_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    factory_with_quota(dir, "9");
+    let run = |verb: &str, unit: &str, mac: &str, more: &[&str]| {
+        hardware(dir, unit);
+        std::fs::write(dir.join("mac"), mac).unwrap();
+        muster(dir, &[&terminal(verb, unit)[..], more].concat())
+    };
+    let burn = |unit: &str, mac: &str| run("burn", unit, mac, &[]);
+    assert_eq!(burn("1", "02:00:5E:10:00:01").code, 2, "a new station");
+    assert_eq!(burn("1", "02:00:5e:10:00:01").code, 0);
+    assert_eq!(burn("2", "02:00:5E:10:00:02").code, 2, "a station that burned small letters");
+
+    // As an earlier version left it.
+    std::fs::remove_file(dir.join("station/spellings")).unwrap();
+    assert_eq!(burn("2", "\u{feff}02:00:5E:10:00:02").code, 2);
+    assert_eq!(burn("2", "02:00:50:10:00:02").code, 0, "it has no letter");
+    let first = burn("3", "02:00:5E:10:00:03");
+    assert!(first.code == 0 && first.stderr.contains("An earlier version"), "{}", first.stderr);
+    let next = burn("4", "02:00:5E:10:00:04");
+    assert_eq!((next.code, next.stderr.as_str()), (0, ""));
+    assert_eq!(burn("5", "02-00-5E-10-00-05").code, 2);
+    assert_eq!(run("burn", "5", "02-00-5E-10-00-05", &["--raw-components"]).code, 0);
+    assert_eq!(burn("6", "02-00-5E-10-00-06").code, 0);
+
+    std::fs::remove_file(dir.join("station/spellings")).unwrap();
+    let verified = run("verify", "3", "02:00:5E:10:00:03", &[]);
+    assert_eq!((verified.code, verified.stderr.as_str()), (0, ""));
+    let differs = run("verify", "1", "02:00:5E:10:00:01", &[]);
+    assert!(differs.code == 0 && differs.stderr.contains("small letters"), "{}", differs.stderr);
 }
 
 #[test]

@@ -1,0 +1,72 @@
+//! The unusual spellings of hardware values that a station burned, such as MAC addresses in capitals. Its terminals read their
+//! values in that form, so it goes on with them.
+//!
+//! Earlier versions kept no spellings, and the journal has only digests of values. On a station with units of such a version,
+//! the next unit shows how each component is spelled.
+
+use super::Station;
+use crate::files::{self, FileError};
+use crate::saved_value::{self, UnlikelyValue};
+use events::vocabulary::shared::ComponentKind;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "spellings";
+/// In place of a spelling: the component may have been burned in any.
+const NOT_KNOWN: &str = "not-known";
+
+/// The lines of the file: `mac-address capitals`.
+pub struct Spellings {
+    path: PathBuf,
+    lines: BTreeSet<String>,
+}
+
+impl Spellings {
+    /// Those of the open station in `folder`. Call it before a burn.
+    pub fn open(folder: &Path, station: &Station) -> Result<Self, FileError> {
+        let path = folder.join(FILE);
+        match files::read_public_text(&path) {
+            Ok(text) => Ok(Spellings { path, lines: text.lines().map(str::to_owned).collect() }),
+            Err(FileError::Missing { .. }) => {
+                let has_units = !station.ledger().units().is_empty();
+                let kinds = ComponentKind::ALL.iter().filter(|_| has_units);
+                let first =
+                    Spellings { path, lines: kinds.map(|kind| format!("{kind} {NOT_KNOWN}")).collect() };
+                first.save().map(|()| first)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the station burned values that are spelled as this one.
+    #[must_use]
+    pub fn has(&self, kind: ComponentKind, value: &[u8]) -> bool {
+        lines_of(kind, value).all(|line| self.lines.contains(&line))
+    }
+
+    /// Whether an earlier version may have burned such values. No terminal reads the marks of a Windows program.
+    #[must_use]
+    pub fn may_have(&self, kind: ComponentKind, why: UnlikelyValue) -> bool {
+        why != UnlikelyValue::Marked && self.lines.contains(&format!("{kind} {NOT_KNOWN}"))
+    }
+
+    /// Keeps the spelling of a value that was burned.
+    pub fn note(&mut self, kind: ComponentKind, value: &[u8]) -> Result<(), FileError> {
+        let before = self.lines.clone();
+        self.lines.extend(lines_of(kind, value));
+        // A number without letters does not show whether capitals are used.
+        if !saved_value::is_hexadecimal(kind) || value.iter().any(|byte| b"abcdefABCDEF".contains(byte)) {
+            self.lines.remove(&format!("{kind} {NOT_KNOWN}"));
+        }
+        if self.lines == before { Ok(()) } else { self.save() }
+    }
+
+    fn save(&self) -> Result<(), FileError> {
+        let text: String = self.lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect();
+        files::replace_public(&self.path, text.as_bytes())
+    }
+}
+
+fn lines_of(kind: ComponentKind, value: &[u8]) -> impl Iterator<Item = String> {
+    saved_value::spelling(kind, value).into_iter().map(move |name| format!("{kind} {name}"))
+}
