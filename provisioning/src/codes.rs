@@ -9,7 +9,7 @@ use crate::table::{self, Row, TableError};
 use events::ids::{CodeBatchId, IdError};
 use events::license::code::{ActivationCode, CodeError};
 use events::license::token::{TokenError, plan_fits};
-use events::limits::CODES_PER_EVENT_MAX;
+use events::limits::{CODES_PER_ISSUE_MAX, LARGE_FILE_BYTES_MAX};
 use events::vocabulary::license::Plan;
 use rand_core::CryptoRng;
 use serde::Serialize;
@@ -56,8 +56,10 @@ pub struct VoidOrder {
 pub enum CodesError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("one issue has 1 to {CODES_PER_EVENT_MAX} codes, not {0}: issue in parts")]
+    #[error("one issue has 1 to {CODES_PER_ISSUE_MAX} codes, not {0}: issue in parts")]
     Count(usize),
+    #[error("the file of these codes would be larger than {} MiB: issue in parts", LARGE_FILE_BYTES_MAX >> 20)]
+    FileSize,
     #[error("a plan's name is 1 to {PLAN_NAME_BYTES_MAX} characters of a-z, 0-9 and `-`, got `{0}`")]
     Plan(String),
     #[error(
@@ -174,7 +176,7 @@ fn whole(number: &str) -> &str {
 impl IssuedCodes {
     /// Makes `count` new codes. They are valid once the cluster has them.
     pub fn issue(sold: Sold, count: usize, rng: &mut impl CryptoRng) -> Result<Self, CodesError> {
-        if !(1..=CODES_PER_EVENT_MAX).contains(&count) {
+        if !(1..=CODES_PER_ISSUE_MAX).contains(&count) {
             return Err(CodesError::Count(count));
         }
         sold.check()?;
@@ -195,8 +197,14 @@ impl IssuedCodes {
 
     /// Writes one line per code, with what it grants, into a new file of mode 0600.
     pub fn write_csv(&self, path: &Path) -> Result<(), CodesError> {
+        self.write_csv_for(path, false)
+    }
+
+    /// As [`IssuedCodes::write_csv`]; for a `spreadsheet` with a byte-order mark.
+    pub fn write_csv_for(&self, path: &Path, spreadsheet: bool) -> Result<(), CodesError> {
         let unwritten = |why: String| CodesError::Unwritten { path: path.to_owned(), why };
-        let mut writer = csv::Writer::from_writer(Vec::new());
+        let mut writer =
+            csv::Writer::from_writer(if spreadsheet { table::BYTE_ORDER_MARK.to_vec() } else { Vec::new() });
         let Sold { plan, reseller } = &self.sold;
         for code in &self.codes {
             let row = CodeRow {
@@ -211,6 +219,9 @@ impl IssuedCodes {
             writer.serialize(row).map_err(|error| unwritten(error.to_string()))?;
         }
         let bytes = Zeroizing::new(writer.into_inner().map_err(|error| unwritten(error.to_string()))?);
+        if bytes.len() > LARGE_FILE_BYTES_MAX {
+            return Err(CodesError::FileSize);
+        }
         Ok(files::create_secret(path, &bytes)?)
     }
 
@@ -326,6 +337,11 @@ mod tests {
         assert_eq!((read.batch, &read.sold, &read.codes), (codes.batch, &codes.sold, &codes.codes));
         assert_eq!(read_codes(&path).unwrap(), codes.codes);
 
+        let marked = dir.path().join("marked.csv");
+        codes.write_csv_for(&marked, true).unwrap();
+        assert!(fs::read_to_string(&marked).unwrap().starts_with("\u{feff}code,"));
+        assert_eq!(IssuedCodes::read_csv(&marked).unwrap().codes, codes.codes);
+
         let mut bare = sold("bare");
         (bare.plan.entitlements, bare.plan.term_seconds) = (vec![], 0);
         let path = dir.path().join("bare.csv");
@@ -370,10 +386,11 @@ mod tests {
 
     #[test]
     fn an_issue_without_codes_or_with_too_many_is_refused() {
-        for count in [0, CODES_PER_EVENT_MAX + 1] {
+        for count in [0, CODES_PER_ISSUE_MAX + 1] {
             let refused = IssuedCodes::issue(sold("premium"), count, &mut UnwrapErr(SysRng));
             assert!(matches!(refused, Err(CodesError::Count(n)) if n == count));
         }
+        assert_eq!(issued(5_000).codes.len(), 5_000, "more than one event carries");
         let named = try_issue(sold("=cmd|' /C calc'"));
         assert!(matches!(named, Err(CodesError::Plan(_))));
     }

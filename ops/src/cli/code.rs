@@ -5,6 +5,7 @@ mod unsent;
 use super::Global;
 use super::interrupt::Interrupt;
 use super::license::state_text;
+use super::lists::{Consent, Sending};
 use crate::api::Api;
 use crate::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
 use crate::listing::pages;
@@ -42,12 +43,16 @@ pub(crate) enum CodeCommand {
         /// CSV file (mode 0600) with the columns code,reason
         #[arg(long, value_name = "FILE")]
         list: PathBuf,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Set the references of customers or orders for codes, so that `muster find` finds them
     Reference {
         /// CSV file (mode 0600) with the columns code,reference; an empty reference erases
         #[arg(long, value_name = "FILE")]
         list: PathBuf,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -55,7 +60,7 @@ pub(crate) enum CodeCommand {
 /// are only in the CSV file.
 #[derive(Args)]
 pub(crate) struct IssueArguments {
-    /// How many
+    /// How many, at most 100,000
     #[arg(long, value_name = "N", required_unless_present = "resume")]
     count: Option<usize>,
     /// New file for the codes
@@ -85,6 +90,9 @@ pub(crate) struct IssueArguments {
     /// Reference of a customer or an order; it can be changed and erased later
     #[arg(long, value_name = "TEXT")]
     reference: Option<String>,
+    /// Begin the file with a byte-order mark, so that a spreadsheet shows letters such as ü
+    #[arg(long, conflicts_with = "resume")]
+    spreadsheet: bool,
 }
 
 impl IssueArguments {
@@ -141,8 +149,10 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Issue(arguments) => issue(global, arguments).await,
         CodeCommand::Show => global.format().print(&all_issues(&global.api()?).await?, human_list),
         CodeCommand::Find => find(global).await,
-        CodeCommand::Void { list } => void(global, &list).await,
-        CodeCommand::Reference { list } => super::naming::refer_to_codes(global, &list).await,
+        CodeCommand::Void { list, consent } => void(global, &list, consent).await,
+        CodeCommand::Reference { list, consent } => {
+            super::naming::refer_to_codes(global, &list, consent).await
+        }
     }
 }
 
@@ -164,7 +174,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
             let issued = IssuedCodes::issue(arguments.sold(&usual()), count, &mut EntropyRng(&OsEntropy));
             let codes = issued.map_err(|unfit| coded(USAGE, unfit.to_string()))?;
             // The codes are on disk before the cluster knows them, so that a valid code is never lost.
-            codes.write_csv(out)?;
+            codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
         }
         _ => return Err(coded(USAGE, "give --count and --out, or --resume")),
@@ -290,14 +300,21 @@ async fn find(global: &Global) -> Result<()> {
 }
 
 /// If the cluster refuses a code, the others are still voided. Every line gets a result.
-async fn void(global: &Global, list: &Path) -> Result<()> {
+async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let api = global.api()?;
     let orders = read_void_list(list)?;
+    let count = crate::views::counted::counted(orders.len() as u64, "code");
+    consent.ask(global, &format!("{} lists {count}. Void each, for ever?", list.display()))?;
+    let mut sending = Sending::begin(global, orders.len())?;
     let (mut said, mut unreachable) = (Vec::with_capacity(orders.len()), None);
     for VoidOrder { line, code, reason } in &orders {
+        unreachable = unreachable.or_else(|| sending.go_on(said.len()).err());
         let code = PlainCode(Zeroizing::new(code.to_string()));
         let request = VoidCode { code, reason: reason.clone() };
         let (done, refused) = match &unreachable {
+            Some(error) if code_of(error) == crate::exit::INTERRUPTED => {
+                (None, Some("not tried: interrupted".to_owned()))
+            }
             Some(_) => (None, Some("not tried: no node could answer".to_owned())),
             None => match api.post("/v1/codes/void", &request).await {
                 Ok(done) => (Some(done), None),
@@ -310,6 +327,7 @@ async fn void(global: &Global, list: &Path) -> Result<()> {
         };
         said.push(Voided { line: *line, done, refused });
     }
+    drop(sending);
     global.format().print(&said, |said| human_voided(said))?;
     let left = said.iter().filter(|line| line.refused.is_some()).count();
     let code = unreachable.as_ref().map_or(REFUSED, code_of);
@@ -318,7 +336,7 @@ async fn void(global: &Global, list: &Path) -> Result<()> {
         _ => Err(answered(
             code,
             format!(
-                "{left} of {} codes are not void; correct their lines and run the command again",
+                "{left} of {} codes are not void; correct refused lines, and run the command again",
                 said.len()
             ),
         )),
@@ -328,10 +346,9 @@ async fn void(global: &Global, list: &Path) -> Result<()> {
 fn human_voided(said: &[Voided]) -> String {
     let done: Vec<_> = said.iter().filter_map(|line| line.done.as_ref()).collect();
     let before = done.iter().filter(|done| done.duplicate).count();
-    let refused =
-        said.iter().filter_map(|line| Some(format!("line {}: {}", line.line, line.refused.as_ref()?)));
+    let refused = said.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
     let mut lines = vec![format!("{} codes are void; {before} of them were void before", done.len())];
-    lines.extend(refused);
+    lines.extend(super::lists::by_reason(refused));
     lines.join("\n")
 }
 

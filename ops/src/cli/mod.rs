@@ -17,6 +17,7 @@ mod interrupt;
 mod keys;
 mod license;
 mod link;
+mod lists;
 mod log;
 mod lot;
 pub(crate) mod manifest;

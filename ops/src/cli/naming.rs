@@ -1,17 +1,18 @@
 //! Sets labels and references of units, codes and licenses, from the command line or a list.
 
 use super::Global;
-use crate::api::Api;
+use super::lists::{Consent, ROWS_UNASKED_MAX, Sending, by_reason};
 use crate::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
 use crate::views::counted::counted;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use events::ids::{DeviceId, LicenseId};
-use events::limits::LABELS_PER_EVENT_MAX;
+use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
-use nodes::api::shapes::{Done, LabelUnits, Labelled, PlainCode, ReferToCodes, ReferToLicense};
+use nodes::api::shapes::{Done, LabelUnits, Labelled, NamedInPart, PlainCode, ReferToCodes, ReferToLicense};
+use projector::Decline;
 use provisioning::codes::Seen;
-use provisioning::table;
+use provisioning::table::{self, Row};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -37,6 +38,8 @@ pub(crate) struct LabelArguments {
     /// Labels of many units: a CSV file with the columns device,label; an empty label erases
     #[arg(long, value_name = "FILE", conflicts_with_all = ["device", "label", "erase"])]
     list: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// Set the reference of a customer or an order for a license, so that `muster find` finds the license by it.
@@ -70,17 +73,25 @@ struct RefusedLine {
 }
 
 impl Named {
-    /// Sends these lines together. If the cluster refuses them, halves are sent, until the wrong lines are known: none of them
-    /// keeps another from its name.
+    /// Sends these lines together; the answer says which are `unknown`. If the cluster refuses them all, as a node of an earlier
+    /// version does, halves are sent until the wrong lines are known: none of them keeps another from its name.
     async fn send<T: Clone>(
         &mut self,
-        lines: &[(usize, T)],
-        send: impl AsyncFn(Vec<T>) -> Result<u64>,
+        (lines, unknown): (&[(usize, T)], Decline),
+        sending: &mut Sending,
+        send: impl AsyncFn(Vec<T>) -> Result<NamedInPart>,
     ) -> Result<()> {
         let mut parts = vec![lines];
         while let Some(part) = parts.pop() {
+            sending.go_on(self.named + self.refused.len())?;
             match (send(part.iter().map(|(_, name)| name.clone()).collect()).await, part) {
-                (Ok(index), _) => (self.named, self.index) = (self.named + part.len(), index),
+                (Ok(done), _) => {
+                    let lines = done.unknown.iter().filter_map(|place| part.get(*place));
+                    self.refused
+                        .extend(lines.map(|(line, _)| RefusedLine { line: *line, why: unknown.to_string() }));
+                    self.named += part.len().saturating_sub(done.unknown.len());
+                    self.index = done.index;
+                }
                 (Err(error), _) if code_of(&error) != REFUSED => return Err(error),
                 (Err(error), [(line, _)]) => {
                     self.refused.push(RefusedLine { line: *line, why: in_words(&error) });
@@ -94,14 +105,23 @@ impl Named {
         Ok(())
     }
 
+    /// Whether the cluster takes a name of this length. If not, its line is refused without a request.
+    fn takes(&mut self, line: usize, name: &str) -> bool {
+        let fits = name.chars().count() <= NAMING_CHARS_MAX;
+        if !fits {
+            self.refused
+                .push(RefusedLine { line, why: format!("it has more than {NAMING_CHARS_MAX} characters") });
+        }
+        fits
+    }
+
     /// Says what was done, line by line where it was not.
     fn tell(mut self, global: &Global, unit: &str) -> Result<()> {
         self.refused.sort_by_key(|refused| refused.line);
         global.format().print(&self, |said| {
             let done = format!("{} named, at log index {}", counted(said.named as u64, unit), said.index);
-            let refused =
-                said.refused.iter().map(|refused| format!("line {}: {}", refused.line, refused.why));
-            std::iter::once(done).chain(refused).collect::<Vec<_>>().join("\n")
+            let refused = by_reason(said.refused.iter().map(|refused| (refused.line, refused.why.as_str())));
+            [vec![done], refused].concat().join("\n")
         })?;
         match self.refused.len() {
             0 => Ok(()),
@@ -114,37 +134,46 @@ impl Named {
 }
 
 pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<()> {
-    let labels = match (&arguments.list, arguments.device) {
-        (Some(list), _) => read_labels(list)?,
-        (None, Some(device)) => vec![(1, Labelled { device, label: arguments.label })],
-        (None, None) => return Err(coded(USAGE, "give a device and its label, or --list")),
+    let Some(list) = &arguments.list else {
+        let device =
+            arguments.device.ok_or_else(|| coded(USAGE, "give a device and its label, or --list"))?;
+        let body = LabelUnits { labels: vec![Labelled { device, label: arguments.label }], by: None };
+        let done: Done = global.api()?.post("/v1/labels", &body).await?;
+        return Named { named: 1, index: done.index, ..Named::default() }.tell(global, "unit");
     };
-    let api = global.api()?;
-    let send = async |labels| {
-        let done: Done = api.post("/v1/labels", &LabelUnits { labels, by: None }).await?;
-        Ok(done.index)
-    };
-    if arguments.list.is_none() {
-        let index = send(labels.into_iter().map(|(_, label)| label).collect()).await?;
-        return Named { named: 1, index, ..Named::default() }.tell(global, "unit");
+    let (mut labels, api) = (read_labels(list)?, global.api()?);
+    let erased = labels.iter().filter(|(_, unit)| unit.label.is_none()).count();
+    if erased > ROWS_UNASKED_MAX {
+        arguments.consent.ask(global, &format!("Erase the labels of {}?", counted(erased as u64, "unit")))?;
     }
-    let mut said = Named::default();
+    let (mut said, rows) = (Named::default(), labels.len());
+    labels.retain(|(line, unit)| said.takes(*line, unit.label.as_deref().unwrap_or_default()));
+    let send =
+        async |labels| api.post("/v1/labels?skip_unknown=true", &LabelUnits { labels, by: None }).await;
+    let mut sending = Sending::begin(global, rows)?;
     for some in labels.chunks(LABELS_PER_EVENT_MAX) {
-        let done = said.send(some, &send).await;
-        done.with_context(|| format!("{} of {} units are labelled", said.named, labels.len()))?;
+        let done = said.send((some, Decline::UnknownDevice), &mut sending, &send).await;
+        done.with_context(|| format!("{} of {rows} units are labelled", said.named))?;
     }
+    drop(sending);
     said.tell(global, "unit")
+}
+
+fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
+    let rows = table::read(&crate::files::read_list(list)?, columns);
+    rows.map_err(|error| coded(USAGE, format!("{}: {error}", list.display())))
 }
 
 /// Labels with their lines.
 fn read_labels(list: &Path) -> Result<Vec<(usize, Labelled)>> {
     let wrong = |line: usize, why: String| coded(USAGE, format!("{}, line {line}: {why}", list.display()));
-    let text = crate::files::read_text(list)?;
-    let rows = table::read(&text, &["device", "label"])
-        .map_err(|error| coded(USAGE, format!("{}: {error}", list.display())))?;
+    let rows = read_rows(list, &["device", "label"])?;
     let mut seen = BTreeSet::new();
     let labels = rows.iter().map(|row| {
-        let device = bare(row.cell(0)).parse().map_err(|error| wrong(row.line, format!("{error}")))?;
+        let device = bare(row.cell(0))
+            .to_ascii_lowercase()
+            .parse()
+            .map_err(|error| wrong(row.line, format!("{error}")))?;
         if !seen.insert(device) {
             return Err(wrong(row.line, format!("{device} appears twice")));
         }
@@ -170,10 +199,8 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
 }
 
 /// References of codes from a CSV file with the columns code,reference; an empty reference erases.
-pub(crate) async fn refer_to_codes(global: &Global, list: &Path) -> Result<()> {
-    let text = Zeroizing::new(crate::files::read_text(list)?);
-    let mut rows = table::read(&text, &["code", "reference"])
-        .map_err(|error| coded(USAGE, format!("{}: {error}", list.display())))?;
+pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consent) -> Result<()> {
+    let mut rows = read_rows(list, &["code", "reference"])?;
     // Whatever can be seen to be wrong is said before anything is sent.
     let mut seen = Seen::default();
     for row in &rows {
@@ -182,26 +209,25 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path) -> Result<()> {
     }
     rows.sort_by(|one, other| one.cell(1).cmp(other.cell(1)));
     let api = global.api()?;
-    let mut said = Named::default();
-    for same in rows.chunk_by(|one, other| one.cell(1) == other.cell(1)) {
-        let lines: Vec<_> =
-            same.iter().map(|row| (row.line, Zeroizing::new(row.cell(0).to_owned()))).collect();
-        let reference = same.first().map_or_else(String::new, |row| row.one_line(1));
-        let done = said.send(&lines, async |codes| refer(&api, codes, &reference).await).await;
-        done.with_context(|| format!("{} of {} codes are done", said.named, rows.len()))?;
+    let erased = rows.iter().filter(|row| row.cell(1).is_empty()).count();
+    if erased > ROWS_UNASKED_MAX {
+        consent.ask(global, &format!("Erase the references of {}?", counted(erased as u64, "code")))?;
     }
+    let (mut said, count) = (Named::default(), rows.len());
+    rows.retain(|row| said.takes(row.line, row.cell(1)));
+    let mut sending = Sending::begin(global, count)?;
+    let alike = rows.chunk_by(|one, other| one.cell(1) == other.cell(1));
+    for some in alike.flat_map(|same| same.chunks(CODES_AT_ONCE)) {
+        let line = |row: &Row| (row.line, PlainCode(Zeroizing::new(row.cell(0).to_owned())));
+        let lines: Vec<_> = some.iter().map(line).collect();
+        let reference = some.first().map(|row| row.one_line(1)).filter(|text| !text.is_empty());
+        let send = async |codes| {
+            let body = ReferToCodes { codes, reference: reference.clone(), by: None };
+            api.post("/v1/codes/reference?skip_unknown=true", &body).await
+        };
+        let done = said.send((&lines, Decline::UnknownCode), &mut sending, send).await;
+        done.with_context(|| format!("{} of {count} codes are done", said.named))?;
+    }
+    drop(sending);
     said.tell(global, "code")
-}
-
-/// Sets the references of these codes; an empty text erases one. Returns the index of the last entry.
-pub(crate) async fn refer(api: &Api, codes: Vec<Zeroizing<String>>, reference: &str) -> Result<u64> {
-    let reference = Some(reference).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
-    let mut index = 0;
-    for some in codes.chunks(CODES_AT_ONCE) {
-        let codes = some.iter().cloned().map(PlainCode).collect();
-        let body = ReferToCodes { codes, reference: reference.clone(), by: None };
-        let done: Done = api.post("/v1/codes/reference", &body).await?;
-        index = done.index;
-    }
-    Ok(index)
 }

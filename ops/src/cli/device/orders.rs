@@ -3,6 +3,7 @@
 use super::ask_story;
 use crate::api::Api;
 use crate::cli::Global;
+use crate::cli::lists::{Consent, ROWS_UNASKED_MAX, Sending};
 use crate::device_list::DeviceList;
 use crate::exit::{REFUSED, UNREACHABLE, USAGE, answered, code_of, coded, in_words, refusal_of};
 use crate::output::thousands;
@@ -35,9 +36,11 @@ pub(crate) struct OrderArguments {
     /// The device's id (dev_…)
     #[arg(value_name = "DEVICE", required_unless_present = "list")]
     device: Option<DeviceId>,
-    /// Instead of one device, all of a file: an id a line, or a table that contains ids
+    /// Instead of one device, all of a file: an id a line, or a CSV table with the column `device`
     #[arg(long, value_name = "FILE", conflicts_with = "device")]
     list: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
     /// Why; the log keeps it
     #[arg(long, value_name = "TEXT")]
     reason: String,
@@ -99,11 +102,11 @@ async fn give(
     for_seconds: Option<u64>,
     factors: Vec<Factor>,
 ) -> Result<()> {
-    let OrderArguments { device, list, reason, by } = arguments;
+    let OrderArguments { device, list, consent, reason, by } = arguments;
     let order = OrderOperation { kind, by, reason, for_seconds, factors };
     match (device, list) {
         (Some(device), _) => to_one(global, device, &order).await,
-        (None, Some(list)) => to_all(global, &list, &order).await,
+        (None, Some(list)) => to_all(global, &list, consent, &order).await,
         (None, None) => Err(coded(USAGE, "give a device, or --list")),
     }
 }
@@ -194,12 +197,20 @@ struct RefusedLine {
 /// A device of the list, and its line.
 type Listed = (usize, DeviceId);
 
-async fn to_all(global: &Global, file: &Path, order: &OrderOperation) -> Result<()> {
+async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOperation) -> Result<()> {
     let (list, api) = (DeviceList::read(file)?, global.api()?);
     let mut named = BTreeSet::new();
     let devices: Vec<Listed> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
+    let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
+    if is_harmful || devices.len() > ROWS_UNASKED_MAX {
+        let count = counted(devices.len() as u64, "device");
+        consent
+            .ask(global, &format!("{} lists {count}. Order `{}` for each?", file.display(), order.kind))?;
+    }
     let mut given = Given::default();
-    for some in devices.chunks(DEVICES_AT_ONCE) {
+    let parts = Sending::begin(global, devices.len())?.of_parts(&devices, DEVICES_AT_ONCE);
+    for some in parts {
+        let some = some.map_err(|error| interrupted(error, &given, devices.len()))?;
         let done = match to_some(&api, some, order, &mut given).await {
             // A node of an earlier version takes orders for single devices only.
             Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {

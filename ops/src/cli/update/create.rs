@@ -4,6 +4,7 @@ use super::plan::PlanArguments;
 use super::{Signature, phase_lines, standing, time_lines};
 use crate::api::Api;
 use crate::cli::Global;
+use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::exit::{REFUSED, USAGE, coded, in_words};
 use crate::times::{self, Unit};
 use anyhow::{Error, Result};
@@ -57,6 +58,8 @@ pub(crate) struct CreateArguments {
     /// The most terminals that get the offer per minute
     #[arg(long, value_name = "N", default_value_t = PER_MINUTE_MAX)]
     per_minute: u32,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     plan: PlanArguments,
     /// Do not warn if the artifact ran as another version before
@@ -157,6 +160,11 @@ pub(super) async fn run(global: &Global, arguments: CreateArguments) -> Result<(
         per_minute_max: arguments.per_minute,
     };
     let first_list = arguments.plan.first_list()?;
+    if let Some(count) =
+        first_list.as_ref().map(|list| list.ids().count()).filter(|count| *count > ROWS_UNASKED_MAX)
+    {
+        arguments.consent.ask(global, &format!("Offer it first to {count} devices at once?"))?;
+    }
     let body = CreateUpdate {
         plan: arguments.plan.plan(first_list.as_ref()),
         same_artifact: arguments.same_artifact,

@@ -2,10 +2,11 @@
 
 use super::{SwitchArguments, switch};
 use crate::cli::Global;
+use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::device_list::DeviceList;
 use crate::exit::{USAGE, coded};
 use crate::listing::pages;
-use crate::output::{Format, Table, name_of};
+use crate::output::{Format, Table, name_of, thousands};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use events::ids::{DeviceId, RolloutId};
@@ -53,9 +54,11 @@ pub(crate) struct GroupArguments {
     /// A device to add; may be given again
     #[arg(long = "add", value_name = "DEVICE", requires = "group")]
     joined: Vec<DeviceId>,
-    /// A file with such devices, one per line
+    /// A file with such devices: an id a line, or a CSV table with the column `device`
     #[arg(long, value_name = "FILE", requires = "group")]
     add_file: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
     /// A device to remove; may be given again
     #[arg(long = "remove", value_name = "DEVICE", requires = "group")]
     left: Vec<DeviceId>,
@@ -132,11 +135,17 @@ pub(super) async fn push(global: &Global, arguments: SwitchArguments) -> Result<
 }
 
 pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<()> {
-    let GroupArguments { group, mut joined, add_file, left, reason, by } = arguments;
+    let GroupArguments { group, mut joined, add_file, consent, left, reason, by } = arguments;
     let list = add_file.as_deref().map(DeviceList::read).transpose()?;
     joined.extend(list.iter().flat_map(DeviceList::ids));
     let api = global.api()?;
     if let Some(group) = group.as_ref().filter(|_| !joined.is_empty() || !left.is_empty()) {
+        if list.is_some() && joined.len() > ROWS_UNASKED_MAX {
+            consent.ask(
+                global,
+                &format!("Add {} devices to the group {group}?", thousands(joined.len() as u64)),
+            )?;
+        }
         let change = ChangeGroup { joined, left, by: Some(by), reason };
         // One request, however many devices: all of them join, or none.
         let done: Result<Done> = api.patient().post(&format!("/v1/groups/{group}"), &change).await;

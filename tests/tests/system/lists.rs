@@ -1,0 +1,108 @@
+//! Lists that people give to a running cluster: the right devices, a question before harm, and no log entry for what is unknown.
+
+use crate::support::{Ran, muster, muster_json};
+use events::ids::DeviceId;
+use serde_json::Value;
+use std::fs::File;
+use std::io::Write as _;
+use std::os::fd::FromRawFd as _;
+use std::path::Path;
+use std::process::Command;
+use std::ptr::{null, null_mut};
+
+/// Runs `muster` with a terminal as its input, at which somebody types `answer`. Returns its exit code and stderr.
+#[allow(unsafe_code, reason = "openpty has no safe form")]
+fn at_a_terminal(dir: &Path, arguments: &[&str], answer: &str) -> (Option<i32>, String) {
+    let (mut keyboard, mut input) = (0, 0);
+    // SAFETY: the two pointers are valid, the others may be null, and nothing else owns the two new descriptors.
+    let (mut keyboard, input) = unsafe {
+        assert_eq!(libc::openpty(&raw mut keyboard, &raw mut input, null_mut(), null(), null()), 0);
+        (File::from_raw_fd(keyboard), File::from_raw_fd(input))
+    };
+    writeln!(keyboard, "{answer}").unwrap();
+    let output =
+        Command::new(tests::muster()).args(arguments).current_dir(dir).stdin(input).output().unwrap();
+    (output.status.code(), String::from_utf8(output.stderr).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_changes_the_devices_that_it_is_about_and_unknown_ones_leave_nothing_in_the_log() {
+    let staged = tests::staged(10).await;
+    let (stage, dir) = (&staged.stage, staged.dir.path());
+    let context = stage.context_file.display().to_string();
+    let context = ["--context", context.as_str()];
+    let run = |arguments: &[&str]| -> Ran { muster(dir, &[&context[..], arguments].concat()) };
+    let save =
+        |text: &str| provisioning::files::replace_secret(&dir.join("list.csv"), text.as_bytes()).unwrap();
+    let ids: Vec<String> = stage.devices().map(|device| device.to_string()).collect();
+    let is_revoked = |at: usize| {
+        let shown = muster_json(dir, &[&context[..], &["device", "show", &ids[at]]].concat());
+        shown["summary"]["legitimacy"] == "revoked"
+    };
+
+    let revoke = [&context[..], &["device", "revoke", "--list", "list.csv", "--reason", "stolen"]].concat();
+    save(&format!("{},{}\n", ids[0], ids[1]));
+    let two = muster(dir, &revoke);
+    assert!(two.code == 2 && two.stderr.contains("line 1 names several devices"), "{}", two.stderr);
+    save(&format!(
+        "ticket,replacement,device,note\n#4711,{},{},\"lost\nin May\"\n7,,{},\n",
+        ids[0], ids[1], ids[2]
+    ));
+    let (code, asked) = at_a_terminal(dir, &revoke, "n");
+    assert!(code == Some(1) && asked.contains("lists 2 devices"), "{asked}");
+    assert_eq!([0, 1, 2].map(is_revoked), [false; 3]);
+    assert_eq!(at_a_terminal(dir, &revoke, "y").0, Some(0));
+    assert_eq!([0, 1, 2].map(is_revoked), [false, true, true]);
+    for unasked in ["--yes", "--json"] {
+        assert_eq!(at_a_terminal(dir, &[&revoke[..], &[unasked]].concat(), "n"), (Some(0), String::new()));
+    }
+
+    let strangers = (1..=1_200_u128).map(|number| DeviceId::from_bytes(number.to_be_bytes()));
+    let rows: String = strangers.map(|device| format!("{device},SN 1\n")).collect();
+    save(&format!("device,label\n{rows}"));
+    let orders = run(&["device", "notify", "--list", "list.csv", "--reason", "unknown"]);
+    assert!(orders.code == 4 && orders.stderr.contains("250 of 1,200 rows"), "{}", orders.stderr);
+    let group = run(&["update", "group", "lab", "--add-file", "list.csv"]);
+    assert!(group.code == 4 && group.stderr.contains("1200 of 1200 devices"), "{}", group.stderr);
+    save(&format!("device,label\n{rows}{},SN 2\n{},{}\n", ids[3], ids[4], "x".repeat(65)));
+    let labels = run(&["device", "label", "--list", "list.csv"]);
+    let refused = "\nlines 2-1201: the device is unknown\nline 1203: it has more than 64 characters\n";
+    assert!(
+        labels.stdout.starts_with("1 unit named") && labels.stdout.ends_with(refused),
+        "{}",
+        labels.stdout
+    );
+    assert!(labels.code == 4 && labels.stderr.contains("of 1,202 rows"), "{}", labels.stderr);
+
+    save(&format!("device,label\n{}", rows.replace("SN 1", "")));
+    let (code, asked) =
+        at_a_terminal(dir, &[&context[..], &["device", "label", "--list", "list.csv"]].concat(), "");
+    assert!(code == Some(1) && asked.contains("Erase the labels of 1,200 units?"), "{asked}");
+
+    let issue = ["code", "issue", "--count", "5000", "--out", "many.csv"];
+    assert_eq!(muster_json(dir, &[&context[..], &issue[..]].concat())["count"], 5_000);
+    let last = provisioning::codes::read_codes(&dir.join("many.csv")).unwrap().pop().unwrap();
+    let rng = &mut nodes::entropy::EntropyRng(&nodes::entropy::OsEntropy);
+    let stranger = events::license::code::ActivationCode::generate(rng);
+    save(&format!("code,reference,reason\n{stranger},order 7,lost\n{last},order 7,lost\n"));
+    for verb in ["reference", "void"] {
+        let ran = run(&["code", verb, "--list", "list.csv"]);
+        let names_it =
+            ran.stdout.lines().any(|line| line.starts_with("line 2: ") && line.contains("unknown"));
+        assert!(
+            ran.code == 4 && ran.stdout.starts_with("1 code") && names_it,
+            "{}{}",
+            ran.stdout,
+            ran.stderr
+        );
+    }
+
+    let data =
+        stage.cluster.data_directory(stage.cluster.ids().next().unwrap()).unwrap().display().to_string();
+    let exported = run(&["replay", "export", "--data", &data]);
+    let events: Vec<Value> =
+        exported.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(events.iter().any(|event| event["kind"] == "UnitsLabelled"), "{}", exported.stderr);
+    let declined = events.iter().find(|event| event["outcome"].as_str().unwrap().contains("unknown"));
+    assert_eq!(declined, None);
+}
