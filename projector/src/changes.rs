@@ -2,7 +2,7 @@
 
 use crate::decide::parts::FleetPart;
 use crate::outcome::DirectiveView;
-use crate::view::{FlagSubject, LicenseMoveView, LicenseState, RolloutStanding};
+use crate::view::{BreakerPeriod, FlagSubject, LicenseMoveView, LicenseState, RolloutStanding};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::time::Timestamp;
@@ -82,10 +82,12 @@ pub enum Change {
         by: String,
         reason: String,
     },
-    /// Automation restricted as many devices within an hour as it may and stopped, or a person stopped it.
+    /// Automation restricted as many devices within `period` as it may and stopped, or a person stopped it.
     AutomationStopped {
         restricted: u32,
         limit: u32,
+        #[serde(default)]
+        period: BreakerPeriod,
     },
     /// Automation goes on.
     AutomationResumed,
@@ -103,6 +105,8 @@ pub enum Change {
         part: FleetPart,
         restricted: u32,
         limit: u32,
+        #[serde(default)]
+        period: BreakerPeriod,
     },
     PartResumed {
         part: FleetPart,

@@ -101,7 +101,7 @@ pub enum Decline {
     CauseNotOpen,
     #[error("a person decided for this device or source a short while ago")]
     CoolingDown,
-    #[error("automation stopped: too many devices were restricted within an hour")]
+    #[error("automation stopped: too many devices were restricted")]
     BreakerOpen,
     #[error("longer than allowed, or otherwise not well formed")]
     Malformed,

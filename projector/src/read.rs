@@ -263,10 +263,7 @@ impl Projector {
     /// The state of the blast-radius breaker.
     #[must_use]
     pub fn breaker(&self) -> BreakerView {
-        let (breaker, limit) = (&self.state.breaker, crate::decide::limit(&self.state));
-        let window_millis = self.state.settings.breaker.window_ms;
-        let (open, tripped) = (breaker.is_open(), breaker.is_tripped());
-        BreakerView { open, tripped, restricted: breaker.count(), limit, window_millis }
+        self.state.breaker_view()
     }
 
     /// What people decided about members since the cluster was formed; none stands for a node that was removed.

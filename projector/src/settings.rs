@@ -30,6 +30,9 @@ pub struct BreakerSettings {
     /// This many are always allowed, however small the fleet.
     pub always_allowed: u32,
     pub fleet_permille: u32,
+    /// A day and a week allow so many times as much as the window.
+    pub day_factor: u32,
+    pub week_factor: u32,
 }
 
 /// A leaky bucket; an overflow raises the flag.
@@ -60,7 +63,13 @@ impl Default for Settings {
 
 impl Default for BreakerSettings {
     fn default() -> Self {
-        BreakerSettings { window_ms: 3_600_000, always_allowed: 10, fleet_permille: 10 }
+        BreakerSettings {
+            window_ms: 3_600_000,
+            always_allowed: 10,
+            fleet_permille: 10,
+            day_factor: 3,
+            week_factor: 5,
+        }
     }
 }
 
@@ -88,14 +97,20 @@ mod tests {
     #[test]
     fn the_default_settings_are_those_of_this_level() {
         let minute = 60_000;
-        let of_level_10 = Settings {
+        let of_level_11 = Settings {
             restrict_clones: true,
             suspicion_ms: 24 * 60 * minute,
             hands_off_ms: 60 * minute,
-            breaker: BreakerSettings { window_ms: 60 * minute, always_allowed: 10, fleet_permille: 10 },
+            breaker: BreakerSettings {
+                window_ms: 60 * minute,
+                always_allowed: 10,
+                fleet_permille: 10,
+                day_factor: 3,
+                week_factor: 5,
+            },
             replay: BucketSettings { capacity: 10, leak_every_ms: 6_000 },
             code_bruteforce: BucketSettings { capacity: 11, leak_every_ms: minute },
         };
-        assert_eq!((VERSION, Settings::default()), (11, of_level_10), "other numbers need another level");
+        assert_eq!((VERSION, Settings::default()), (11, of_level_11), "other numbers need another level");
     }
 }

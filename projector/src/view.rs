@@ -1,8 +1,10 @@
 //! Views of the state for operators, as JSON. Server and clients of the operators' API share them.
 
+mod breaker;
 mod charts;
 mod explanation;
 
+pub use breaker::{BreakerCount, BreakerPeriod, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar, SessionStart};
 pub use explanation::{Explanation, HolderView, RefusedView};
 
@@ -451,21 +453,6 @@ impl CheckpointView {
     pub fn checkpoint(&self, cluster: ClusterId) -> Checkpoint {
         Checkpoint { cluster, generation: Some(self.generation), size: self.size, root: self.root }
     }
-}
-
-/// The blast-radius breaker: how many devices automation restricted within a window, and how many it may. While it is
-/// open, automation orders nothing until the window has passed or a person resets it. If a person tripped it, only a
-/// person resets it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct BreakerView {
-    pub open: bool,
-    /// A person stopped automation.
-    #[serde(default)]
-    pub tripped: bool,
-    pub restricted: u32,
-    pub limit: u32,
-    pub window_millis: u64,
 }
 
 /// The fleet in numbers.

@@ -20,9 +20,9 @@ pub(crate) enum OperationCommand {
     List(ListArguments),
     /// Resume automation, after somebody checked what it restricted
     ///
-    /// If policies restrict more devices within an hour than allowed, the blast-radius breaker stops them (`muster
+    /// If policies restrict more devices within an hour, a day or a week than allowed, the breaker stops them (`muster
     /// cluster status` shows it). Check the flags first: is it an attack, one bad lot, or a wrong rule? This command
-    /// resets the breaker's count, and the policies go on, up to the same limit.
+    /// resets all counts of the breaker, and the policies go on, up to the same limits.
     ResetBreaker(SayArguments),
     /// Stop automation until somebody resets the breaker
     ///

@@ -16,9 +16,9 @@ use anyhow::Result;
 use clap::Subcommand;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Policies, PolicyText};
-use projector::LadderView;
 use projector::policy::{self, Policy};
 use projector::scenario::{BackTestReport, Instead};
+use projector::{LadderView, PartView};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
@@ -141,11 +141,15 @@ fn human_list(policies: &Policies) -> String {
             text
         }
     };
-    let state = if breaker.open { "OPEN, automation is stopped" } else { "closed" };
-    text.push_str(&format!("breaker {state}: {} of {} devices\n", breaker.restricted, breaker.limit));
-    for part in parts {
-        let state = if part.open { ", STOPPED" } else { "" };
-        text.push_str(&format!("  {}: {} of {}{state}\n", part.part, part.restricted, part.limit));
+    let state = match (breaker.open, breaker.tripped) {
+        (_, true) => "OPEN, a person stopped automation".to_owned(),
+        (true, false) => format!("OPEN, automation is stopped at the limit for {}", breaker.period),
+        (false, false) => "closed".to_owned(),
+    };
+    text.push_str(&format!("breaker {state}: {}\n", breaker.counts()));
+    for PartView { part, open, restricted, limit, period, .. } in parts {
+        let state = if *open { ", STOPPED" } else { "" };
+        text.push_str(&format!("  {part}: {restricted} of {limit} within {period}{state}\n"));
     }
     if *held > 0 {
         text.push_str(&format!("{held} steps wait for the breaker: `muster operation held` shows them\n"));

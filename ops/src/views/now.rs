@@ -239,13 +239,17 @@ fn troubles(
                 "`muster operation reset-breaker --reason …` lets it go on",
             );
         }
-        BreakerView { open: true, restricted, .. } => say(
-            format!("automation stopped after it restricted {}{}", devices(restricted), held(newest)),
+        BreakerView { open: true, restricted, period, .. } => say(
+            format!(
+                "automation stopped after it restricted {} within {period}{}",
+                devices(restricted),
+                held(newest)
+            ),
             at_the_breaker,
         ),
         BreakerView { .. } if !newest.stopped_parts.is_empty() => {
-            let part = |PartView { part, restricted, .. }: &PartView| {
-                format!("{part} after it restricted {} there", devices(*restricted))
+            let part = |PartView { part, restricted, period, .. }: &PartView| {
+                format!("{part} after it restricted {} there within {period}", devices(*restricted))
             };
             let parts: Vec<_> = newest.stopped_parts.iter().map(part).collect();
             say(

@@ -8,7 +8,7 @@ use crate::outcome::Outcome;
 use crate::signal::Noted;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
-use crate::view::{FlagSubject, LicenseState};
+use crate::view::{BreakerView, FlagSubject, LicenseState};
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
@@ -39,7 +39,8 @@ impl Step<'_> {
         self.look_for_silence();
         self.pass_rollouts();
         reconsider |= self.pass_part_windows();
-        if self.state.breaker.pass_time(self.now, self.state.settings.breaker.window_ms) {
+        let limits = self.state.limits();
+        if self.state.breaker.pass_time(self.now, &limits) {
             self.breaker_closed();
             reconsider = true;
         }
@@ -75,9 +76,9 @@ impl Step<'_> {
     }
 
     pub(crate) fn breaker_opened(&mut self) {
-        let (restricted, limit) = (self.state.breaker.count(), decide::limit(self.state));
+        let BreakerView { restricted, limit, period, .. } = self.state.breaker_view();
         self.notice(Notice::BreakerOpened { restricted, limit });
-        self.changed(Change::AutomationStopped { restricted, limit });
+        self.changed(Change::AutomationStopped { restricted, limit, period });
     }
 
     fn breaker_closed(&mut self) {

@@ -1,7 +1,6 @@
 //! `ban_source`: policy has a connection refused for a while, as `muster source ban` does.
 
 use super::climb::{Climb, ClimbKey, Phase};
-use super::view::{PART_STOPPED, STOPPED};
 use crate::apply::step::Step;
 use crate::effects::WantBan;
 use crate::outcome::Decline;
@@ -102,10 +101,9 @@ impl State {
     /// Which guard keeps a wanted ban from being ordered, in words.
     pub(super) fn ban_held_by(&self, subject: &FlagSubject, climb: &Climb) -> Option<String> {
         let FlagSubject::Source(source) = subject else { return None };
-        self.ban_guard(source).filter(|_| !climb.approved).map(|guard| match guard {
-            BanGuard::CoolDown(until) => format!("a person decided for this source, until {until}"),
-            BanGuard::Breaker => STOPPED.to_owned(),
-            BanGuard::PartBreaker => PART_STOPPED.to_owned(),
+        self.ban_guard(source).filter(|_| !climb.approved).and_then(|guard| match guard {
+            BanGuard::CoolDown(until) => Some(format!("a person decided for this source, until {until}")),
+            BanGuard::Breaker | BanGuard::PartBreaker => self.stopped_in_words(&self.parts_of_source(source)),
         })
     }
 

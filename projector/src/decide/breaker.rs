@@ -1,37 +1,67 @@
-//! The blast-radius breaker: stops automation that restricts too many devices within an hour.
+//! The blast-radius breaker: stops automation that restricts too many devices within an hour, a day or a week.
 
+use crate::state::State;
+use crate::view::{BreakerCount, BreakerPeriod, BreakerView};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// Open means stopped. It closes once the last counted restriction left the window, or when a person resets it. If a
-/// person tripped it, only a person closes it.
+const DAY_MILLIS: u64 = 86_400_000;
+
+/// The windows and limits of the breaker of the fleet, or of a part of it.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// The shortest first.
+    periods: &'static [BreakerPeriod],
+    /// Both by period.
+    windows: [u64; 3],
+    most: [u32; 3],
+}
+
+impl Limits {
+    fn window(&self, period: BreakerPeriod) -> u64 {
+        self.windows[period as usize]
+    }
+}
+
+impl State {
+    /// The limits for so many devices. Before level 11 only the hour has one.
+    pub(crate) fn limits_of(&self, devices: u32) -> Limits {
+        use BreakerPeriod::{Day, Hour, Week};
+        let settings = &self.settings.breaker;
+        let hourly = settings.limit(devices);
+        Limits {
+            periods: if self.has_level(11) { &[Hour, Day, Week] } else { &[Hour] },
+            windows: [0, DAY_MILLIS, 7 * DAY_MILLIS].map(|millis| settings.window_ms.max(millis)),
+            most: [1, settings.day_factor, settings.week_factor].map(|factor| hourly.saturating_mul(factor)),
+        }
+    }
+
+    /// The limits for the whole fleet.
+    pub(crate) fn limits(&self) -> Limits {
+        self.limits_of(self.fleet_size())
+    }
+
+    pub(crate) fn breaker_view(&self) -> BreakerView {
+        self.breaker.view(self.stamp, &self.limits())
+    }
+}
+
+/// Open means stopped. It closes once the last counted restriction left the period whose limit was reached, or when a
+/// person resets it. If a person tripped it, only a person closes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Breaker {
-    /// When automation restricted a device, within the window; never more than the limit.
+    /// When automation restricted a device, within the longest period; never more than its limit.
     restricted: VecDeque<Timestamp>,
-    open: bool,
+    /// The period whose limit stopped automation.
+    holds: Option<BreakerPeriod>,
     tripped: bool,
 }
 
 impl Breaker {
     #[must_use]
     pub(crate) fn is_open(&self) -> bool {
-        self.open
-    }
-
-    #[must_use]
-    pub(crate) fn count(&self) -> u32 {
-        u32::try_from(self.restricted.len()).unwrap_or(u32::MAX)
-    }
-
-    pub(crate) fn restricted(&mut self, now: Timestamp) {
-        self.restricted.push_back(now);
-    }
-
-    /// True if it was closed.
-    pub(crate) fn open(&mut self) -> bool {
-        !std::mem::replace(&mut self.open, true)
+        self.holds.is_some() || self.tripped
     }
 
     /// Whether a person stopped automation.
@@ -40,24 +70,81 @@ impl Breaker {
         self.tripped
     }
 
+    /// Whether it is closed and has counted nothing.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.restricted.is_empty() && !self.is_open()
+    }
+
+    pub(crate) fn count(&self, period: BreakerPeriod, now: Timestamp, limits: &Limits) -> BreakerCount {
+        let older = self.restricted.partition_point(|then| now.millis_since(*then) >= limits.window(period));
+        let restricted = u32::try_from(self.restricted.len() - older).unwrap_or(u32::MAX);
+        BreakerCount { restricted, limit: limits.most[period as usize] }
+    }
+
+    /// How many more restrictions it allows now.
+    pub(crate) fn left(&self, now: Timestamp, limits: &Limits) -> u32 {
+        let counts = limits.periods.iter().map(|period| self.count(*period, now, limits));
+        let left = counts.map(|count| count.limit.saturating_sub(count.restricted)).min();
+        left.filter(|_| !self.is_open()).unwrap_or(0)
+    }
+
+    pub(crate) fn restricted(&mut self, now: Timestamp) {
+        self.restricted.push_back(now);
+    }
+
+    /// Opens it if a limit is reached; of several the longest one holds. True if it was closed and is open now.
+    pub(crate) fn open_if_full(&mut self, now: Timestamp, limits: &Limits) -> bool {
+        if self.is_open() {
+            return false;
+        }
+        let is_full = |period: &BreakerPeriod| {
+            let count = self.count(*period, now, limits);
+            count.restricted >= count.limit
+        };
+        self.holds = limits.periods.iter().copied().rfind(is_full);
+        self.is_open()
+    }
+
     /// True if it was closed.
     pub(crate) fn trip(&mut self) -> bool {
+        let was_closed = !self.is_open();
         self.tripped = true;
-        self.open()
+        was_closed
     }
 
     /// Forgets everything; true if that closes the breaker.
     pub(crate) fn reset(&mut self) -> bool {
-        self.restricted.clear();
-        self.tripped = false;
-        std::mem::take(&mut self.open)
+        std::mem::take(self).is_open()
     }
 
-    /// Forgets what left the window; true if that closes the breaker.
-    pub(crate) fn pass_time(&mut self, now: Timestamp, window_millis: u64) -> bool {
-        while self.restricted.front().is_some_and(|then| now.millis_since(*then) >= window_millis) {
+    /// Forgets what left the longest period; true if the breaker closes now.
+    pub(crate) fn pass_time(&mut self, now: Timestamp, limits: &Limits) -> bool {
+        let kept = limits.periods.last().map_or(0, |period| limits.window(*period));
+        while self.restricted.front().is_some_and(|then| now.millis_since(*then) >= kept) {
             self.restricted.pop_front();
         }
-        !self.tripped && self.restricted.is_empty() && std::mem::take(&mut self.open)
+        let is_over = |period: &mut BreakerPeriod| {
+            self.restricted.back().is_none_or(|last| now.millis_since(*last) >= limits.window(*period))
+        };
+        self.holds.take_if(is_over).is_some() && !self.tripped
+    }
+
+    pub(crate) fn view(&self, now: Timestamp, limits: &Limits) -> BreakerView {
+        let period = self.holds.unwrap_or_default();
+        let BreakerCount { restricted, limit } = self.count(period, now, limits);
+        let of = |period| limits.periods.contains(&period).then(|| self.count(period, now, limits));
+        let last = self.restricted.back().filter(|_| self.holds.is_some() && !self.tripped);
+        BreakerView {
+            open: self.is_open(),
+            tripped: self.tripped,
+            restricted,
+            limit,
+            window_millis: limits.window(period),
+            period,
+            until: last.map_or(Timestamp::ZERO, |last| last.plus_millis(limits.window(period))),
+            hour: of(BreakerPeriod::Hour),
+            day: of(BreakerPeriod::Day),
+            week: of(BreakerPeriod::Week),
+        }
     }
 }

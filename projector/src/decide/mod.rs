@@ -161,26 +161,15 @@ fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetPart]) -> Re
     Ok(())
 }
 
-/// What automation may restrict within a window.
-pub(crate) fn limit(state: &State) -> u32 {
-    limit_of(state, state.fleet_size())
-}
-
-/// As [`limit`], of a part of the fleet.
-pub(crate) fn limit_of(state: &State, devices: u32) -> u32 {
-    state.settings.breaker.limit(devices)
-}
-
-/// An order beyond the limit opens the breaker: automation stops and people are notified.
+/// An order beyond a limit opens the breaker: automation stops and people are notified.
 fn pass_breaker(step: &mut Step<'_>) -> Result<(), Decline> {
-    let limit = limit(step.state);
-    let breaker = &mut step.state.breaker;
-    if !breaker.is_open() && breaker.count() < limit {
-        breaker.restricted(step.now);
-        return Ok(());
-    }
-    if breaker.open() {
+    let limits = step.state.limits();
+    if step.state.breaker.open_if_full(step.now, &limits) {
         step.breaker_opened();
     }
-    Err(Decline::BreakerOpen)
+    if step.state.breaker.is_open() {
+        return Err(Decline::BreakerOpen);
+    }
+    step.state.breaker.restricted(step.now);
+    Ok(())
 }

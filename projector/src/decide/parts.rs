@@ -1,16 +1,16 @@
 //! The breakers of lots and regions: they stop automation that restricts a large share of one of them, even if it is
 //! a small share of the fleet.
 
-use super::limit_of;
+use super::breaker::Breaker;
 use crate::apply::step::Step;
 use crate::changes::Change;
 use crate::state::State;
 use crate::state::row::NO_SOURCE;
-use crate::view::FlagSubject;
+use crate::view::{BreakerPeriod, BreakerView, FlagSubject};
 use events::ids::{LotId, Slot, SourceId};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// A part of the fleet that has a breaker of its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,13 +30,12 @@ impl std::fmt::Display for FleetPart {
     }
 }
 
-/// The restrictions by automation in one part within the window; only parts with restrictions are kept.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The breaker of one part; only parts with restrictions are kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartBreaker {
-    taken: VecDeque<Timestamp>,
-    /// Devices of the part when counting began.
+    breaker: Breaker,
+    /// Devices of the part at the first restriction after an hour without one.
     devices: u32,
-    open: bool,
 }
 
 /// The view of one part for people.
@@ -45,9 +44,15 @@ pub(crate) struct PartBreaker {
 pub struct PartView {
     pub part: FleetPart,
     pub open: bool,
-    /// Devices that automation restricted within the window, and the limit.
+    /// Devices that automation restricted within `period`, and the limit.
     pub restricted: u32,
     pub limit: u32,
+    /// The period whose limit stopped automation; the hour if none did.
+    #[serde(default)]
+    pub period: BreakerPeriod,
+    /// When automation goes on by itself; zero if it is not stopped.
+    #[serde(default)]
+    pub until: Timestamp,
 }
 
 pub(crate) type Parts = BTreeMap<FleetPart, PartBreaker>;
@@ -82,13 +87,13 @@ impl State {
     }
 
     pub(super) fn any_is_stopped(&self, parts: &[FleetPart]) -> bool {
-        parts.iter().any(|part| self.reactions.parts.get(part).is_some_and(|part| part.open))
+        parts.iter().any(|part| self.reactions.parts.get(part).is_some_and(|part| part.breaker.is_open()))
     }
 
     /// Whether any breaker is open: that of the fleet, or of a part.
     #[must_use]
     pub(crate) fn is_stopped(&self) -> bool {
-        self.breaker.is_open() || self.reactions.parts.values().any(|part| part.open)
+        self.breaker.is_open() || self.reactions.parts.values().any(|part| part.breaker.is_open())
     }
 
     /// Counts the devices of a part. For a region it reads every device of the fleet, once in a window.
@@ -109,12 +114,15 @@ impl State {
     }
 
     pub(crate) fn part_views(&self) -> impl Iterator<Item = PartView> + '_ {
-        self.reactions.parts.iter().map(|(part, breaker)| PartView {
-            part: part.clone(),
-            open: breaker.open,
-            restricted: u32::try_from(breaker.taken.len()).unwrap_or(u32::MAX),
-            limit: limit_of(self, breaker.devices),
-        })
+        let all = self.reactions.parts.keys().filter_map(|part| self.part_view(part));
+        all.filter(|view| view.open || view.restricted > 0)
+    }
+
+    pub(super) fn part_view(&self, part: &FleetPart) -> Option<PartView> {
+        let PartBreaker { breaker, devices } = self.reactions.parts.get(part)?;
+        let BreakerView { open, restricted, limit, period, until, .. } =
+            breaker.view(self.stamp, &self.limits_of(*devices));
+        Some(PartView { part: part.clone(), open, restricted, limit, period, until })
     }
 }
 
@@ -122,73 +130,66 @@ impl Step<'_> {
     /// Whether automation may take something from one more of each of these parts; if not, it stops for the full one.
     pub(super) fn parts_allow(&mut self, parts: &[FleetPart]) -> bool {
         for part in parts {
-            if !self.state.reactions.parts.contains_key(part) {
+            let has_rested = |view: PartView| self.state.has_level(11) && !view.open && view.restricted == 0;
+            if self.state.part_view(part).is_none_or(has_rested) {
                 let devices = self.state.devices_of(part);
-                let breaker = PartBreaker { taken: VecDeque::new(), devices, open: false };
-                self.state.reactions.parts.insert(part.clone(), breaker);
+                self.state.reactions.parts.entry(part.clone()).or_default().devices = devices;
             }
         }
-        match parts.iter().find(|part| self.is_full(part)) {
-            Some(full) => {
-                self.stop_part(full.clone());
-                false
-            }
-            None => true,
-        }
+        !parts.iter().any(|part| self.stop_if_full(part))
     }
 
     pub(super) fn count_in_parts(&mut self, parts: &[FleetPart]) {
         let now = self.now;
         for part in parts {
-            if let Some(breaker) = self.state.reactions.parts.get_mut(part) {
-                breaker.taken.push_back(now);
+            if let Some(part) = self.state.reactions.parts.get_mut(part) {
+                part.breaker.restricted(now);
             }
         }
     }
 
-    fn is_full(&self, part: &FleetPart) -> bool {
-        let breaker = self.state.reactions.parts.get(part);
-        breaker
-            .is_some_and(|part| part.open || part.taken.len() >= limit_of(self.state, part.devices) as usize)
-    }
-
-    fn stop_part(&mut self, part: FleetPart) {
-        let Some(breaker) = self.state.reactions.parts.get_mut(&part) else { return };
-        if std::mem::replace(&mut breaker.open, true) {
-            return;
+    /// True if automation is stopped for this part now.
+    fn stop_if_full(&mut self, part: &FleetPart) -> bool {
+        let limits =
+            self.state.limits_of(self.state.reactions.parts.get(part).map_or(0, |part| part.devices));
+        let Some(PartBreaker { breaker, .. }) = self.state.reactions.parts.get_mut(part) else {
+            return false;
+        };
+        if !breaker.open_if_full(self.now, &limits) {
+            return breaker.is_open();
         }
-        let (restricted, devices) = (u32::try_from(breaker.taken.len()).unwrap_or(u32::MAX), breaker.devices);
-        let limit = limit_of(self.state, devices);
-        self.changed(Change::PartStopped { part, restricted, limit });
+        let BreakerView { restricted, limit, period, .. } = breaker.view(self.now, &limits);
+        self.changed(Change::PartStopped { part: part.clone(), restricted, limit, period });
+        true
     }
 
-    /// Forgets restrictions that left the window; true if automation continues in a part.
+    /// Forgets restrictions that left the longest period; true if automation continues in a part.
     pub(crate) fn pass_part_windows(&mut self) -> bool {
         if self.state.reactions.parts.is_empty() {
             return false;
         }
-        let (now, window) = (self.now, self.state.settings.breaker.window_ms);
+        // The windows are the same for parts of every size.
+        let (now, limits) = (self.now, self.state.limits());
         let mut resumed = Vec::new();
-        self.state.reactions.parts.retain(|part, breaker| {
-            while breaker.taken.front().is_some_and(|then| now.millis_since(*then) >= window) {
-                breaker.taken.pop_front();
-            }
-            if breaker.taken.is_empty() && breaker.open {
+        self.state.reactions.parts.retain(|part, PartBreaker { breaker, .. }| {
+            if breaker.pass_time(now, &limits) {
                 resumed.push(part.clone());
             }
-            !breaker.taken.is_empty()
+            !breaker.is_unused()
         });
-        let any = !resumed.is_empty();
-        resumed.into_iter().for_each(|part| self.changed(Change::PartResumed { part }));
-        any
+        self.resume_parts(resumed)
     }
 
     /// Resets all parts, after a person checked them.
     pub(crate) fn reset_parts(&mut self) -> bool {
-        let parts = std::mem::take(&mut self.state.reactions.parts);
-        let stopped: Vec<_> = parts.into_iter().filter(|(_, part)| part.open).map(|(part, _)| part).collect();
-        let any = !stopped.is_empty();
-        stopped.into_iter().for_each(|part| self.changed(Change::PartResumed { part }));
+        let parts = std::mem::take(&mut self.state.reactions.parts).into_iter();
+        self.resume_parts(parts.filter(|(_, part)| part.breaker.is_open()).map(|(part, _)| part).collect())
+    }
+
+    /// True if there are any.
+    fn resume_parts(&mut self, parts: Vec<FleetPart>) -> bool {
+        let any = !parts.is_empty();
+        parts.into_iter().for_each(|part| self.changed(Change::PartResumed { part }));
         any
     }
 }

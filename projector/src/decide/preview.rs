@@ -126,10 +126,9 @@ impl TrialCopy {
         let (index, now) = (self.state.applied, self.state.stamp);
         adopt(&mut Step::begin(&mut self.state, index, now));
         let state = &self.state;
-        let left = super::limit(state).saturating_sub(state.breaker.count());
         let mut preview = AdoptionPreview {
             findings: state.answered_findings(),
-            allowed: if state.breaker.is_open() { 0 } else { left },
+            allowed: state.breaker.left(state.stamp, &state.limits()),
             ..AdoptionPreview::default()
         };
         let (mut begins, mut loses) = (BTreeMap::<_, BTreeSet<&FlagSubject>>::new(), BTreeSet::new());

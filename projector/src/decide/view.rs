@@ -1,22 +1,18 @@
 //! Views of ladders for people: their steps, a subject's position and its reason, and what comes next.
 
 use super::climb::{Climb, ClimbKey, Phase};
+use super::parts::{FleetPart, PartView};
 use crate::outcome::Decline;
 use crate::policy::{Finding, Policy, Rung, answering, takes};
 use crate::projector::Projector;
 use crate::scenario::{Scenario, Status};
 use crate::state::State;
-use crate::view::FlagSubject;
+use crate::view::{BreakerView, FlagSubject};
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// Why a breaker holds a step.
-pub(super) const STOPPED: &str =
-    "the breaker stopped automation; `muster operation reset-breaker` lets it go on";
-pub(super) const PART_STOPPED: &str = "the breaker stopped automation for its lot or region";
 
 /// The position of one subject on the ladder of one policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,9 +83,9 @@ impl Projector {
         state.climbs_of(subject).filter_map(|(key, climb)| state.ladder_view(key, climb)).collect()
     }
 
-    /// Lots and regions in which automation restricted devices within the window.
+    /// Lots and regions in which automation restricted devices within an hour, or is stopped.
     #[must_use]
-    pub fn breaker_parts(&self) -> Vec<super::parts::PartView> {
+    pub fn breaker_parts(&self) -> Vec<PartView> {
         self.state.part_views().collect()
     }
 
@@ -176,11 +172,28 @@ impl State {
         if self.waits_for_software(slot, rung.kind) {
             return Some("its software answers no challenges; update it, or decide by hand".to_owned());
         }
-        let counts = takes(rung.kind) && !climb.approved;
-        (counts && self.breaker.is_open()).then(|| STOPPED.to_owned()).or_else(|| {
-            let part = counts && self.part_is_stopped(slot);
-            part.then(|| PART_STOPPED.to_owned())
-        })
+        self.stopped_in_words(&self.parts_of(slot)).filter(|_| takes(rung.kind) && !climb.approved)
+    }
+
+    /// Which limit stops automation for somebody in these parts of the fleet.
+    pub(super) fn stopped_in_words(&self, parts: &[FleetPart]) -> Option<String> {
+        let fleet = self.breaker_view();
+        let part = || parts.iter().filter_map(|part| self.part_view(part)).find(|part| part.open);
+        let why = match fleet {
+            BreakerView { tripped: true, .. } => "a person stopped automation at the breaker".to_owned(),
+            BreakerView { open: true, limit, period, until, .. } => {
+                format!(
+                    "the breaker stopped automation until {until}, at its limit of {limit} within {period}"
+                )
+            }
+            BreakerView { .. } => {
+                let PartView { part, limit, period, until, .. } = part()?;
+                format!(
+                    "the breaker stopped automation for {part} until {until}, at its limit of {limit} within {period}"
+                )
+            }
+        };
+        Some(format!("{why}; `muster operation reset-breaker` lets it go on"))
     }
 
     fn next_in_words(&self, key: &ClimbKey, climb: &Climb, policy: &Policy) -> String {

@@ -8,6 +8,7 @@ mod attribution;
 mod back_test;
 mod bans;
 mod batches;
+mod breaker;
 mod case_words;
 mod challenges;
 mod charts;

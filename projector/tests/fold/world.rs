@@ -11,7 +11,8 @@ use events::vocabulary::operation::{Cause, OperationOrdered};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, RejectionSummary};
 use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind, Wrapped};
 use events::vocabulary::{
-    ClusterCreated, CodesIssued, DeviceProvisioned, Event, LevelRaised, LotCreated, StationCertified, Tick,
+    ClusterCreated, CodesIssued, DeviceProvisioned, Event, LevelRaised, LotCreated, PoliciesAdopted,
+    ScenariosAdopted, StationCertified, Tick,
 };
 use projector::view::{FlagSubject, FlagView};
 use projector::{Applied, Change, Effect, HeartbeatOutcome, Outcome, Projector, WantOperation};
@@ -161,6 +162,17 @@ impl World {
     pub(crate) fn obey_wants(&mut self) -> Vec<Outcome> {
         let wants = self.fold.wanted_operations();
         wants.into_iter().map(|want| self.tell(order_of(want))).collect()
+    }
+
+    /// Adopts these scenarios and policies.
+    #[track_caller]
+    pub(crate) fn adopt(&mut self, scenarios: &str, policies: &str) {
+        let (by, reason) = ("ada".to_owned(), "a test".to_owned());
+        let outcomes = self.commit(&[
+            ScenariosAdopted { text: scenarios.into(), by: by.clone(), reason: reason.clone() }.into(),
+            PoliciesAdopted { text: policies.into(), by, reason }.into(),
+        ]);
+        assert!(!outcomes.iter().any(|outcome| matches!(outcome, Outcome::Declined(_))), "{outcomes:?}");
     }
 
     pub(crate) fn by_hand(&mut self, kind: OperationKind, device: DeviceId, reason: &str) -> Outcome {

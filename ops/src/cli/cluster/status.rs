@@ -151,6 +151,11 @@ fn level_agrees(nodes: &[&Status]) -> bool {
     others.iter().all(|status| status.digests.contains(at))
 }
 
+/// Nodes of earlier versions do not say when a breaker closes.
+fn stopped_until(until: Timestamp) -> String {
+    if until == Timestamp::ZERO { String::new() } else { format!(" until {until}") }
+}
+
 fn human_status(said: &ClusterStatus) -> String {
     let mut table = Table::with_head(&[
         "node",
@@ -222,18 +227,20 @@ fn human_status(said: &ClusterStatus) -> String {
                 status.name
             ));
         } else if status.breaker.open {
-            let BreakerView { restricted, limit, window_millis, .. } = status.breaker;
+            let BreakerView { restricted, limit, period, until, .. } = status.breaker;
             trouble.push_str(&format!(
-                "{}: automation stopped at the breaker: it restricted {restricted} devices within {} minutes, and may \
+                "{}: automation stopped at the breaker{}: it restricted {restricted} devices within {period}, and may \
                  {limit}; look at `muster flag list`, then `muster operation reset-breaker --reason …`\n",
                 status.name,
-                window_millis / 60_000
+                stopped_until(until)
             ));
         }
-        for PartView { part, restricted, limit, .. } in &status.stopped_parts {
+        for PartView { part, restricted, limit, period, until, .. } in &status.stopped_parts {
             trouble.push_str(&format!(
-                "{}: automation stopped at the breaker for {part}: it restricted {restricted} devices there, and may {limit}\n",
-                status.name
+                "{}: automation stopped at the breaker for {part}{}: it restricted {restricted} devices there within {period}, \
+                 and may {limit}\n",
+                status.name,
+                stopped_until(*until)
             ));
         }
         if status.held_steps > 0 {

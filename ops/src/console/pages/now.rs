@@ -9,6 +9,7 @@ use crate::console::Shared;
 use crate::views::now::{NodeNow, Now, region_name};
 use crate::views::series;
 use axum::extract::State;
+use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::Role;
 use projector::view::BreakerView;
@@ -163,7 +164,7 @@ fn flags(now: &Now) -> Markup {
 
 /// Automation stops by itself if it restricts too many devices. A person can stop it, too, and let it go on.
 fn automation(now: &Now) -> Markup {
-    let BreakerView { restricted, limit, window_millis, open, tripped, .. } = now.breaker;
+    let BreakerView { open, tripped, period, until, .. } = now.breaker;
     let is_stopped = open || tripped;
     let parts: Vec<_> = now.stopped_parts.iter().map(|stopped| stopped.part.to_string()).collect();
     html! {
@@ -175,9 +176,13 @@ fn automation(now: &Now) -> Markup {
                 @else { span.state.restricted { "stopped for " (parts.join(", ")) } }
             }
             p {
-                "It restricted " strong { (number(restricted)) } @if restricted == 1 { " device" } @else { " devices" } " in the last " (window_millis / 60_000) " minutes, and stops by itself at "
-                (number(limit)) ". While it is stopped, it raises flags but restricts nothing."
+                "Devices that it restricted, and at how many it stops by itself: " strong { (now.breaker.counts()) }
+                ". While it is stopped, it raises flags but restricts nothing."
             }
+            @if open && !tripped {
+                p { "It reached the limit for " strong { (period) } @if until > Timestamp::ZERO { ", and goes on by itself at " (time(until)) } "." }
+            }
+            @for stopped in &now.stopped_parts { p { "It reached the limit for " strong { (stopped.period) } " in " (stopped.part) "." } }
             form method="post" action="/act/automation" {
                 (reason())
                 @if is_stopped || !parts.is_empty() { button name="do" value="reset" { "Let automation go on" } }
