@@ -118,6 +118,9 @@ pub struct FlagView {
     /// The log index at which it was raised.
     pub raised: LogIndex,
     pub raised_at: Timestamp,
+    /// The time of its latest evidence; zero from nodes of earlier versions.
+    #[serde(default)]
+    pub last_seen: Timestamp,
     /// Log indices of its evidence: the first ones, at most 16.
     pub evidence: Vec<LogIndex>,
     /// The amount of evidence, unlisted entries included.

@@ -223,6 +223,9 @@ fn human_detail(detail: &FlagDetail) -> String {
         format!("{}{}", flag.kind, says.as_ref().map_or_else(String::new, |says| format!(": {says}"))),
     );
     line("since", format!("{}, shown {} so far", flag.raised_at, counted(flag.count, "time")));
+    if flag.last_seen > flag.raised_at {
+        line("last seen", flag.last_seen.to_string());
+    }
     let evidence: Vec<_> = flag.evidence.iter().map(ToString::to_string).collect();
     line("evidence", format!("log index {}", evidence.join(", ")));
     match &flag.found {

@@ -14,6 +14,9 @@ use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, Factor, Factors, Legitimacy, OperationKind};
 use events::vocabulary::{AbilitiesSeen, ChallengeOrdered, DeviceActivated, OperationOrdered};
 
+/// After a pause of the log of this length, in milliseconds, a terminal has its whole time for an answer again.
+const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
+
 impl State {
     /// Whether one of those who use the identity answers challenges.
     #[must_use]
@@ -136,6 +139,25 @@ impl Step<'_> {
             proof.told_at = now;
             self.state.timers.set(now.plus_millis(challenge.within_ms), Timer::DirectiveExpires, slot);
         }
+    }
+
+    /// A terminal whose time for an answer ended while the cluster was down has not failed. It is asked again.
+    pub(super) fn ask_again_after_outage(&mut self, slot: Slot) {
+        let before = self.state.round.last_entry();
+        if !self.state.has_level(11) || self.now.millis_since(before) < OUTAGE_MILLIS {
+            return;
+        }
+        let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
+        let Some(asked) = challenge.filter(|asked| asked.judged == Judged::NotYet) else { return };
+        let ask_again = |step: &mut Self| {
+            let Some(record) = step.state.records.get_mut(slot) else { return };
+            let proof = &mut record.incidents.contest.proof;
+            if proof.told_at.plus_millis(asked.within_ms) > before {
+                (proof.heard, proof.told_at) = (0, Timestamp::ZERO);
+            }
+        };
+        ask_again(self);
+        self.for_others(slot, ask_again);
     }
 
     /// Records what a granted activation proves for the terminal in the device's row.

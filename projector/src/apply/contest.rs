@@ -12,6 +12,7 @@
 
 use super::holder::HolderPlace;
 use super::step::Step;
+use super::together::Claimant;
 use crate::decide::POLICY;
 use crate::signal::{Detail, Signal, SignalKind};
 use crate::state::State;
@@ -63,14 +64,8 @@ impl State {
 
     /// The progress of all terminals; that in the device's row comes first.
     fn claims(&self, slot: Slot, asked: &Challenge) -> Vec<(HolderPlace, Claim)> {
-        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else {
-            return Vec::new();
-        };
-        let own = self.claim(row, &record.session, &record.incidents.contest.proof, asked);
-        let others = record.incidents.contest.holders.iter().enumerate().map(|(at, holder)| {
-            (HolderPlace::Beside(at), self.claim(&holder.row, &holder.session, &holder.proof, asked))
-        });
-        std::iter::once((HolderPlace::Device, own)).chain(others).collect()
+        let claim = |one: Claimant<'_>| (one.place, self.claim(one.row, one.session, one.proof, asked));
+        self.claimants(slot).into_iter().map(claim).collect()
     }
 
     /// Whether one terminal proved that it owns the identity, so that restrictions apply to the others.
@@ -110,7 +105,7 @@ impl State {
         incidents.bound_by.or_else(|| incidents.contest.holders.iter().find_map(|holder| holder.bound_by))
     }
 
-    fn open_clone(&self, slot: Slot) -> Option<u32> {
+    pub(crate) fn open_clone(&self, slot: Slot) -> Option<u32> {
         let subject = FlagSubject::Device(self.records.get(slot)?.birth.device);
         self.index.open_flags.get(&(FlagKind::Clone, subject)).copied()
     }

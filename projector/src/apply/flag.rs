@@ -57,8 +57,13 @@ impl Step<'_> {
             flag.count = flag.count.saturating_add(count);
             add_evidence(flag, evidence);
             let counts_now = flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
+            // What only an experimental scenario sees leads to no step for the finding of a stable one.
+            let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
             if counts_now {
                 flag.found = found;
+            }
+            if let Some(at) = open.filter(|_| is_seen) {
+                self.see_again(at, self.now);
             }
             if let Some(at) = open.filter(|_| counts_now) {
                 self.react(at);
@@ -73,6 +78,7 @@ impl Step<'_> {
             subject,
             raised: self.index,
             raised_at: self.now,
+            last_seen: self.now,
             evidence: Vec::new(),
             count,
             cleared: None,

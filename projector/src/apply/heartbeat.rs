@@ -19,7 +19,9 @@ impl Step<'_> {
         let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
-        self.on_behalf(slot, event.epoch, |step| step.judge_heartbeat(slot, event))
+        let outcome = self.on_behalf(slot, event.epoch, |step| step.judge_heartbeat(slot, event));
+        self.watch_clone(slot);
+        outcome
     }
 
     fn judge_heartbeat(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {

@@ -33,6 +33,7 @@ mod spool;
 mod steering;
 pub(crate) mod step;
 mod time;
+pub(crate) mod together;
 mod update;
 
 use crate::effects::{Applied, WantOperation};

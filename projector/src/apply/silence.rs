@@ -28,6 +28,13 @@ pub(crate) struct Round {
     listens_since: Timestamp,
 }
 
+impl Round {
+    /// The time of the entry before this one, while timers are due; afterwards that of this one.
+    pub(crate) fn last_entry(&self) -> Timestamp {
+        self.last_entry
+    }
+}
+
 impl Step<'_> {
     /// Checks as many devices as are due since the last time.
     pub(crate) fn look_for_silence(&mut self) {

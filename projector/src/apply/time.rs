@@ -55,6 +55,7 @@ impl Step<'_> {
     /// A person resets the breaker.
     pub(crate) fn breaker_reset(&mut self) -> Outcome {
         self.note(|| Noted::BreakerReset);
+        self.resume_held();
         let resumed = self.reset_parts();
         let closed = self.state.breaker.reset();
         if closed {
@@ -166,6 +167,7 @@ impl Step<'_> {
         }
         self.lift_others(slot);
         self.end_outlived(slot);
+        self.ask_again_after_outage(slot);
         self.weigh_claims(slot);
     }
 

@@ -112,7 +112,7 @@ impl State {
         let (climb, FlagSubject::Source(source)) = (self.reactions.climbs.get(key)?, &key.0) else {
             return None;
         };
-        let is_wanted = climb.phase == Phase::Wanted && self.rung_of(key)?.kind == OperationKind::BanSource;
+        let is_wanted = self.is_wanted(key, climb) && self.rung_of(key)?.kind == OperationKind::BanSource;
         if !is_wanted || self.is_let_alone(&key.0) || !climb.approved && self.ban_guard(source).is_some() {
             return None;
         }
@@ -124,7 +124,7 @@ impl State {
     pub(crate) fn wanting_ban(&self, source: &SourceId, flag: FlagId) -> Option<ClimbKey> {
         let subject = FlagSubject::Source(source.clone());
         let is_cause = |(key, climb): &(&ClimbKey, &Climb)| {
-            climb.phase == Phase::Wanted
+            self.is_wanted(key, climb)
                 && self.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::BanSource)
                 && self.flags.get(climb.flag).is_some_and(|found| found.id == flag)
         };

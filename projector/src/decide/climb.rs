@@ -42,6 +42,8 @@ pub(crate) struct Climb {
     /// The step, and its repetitions, that an earlier finding led to. Set while the terminal is asked again, before the
     /// ladder goes on from there.
     pub reached: Option<(u8, u8)>,
+    /// When a person reset the breaker that held the step; zero if none did.
+    pub resumed_at: Timestamp,
 }
 
 impl Climb {

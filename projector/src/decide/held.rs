@@ -50,7 +50,7 @@ impl State {
     }
 
     /// The positions whose steps a breaker holds. Nearly always no breaker is open, and nothing is searched.
-    fn held(&self) -> impl Iterator<Item = (&ClimbKey, &Climb)> {
+    pub(super) fn held(&self) -> impl Iterator<Item = (&ClimbKey, &Climb)> {
         let wanted = self.is_stopped().then_some(&self.index.reactions.wanted);
         let climbs =
             wanted.into_iter().flatten().filter_map(move |key| self.reactions.climbs.get_key_value(key));

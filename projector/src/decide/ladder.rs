@@ -89,6 +89,7 @@ impl Step<'_> {
             asks: None,
             approved: false,
             reached,
+            resumed_at: Timestamp::ZERO,
         };
         if policy.simulate {
             return self.pretend(policy, key, climb);
@@ -133,6 +134,9 @@ impl Step<'_> {
     /// Records what a simulated policy would do, and lets its time pass.
     fn pretend(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
         let Some(rung) = policy.ladder.get(usize::from(climb.rung)) else { return };
+        if self.state.is_outdated(&key, &climb) {
+            return self.rest(policy, key);
+        }
         let counts = self.state.reactions.simulated.entry(policy.name.clone()).or_default();
         *counts.entry(rung.kind).or_default() += 1;
         if let FlagSubject::Device(device) = &key.0
@@ -171,6 +175,7 @@ impl Step<'_> {
         for (key, climb) in self.challenged(subject) {
             let Some(policy) = self.state.policy(&key.1).cloned() else { continue };
             if !is_proven {
+                self.see_again(climb.flag, self.now);
                 self.enter(&policy, key, climb.flag, climb.next(&policy));
                 continue;
             }
@@ -329,6 +334,6 @@ impl Step<'_> {
 }
 
 /// Whether a step only notifies or asks. Then the next step follows while the finding is open.
-fn is_only_told(kind: OperationKind) -> bool {
+pub(super) fn is_only_told(kind: OperationKind) -> bool {
     matches!(kind, OperationKind::Notify | OperationKind::Challenge)
 }

@@ -11,6 +11,7 @@ pub(crate) mod climb;
 mod harmful;
 pub(crate) mod held;
 mod ladder;
+mod outdated;
 mod outlived;
 pub(crate) mod parts;
 pub(crate) mod preview;

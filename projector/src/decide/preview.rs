@@ -116,6 +116,7 @@ impl TrialCopy {
                 if let Some(found) = flag.and_then(|flag| flag.found.as_mut()) {
                     found.reports_only = false;
                 }
+                step.see_again(at, step.now);
                 step.react(at);
             }
         })
@@ -186,6 +187,7 @@ impl State {
                 Phase::Asking | Phase::Over => return None,
                 Phase::Running if policy.simulate => StepBegins::Simulated,
                 Phase::Running => StepBegins::Taken,
+                Phase::Wanted if self.is_outdated(key, climb) => return None,
                 Phase::Wanted if slot.is_some_and(|slot| self.waits_for_software(slot, kind)) => {
                     StepBegins::LeftToPeople
                 }

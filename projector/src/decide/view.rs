@@ -158,6 +158,12 @@ impl State {
 
     /// Which guard keeps a wanted step from being ordered.
     fn held_by(&self, key: &ClimbKey, climb: &Climb, rung: &Rung) -> Option<String> {
+        if self.is_outdated(key, climb) {
+            let seen = self.flags.get(climb.flag)?.last_seen;
+            return Some(format!(
+                "the finding was last seen at {seen}, which is too long ago for a new step"
+            ));
+        }
         let FlagSubject::Device(device) = &key.0 else { return self.ban_held_by(&key.0, climb) };
         let slot = self.slot_of(device)?;
         if let Err(decline) = super::may_step(self, slot, rung.kind, climb.approved) {
@@ -233,6 +239,9 @@ impl State {
                 Some(next) => format!("{} at {}, if the finding is still open", after(next), climb.until),
                 None => "nothing by itself: a person closes the finding".to_owned(),
             },
+            Phase::Wanted if self.is_outdated(key, climb) => {
+                format!("`{}` if the finding is seen again; else a person closes it", rung.kind)
+            }
             Phase::Wanted => match self.held_by(key, climb, rung) {
                 Some(_) => format!("`{}` as soon as nothing holds it", rung.kind),
                 None => "the terminal hears of it with its next heartbeat".to_owned(),

@@ -1,6 +1,6 @@
 //! What a position on a ladder wants, for how long, and what holds it back.
 
-use super::climb::{Climb, ClimbKey, Phase};
+use super::climb::{Climb, ClimbKey};
 use crate::effects::WantOperation;
 use crate::policy::{Finding, Rung, takes};
 use crate::state::State;
@@ -20,7 +20,7 @@ impl State {
         let slot = self.slot_of(device)?;
         let held =
             takes(rung.kind) && !climb.approved && (self.breaker.is_open() || self.part_is_stopped(slot));
-        if climb.phase != Phase::Wanted
+        if !self.is_wanted(key, climb)
             || held
             || self.waits_for_software(slot, rung.kind)
             || self.is_let_alone(&key.0)
@@ -114,7 +114,7 @@ impl State {
         let subject = FlagSubject::Device(*device);
         let wants = |(key, climb): &(&ClimbKey, &Climb)| {
             let rung = self.policy(&key.1).and_then(|policy| policy.ladder.get(usize::from(climb.rung)));
-            climb.phase == Phase::Wanted
+            self.is_wanted(key, climb)
                 && rung.is_some_and(|rung| rung.kind == kind)
                 && self.flags.get(climb.flag).is_some_and(|found| found.id == flag)
         };

@@ -25,6 +25,7 @@ mod licenses;
 mod naming;
 mod nonsense;
 mod operations;
+mod outdated;
 mod person_orders;
 mod policies;
 mod previews;
