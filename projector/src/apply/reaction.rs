@@ -2,9 +2,9 @@
 
 use super::step::{RENEWALS_PER_LEASE, Step};
 use crate::changes::Change;
-use crate::decide::climb::{Climb, ClimbKey, Phase};
+use crate::decide::climb::ClimbKey;
 use crate::outcome::{Decline, Outcome};
-use crate::policy::{self, Policy, Rung};
+use crate::policy;
 use crate::projector::Projector;
 use crate::scenario::adopted::Adopted;
 use crate::state::State;
@@ -17,21 +17,11 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{OperationOrdered, PoliciesAdopted};
-use std::sync::Arc;
 
 /// The interval of a throttled device is multiplied by this, unless its policy names an interval.
 const THROTTLE_FACTOR: u32 = 10;
 
 impl State {
-    /// Whether another policy answers this open finding now. A running restriction ends as planned all the same.
-    fn is_answered_by_another(&self, key: &ClimbKey, climb: &Climb) -> bool {
-        let took = climb.phase == Phase::Running && self.rung_of(key).is_some_and(Rung::takes);
-        let flag = self.flags.get(climb.flag).filter(|flag| flag.cleared.is_none() && !took);
-        let (Some(flag), Some(policies)) = (flag, &self.index.reactions.policies) else { return false };
-        let finding = self.finding(flag);
-        !policy::answering(policies, &finding).any(|policy| policy.name == key.1)
-    }
-
     /// How long the terminal in a device's row waits between heartbeats.
     #[must_use]
     pub(crate) fn interval_of(&self, slot: Slot) -> u32 {
@@ -77,23 +67,6 @@ impl Projector {
     }
 }
 
-/// Whether a position means the same on the ladder that replaces its own. What a simulated policy would have done was not
-/// done, who was told of a finding was not restricted, and a step that was not taken yet may need other approvals now.
-fn goes_on(climb: &Climb, old: &Policy, new: &Policy) -> bool {
-    let is_alike = |(old, new): (&Rung, &Rung)| old.kind == new.kind || old.takes() && new.takes();
-    let is_same = |rung: u8| {
-        let rung = usize::from(rung);
-        old.ladder.get(rung).zip(new.ladder.get(rung)).is_some_and(is_alike)
-    };
-    let goes_on = match climb.phase {
-        Phase::Wanted | Phase::Asking => old.ladder == new.ladder,
-        Phase::Running | Phase::Over => {
-            is_same(climb.rung) && climb.reached.is_none_or(|(rung, _)| is_same(rung))
-        }
-    };
-    old.simulate == new.simulate && goes_on
-}
-
 impl Step<'_> {
     /// They replace the former ones. Running restrictions of removed ladders end as planned.
     pub(crate) fn policies_adopted(&mut self, event: PoliciesAdopted) -> Outcome {
@@ -116,33 +89,6 @@ impl Step<'_> {
         self.changed(Change::PoliciesAdopted { policies: count, by, reason });
         self.replace_policies(policies);
         Outcome::Accepted
-    }
-
-    /// Puts policies in force: positions on removed ladders are dropped, and open findings without a reaction begin their
-    /// ladders.
-    pub(crate) fn replace_policies(&mut self, policies: Vec<Policy>) {
-        let before = self.state.index.reactions.policies.replace(Arc::new(policies));
-        let old =
-            |name: &str| before.iter().flat_map(|before| before.iter()).find(|policy| policy.name == name);
-        let is_gone = |(key, climb): (&ClimbKey, &Climb)| {
-            let policies = old(&key.1).zip(self.state.policy(&key.1));
-            let goes_on = policies.is_some_and(|(old, new)| goes_on(climb, old, new));
-            (!goes_on || self.state.is_answered_by_another(key, climb)).then(|| key.clone())
-        };
-        let gone: Vec<_> = self.state.reactions.climbs.iter().filter_map(is_gone).collect();
-        gone.into_iter().for_each(|key| self.state.set_climb(key, None));
-        // What another policy of the same name would have done says nothing of this one.
-        let is_new = |name: &&String| old(name.as_str()) != self.state.policy(name.as_str());
-        let new: Vec<_> = self.state.reactions.simulated.keys().filter(is_new).cloned().collect();
-        new.iter().for_each(|name| drop(self.state.reactions.simulated.remove(name)));
-
-        let mut open: Vec<u32> = self.state.index.open_flags.values().copied().collect();
-        open.sort_unstable();
-        for at in open {
-            if !self.state.is_on_ladder(at) && !self.state.is_answered(at) {
-                self.react(at);
-            }
-        }
     }
 
     /// Records a carried-out order: one of automation in a case, one of a person as the decision of open cases.

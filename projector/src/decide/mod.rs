@@ -15,6 +15,7 @@ mod outdated;
 mod outlived;
 pub(crate) mod parts;
 pub(crate) mod preview;
+mod replaced;
 mod update;
 pub(crate) mod view;
 mod wants;

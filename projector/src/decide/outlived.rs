@@ -1,4 +1,4 @@
-//! Steps that outlive their ladder. When a policy is renamed, changed or removed, its positions are dropped, but a
+//! Steps that outlive their ladder. When a policy is changed or removed, its positions may be dropped, but a
 //! running step ends as planned. Then its finding is closed, as its ladder would have done: one finding never leads to
 //! the same step twice.
 //!

@@ -123,7 +123,17 @@ impl TrialCopy {
     }
 
     fn after(mut self, adopt: impl FnOnce(&mut Step<'_>)) -> AdoptionPreview {
-        let before = self.state.reactions.climbs.clone();
+        // A position that only moves to another name or place begins no step.
+        let course = |key: &ClimbKey, climb: &Climb, state: &State| {
+            let step = state
+                .policy(&key.1)
+                .zip(state.rung_of(key))
+                .map(|(policy, rung)| (policy.simulate, rung.kind));
+            (climb.flag, step, climb.phase as u8, climb.until, climb.asks.is_some())
+        };
+        let climbs = self.state.reactions.climbs.iter();
+        let before: BTreeSet<_> = climbs.map(|(key, climb)| course(key, climb, &self.state)).collect();
+        let unchanged = self.state.reactions.climbs.clone();
         let (index, now) = (self.state.applied, self.state.stamp);
         adopt(&mut Step::begin(&mut self.state, index, now));
         let state = &self.state;
@@ -133,9 +143,10 @@ impl TrialCopy {
             ..AdoptionPreview::default()
         };
         let (mut begins, mut loses) = (BTreeMap::<_, BTreeSet<&FlagSubject>>::new(), BTreeSet::new());
-        for (key, climb) in
-            state.reactions.climbs.iter().filter(|(key, climb)| before.get(key) != Some(climb))
-        {
+        let is_new = |(key, climb): &(&ClimbKey, &Climb)| {
+            unchanged.get(*key) != Some(*climb) && !before.contains(&course(key, climb, state))
+        };
+        for (key, climb) in state.reactions.climbs.iter().filter(is_new) {
             for (kind, how) in state.beginning(key, climb) {
                 begins.entry((&key.1, kind, how)).or_default().insert(&key.0);
                 if how == StepBegins::Taken && takes(kind) {

@@ -97,7 +97,7 @@ impl State {
 }
 
 impl Step<'_> {
-    /// Unchanged scenarios keep their buckets; all others begin with empty ones.
+    /// Scenarios that count as before keep their buckets; all others begin with empty ones.
     pub(crate) fn scenarios_adopted(&mut self, event: &ScenariosAdopted) -> Outcome {
         if event.text.len() > limits::TEXT_BYTES_MAX {
             return Outcome::Declined(Decline::Malformed);
@@ -122,9 +122,18 @@ impl Step<'_> {
         if before == Some(&text) {
             return Outcome::Duplicate;
         }
-        let known = self.state.index.scenarios.take();
-        let same = |name: &String| known.as_ref().is_some_and(|known| known.get(name) == set.get(name));
-        self.state.detection.counts.retain(|name, _| set.get(name).is_some() && same(name));
+        let known = self.state.index.scenarios.take().unwrap_or_default();
+        for (name, groups) in std::mem::take(&mut self.state.detection.counts) {
+            let Some(old) = known.get(&name) else { continue };
+            let renamed = || set.iter().find(|new| known.get(&new.name).is_none() && new.counts_as(old));
+            let new = match self.state.has_level(11) {
+                true => set.get(&name).or_else(renamed).filter(|new| new.counts_as(old)),
+                false => set.get(&name).filter(|new| *new == old),
+            };
+            if let Some(new) = new {
+                self.state.detection.counts.insert(new.name.clone(), groups);
+            }
+        }
         // From now on counting detectors are scenarios.
         self.state.buckets.empty_all();
         self.state.detection.adopted = Some(Adopted {

@@ -49,6 +49,19 @@ impl Alteration {
 }
 
 impl Scenario {
+    /// Whether its buckets hold the same as those of `other` after the same signals. `capacity` only says when one is full.
+    pub(super) fn counts_as(&self, other: &Scenario) -> bool {
+        (self.on, &self.conditions, &self.except, self.group_by, self.distinct, self.leak_every_millis)
+            == (
+                other.on,
+                &other.conditions,
+                &other.except,
+                other.group_by,
+                other.distinct,
+                other.leak_every_millis,
+            )
+    }
+
     /// Whether each finding of it would have been one of `other`, too: it counts the same signals or fewer of them, in a
     /// bucket that is as large or larger and leaks as fast or faster.
     fn finds_no_more_than(&self, other: &Scenario) -> bool {

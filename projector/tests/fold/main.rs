@@ -35,6 +35,7 @@ mod recall;
 mod renamed_policies;
 mod repeated_clones;
 mod restore;
+mod reworded;
 mod rivals;
 mod rule_files;
 mod scenarios;
