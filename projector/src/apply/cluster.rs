@@ -42,6 +42,7 @@ impl Step<'_> {
         }
         self.state.raised_level = event.level;
         self.note(|| Noted::LevelRaised(event.level));
+        self.review_rollouts();
         Outcome::Accepted
     }
 

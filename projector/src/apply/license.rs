@@ -108,6 +108,7 @@ impl Step<'_> {
         if self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Legitimate) {
             self.set_legitimacy(slot, Legitimacy::Provisioned);
         }
+        self.leave_rollout(slot);
     }
 
     fn give_license(&mut self, slot: Slot, at: u32, id: LicenseId, from: events::ids::DeviceId) {

@@ -202,6 +202,9 @@ impl Step<'_> {
         }
         self.bind_one(slot, at, to);
         self.for_others(slot, |step| step.bind_one(slot, at, to));
+        if to == Legitimacy::Revoked {
+            self.leave_rollout(slot);
+        }
     }
 
     pub(super) fn bind_one(&mut self, slot: Slot, at: u32, to: Legitimacy) {

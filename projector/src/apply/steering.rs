@@ -125,6 +125,7 @@ impl Step<'_> {
             let without = rollout.without.clone();
             self.state.index.active_rollouts.insert(at, crate::state::update::Active { offer, without });
         }
+        self.review_rollouts();
         self.fill_phase(at);
         self.tell_rollout(at);
         Outcome::Accepted

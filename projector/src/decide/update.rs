@@ -6,7 +6,8 @@ use crate::apply::step::Step;
 use crate::changes::Change;
 use crate::effects::Notice;
 use crate::state::State;
-use crate::state::update::RolloutEnd;
+use crate::state::row::Row;
+use crate::state::update::{RolloutEnd, Trial};
 use crate::view::RolloutEnding;
 use events::ids::{LotId, Slot};
 use events::time::Timestamp;
@@ -37,15 +38,22 @@ impl State {
         let (Some(row), Some(active)) = (self.rows.get(slot), self.index.active_rollouts.get(&at)) else {
             return false;
         };
-        let in_service = match row.legitimacy {
-            Legitimacy::Retired => false,
-            Legitimacy::Provisioned
-            | Legitimacy::Legitimate
-            | Legitimacy::Suspect
-            | Legitimacy::Restricted
-            | Legitimacy::Revoked => true,
+        !self.is_written_off(row) && row.firmware < active.offer.firmware
+    }
+
+    /// Whether rollouts leave this device out.
+    fn is_written_off(&self, row: &Row) -> bool {
+        row.legitimacy == Legitimacy::Retired || row.legitimacy == Legitimacy::Revoked && self.has_level(11)
+    }
+
+    /// Whether a phase waits for this device to speak. One whose license went to another device may never speak again.
+    fn is_expected(&self, slot: Slot) -> bool {
+        let is_replaced = |row: &Row| {
+            self.has_level(11)
+                && row.epoch != 0
+                && self.records.get(slot).is_some_and(|record| record.license.is_none())
         };
-        in_service && row.firmware < active.offer.firmware
+        self.rows.get(slot).is_some_and(|row| !self.is_written_off(row) && !is_replaced(row))
     }
 
     /// Whether this device may get the offer at this time.
@@ -61,7 +69,10 @@ impl State {
         let of_scope = |(slot, record): (Slot, &crate::state::device::Record)| {
             (self.active_rollout_of(&record.birth.lot) == Some(at)).then_some(slot)
         };
-        self.records.numbered().filter_map(of_scope).any(|slot| self.is_due(slot, at))
+        self.records
+            .numbered()
+            .filter_map(of_scope)
+            .any(|slot| self.is_due(slot, at) && self.is_expected(slot))
     }
 }
 
@@ -82,6 +93,49 @@ impl Step<'_> {
         for at in active {
             self.pass_phase(at);
         }
+    }
+
+    /// A device was written off or replaced. Its rollout no longer waits for it.
+    pub(crate) fn leave_rollout(&mut self, slot: Slot) {
+        let lot =
+            self.state.records.get(slot).map(|record| record.birth.lot).filter(|_| self.state.has_level(11));
+        if let Some(at) = lot.and_then(|lot| self.state.active_rollout_of(&lot)) {
+            self.leave_out(at, [slot]);
+        }
+    }
+
+    /// As [`Step::leave_rollout`], for all devices that left while a rollout was aborted, or before level 11.
+    pub(crate) fn review_rollouts(&mut self) {
+        let active = self.state.index.active_rollouts.keys().filter(|_| self.state.has_level(11));
+        for at in active.copied().collect::<Vec<_>>() {
+            let has_left = |slot: &Slot| {
+                let lot = self.state.records.get(*slot).map(|record| record.birth.lot);
+                !self.state.is_expected(*slot)
+                    && lot.and_then(|lot| self.state.active_rollout_of(&lot)) == Some(at)
+            };
+            let left: Vec<Slot> = (0..self.state.rows.len() as Slot).filter(has_left).collect();
+            self.leave_out(at, left);
+        }
+    }
+
+    /// Takes devices out of the counts of a rollout, unless they installed it, and judges its phase again.
+    fn leave_out(&mut self, at: u32, slots: impl IntoIterator<Item = Slot>) {
+        let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
+        for slot in slots {
+            let tried = self.state.records.get(slot).and_then(|record| record.incidents.tried);
+            let Some(tried) = tried.filter(|tried| tried.rollout == at && tried.result != Trial::Installed)
+            else {
+                continue;
+            };
+            rollout.offered = rollout.offered.saturating_sub(1);
+            rollout.recount(tried.result, Trial::Open);
+            if let Some(record) = self.state.records.get_mut(slot) {
+                record.incidents.tried = None;
+            }
+        }
+        rollout.awaits_results = false;
+        self.fill_phase(at);
+        self.pass_phase(at);
     }
 
     fn pass_phase(&mut self, at: u32) {
@@ -129,8 +183,7 @@ impl Step<'_> {
                 .lots
                 .get(&record.birth.lot)
                 .is_some_and(|lot| active.covers(&record.birth.lot, &lot.sku));
-            let serves = self.state.rows.get(slot).is_some_and(|row| row.legitimacy != Legitimacy::Retired);
-            if !is_for || !serves {
+            if !is_for || !self.state.is_expected(slot) {
                 continue;
             }
             let part = cohort(&active.offer.rollout, record.birth.device.as_bytes());

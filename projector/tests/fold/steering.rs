@@ -13,8 +13,8 @@ use events::vocabulary::rollout::{FirstPhase, RolloutPlan, UpdateWindow};
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use events::vocabulary::{
-    DeviceGroupChanged, DeviceProvisioned, UpdateAborted, UpdatePaused, UpdatePlanned, UpdatePushed,
-    UpdateReported, UpdateRetried,
+    DeviceGroupChanged, DeviceProvisioned, LevelRaised, LicenseTransferred, UpdateAborted, UpdatePaused,
+    UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried,
 };
 use projector::view::{DownloadFault, RolloutDeviceState, RolloutEnding, RolloutStanding};
 use projector::{Decline, Effect, Notice, Outcome};
@@ -92,6 +92,71 @@ fn first(devices: &[DeviceId], seconds: u32) -> RolloutPlan {
     let mut devices = devices.to_vec();
     devices.sort_unstable();
     RolloutPlan { first: Some(FirstPhase { devices, group: None, seconds }), ..RolloutPlan::default() }
+}
+
+/// Two chosen terminals get the offer. One installs it, and the other one is never heard again.
+fn one_of_two_is_silent(level: u16) -> (World, Terminal) {
+    let mut world = World::of_level(level);
+    let (mut well, mut broken) = (Terminal::alive(&mut world, 1), Terminal::alive(&mut world, 2));
+    world.accept(planned(&world, 1, 2, &[(1000, 0)], first(&[well.id, broken.id], 600)));
+    assert_eq!(told(&mut world, &mut well, 0), told(&mut world, &mut broken, 0));
+    boots(&mut world, &mut well, 2);
+    world.wait(HOUR);
+    assert_eq!(progress(&world), (0, 2, true));
+    (world, broken)
+}
+
+/// The phase, the devices that count, and whether it awaits results.
+fn progress(world: &World) -> (u8, u32, bool) {
+    let view = view(world, 1);
+    (view.phase, view.offered, view.awaits_results)
+}
+
+#[test]
+fn a_terminal_that_is_revoked_during_a_rollout_no_longer_counts() {
+    let (mut world, mut broken) = one_of_two_is_silent(11);
+    world.by_hand(OperationKind::Revoke, broken.id, "scrapped");
+    assert_eq!(progress(&world), (1, 1, false));
+    for _ in 0..8 {
+        let _ = beat(&mut world, &mut broken, 0);
+    }
+    assert_eq!(progress(&world), (1, 1, false), "also if it speaks again");
+    let devices = world.fold.rollout_devices(&rollout(1), (0, 10), 10, |_| true).unwrap().0;
+    assert!(devices.iter().all(|device| device.device != broken.id));
+}
+
+#[test]
+fn a_rollout_does_not_wait_for_a_terminal_whose_license_went_to_its_replacement() {
+    let (mut world, broken) = one_of_two_is_silent(11);
+    let (from, to) = (broken.id, Terminal::burned(&mut world, 3).id);
+    let license = world.fold.device(broken.slot).unwrap().license().unwrap();
+    world.accept(LicenseTransferred { license, from, to, by: "kim".into(), reason: "broken".into() });
+    assert_eq!(progress(&world), (1, 1, false));
+}
+
+#[test]
+fn a_terminal_that_was_revoked_before_level_11_counts_until_that_level() {
+    let (mut world, broken) = one_of_two_is_silent(10);
+    world.by_hand(OperationKind::Revoke, broken.id, "scrapped");
+    world.wait(HOUR);
+    assert_eq!(progress(&world), (0, 2, true));
+    world.accept(LevelRaised { level: 11 });
+    assert_eq!(progress(&world), (1, 1, false));
+}
+
+#[test]
+fn a_phase_whose_only_terminal_is_scrapped_takes_another_one_and_is_not_passed_over() {
+    let mut world = World::new();
+    let mut terminals: Vec<_> = (1..=3).map(|unit| Terminal::alive(&mut world, unit)).collect();
+    terminals.sort_by_key(|terminal| cohort(&rollout(1), terminal.id.as_bytes()));
+    world.accept(planned(&world, 1, 2, &[(1, 600), (1000, 0)], RolloutPlan::default()));
+    assert_eq!(told(&mut world, &mut terminals[0], 0), Some(rollout(1)));
+    world.wait(HOUR);
+    world.by_hand(OperationKind::Revoke, terminals[0].id, "scrapped");
+    assert_eq!(progress(&world), (1, 0, true));
+    assert_eq!(told(&mut world, &mut terminals[1], 0), Some(rollout(1)));
+    boots(&mut world, &mut terminals[1], 2);
+    assert_eq!(progress(&world), (2, 1, false));
 }
 
 #[test]
