@@ -127,13 +127,13 @@ impl Step<'_> {
     ) -> Outcome {
         let demanded = self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
-        let redeemed = event.code.and_then(|code| self.redeem(slot, &code));
+        let source = self.source(&event.source);
+        let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));
         let happening = match redeemed {
             Some(license) => Happening::Activated { epoch: event.epoch, license },
             None => Happening::Rekeyed { epoch: event.epoch },
         };
         let lease = self.lease(slot).map_or(0, |lease| lease.lease);
-        let source = self.source(&event.source);
         let (firmware, boot_count) = (Some(event.firmware), Some(event.boot_count));
         let kind = if event.code.is_some() { SignalKind::Activated } else { SignalKind::Rekeyed };
         let record = self.state.records.get(slot);
@@ -180,7 +180,7 @@ impl Step<'_> {
     }
 
     /// Turns an unused code into the device's license; none if nothing had to be redeemed.
-    fn redeem(&mut self, slot: Slot, digest: &CodeDigest) -> Option<LicenseId> {
+    fn redeem(&mut self, slot: Slot, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
         let at = self.state.code_at(digest)?;
         let code = self.state.codes.get(at).filter(|code| code.fate == Fate::Unused)?;
         let batch = self.state.code_batches.get_mut(code.batch)?;
@@ -198,6 +198,7 @@ impl Step<'_> {
             created_at: self.now,
             expires,
             leases: 0,
+            source,
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         self.state.timers.set(expires, Timer::LicenseExpires, slot);

@@ -4,7 +4,7 @@
 //!   ordered ─▶ asked with each verdict ─▶ an activation proves factors ─┐
 //!                     └─ told, and time is over: it could not ──────────┴─▶ one alone could   it keeps the license
 //!                                                                          none, or several  the ladder goes on
-//!                                                                          some cannot answer  people decide
+//!                                                                          some cannot answer  the code or people decide
 //!   the license's own code ─▶ whoever brings it has the device, and only this code opens a root from then on
 //! ```
 //!
@@ -23,7 +23,7 @@ use crate::view::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
-use events::vocabulary::shared::{Factors, FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Factor, Factors, FlagKind, Legitimacy, OperationKind};
 
 /// A terminal's progress with a challenge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +78,12 @@ impl State {
             Some(Judged::ForPeople) => contest.proof.is_complete(),
             Some(Judged::NotYet | Judged::Undecided) | None => false,
         }
+    }
+
+    /// Whether the challenge could not decide, since the software of some terminals answers none.
+    pub(crate) fn is_left_to_people(&self, slot: Slot) -> bool {
+        let challenge = self.records.get(slot).and_then(|record| record.incidents.contest.challenge);
+        challenge.is_some_and(|challenge| challenge.judged == Judged::ForPeople)
     }
 
     /// Whether an order hits only the other terminals with this identity, since the one in the row proved that it is the
@@ -150,6 +156,10 @@ impl Step<'_> {
             (0, 0, _) => {}
             (1, 0, 0) if may_show_up => {}
             (1, _, 0) => {
+                self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
+            }
+            // Old software can bring the code, too.
+            (1, _, _) if asked.factors.has(Factor::Code) && self.state.has_level(11) => {
                 self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
             }
             (0, _, 0) => self.leave_undecided(slot),
@@ -254,6 +264,31 @@ impl Step<'_> {
         self.relieve_owner(slot);
     }
 
+    /// No code decided who owns the identity. The next steps spare the likely owner, or else hit all; whoever they hit gets
+    /// the device back with the code.
+    pub(crate) fn spare_likely_owner(&mut self, slot: Slot) {
+        let owner = self.state.likely_owner(slot).filter(|_| self.state.claimants(slot).len() > 1);
+        self.end_challenge(slot, Settlement::Expired);
+        let Some(owner) = owner else { return self.judge(slot, Judged::Undecided) };
+        if let HolderPlace::Beside(at) = owner {
+            self.give_place_to(slot, at);
+        }
+        let (factors, judged) = (Factors::CODE, Judged::ForOne);
+        let challenge = Challenge {
+            order: u32::MAX,
+            factors,
+            asked_at: self.now,
+            since: self.index,
+            within_ms: 0,
+            judged,
+        };
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.incidents.contest.challenge = Some(challenge);
+        }
+        self.for_others(slot, |step| step.require_proof(slot, factors));
+        self.spare(slot);
+    }
+
     /// A person reinstated all of them.
     pub(super) fn forgive_others(&mut self, slot: Slot) {
         self.judge(slot, Judged::Undecided);
@@ -314,7 +349,7 @@ impl Step<'_> {
     }
 
     /// Closes the finding, since the owner is known.
-    fn close_clone(&mut self, slot: Slot, why: &str) {
+    pub(crate) fn close_clone(&mut self, slot: Slot, why: &str) {
         let Some(at) = self.state.open_clone(slot) else { return };
         let Some((flag, subject)) = self.state.flags.get(at).map(|flag| (flag.id, flag.subject.clone()))
         else {

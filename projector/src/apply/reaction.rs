@@ -99,6 +99,7 @@ impl Step<'_> {
                 if matches!(event.kind, OperationKind::Restrict | OperationKind::Revoke) {
                     let subject = FlagSubject::Device(event.device);
                     self.uphold_cases(&subject, name, reason);
+                    self.end_undecided(&subject);
                     self.take_over(&subject, event.expires);
                 }
                 None

@@ -70,5 +70,6 @@ impl Step<'_> {
             false => self.state.heard_together(slot),
         };
         self.see_again(flag, seen.unwrap_or_default());
+        self.review_challenge(slot, flag);
     }
 }

@@ -91,8 +91,12 @@ impl Step<'_> {
         until: Timestamp,
     ) {
         let known = self.state.index.reactions.cases.get(&flag).copied();
-        if let Some(case) = known.and_then(|at| self.state.cases.get_mut(at)) {
+        if let Some((at, case)) = known.and_then(|at| Some((at, self.state.cases.get_mut(at)?))) {
+            let had_ended = !case.is_open();
             (case.step, case.until, case.ended_at) = (Some(step), until, Timestamp::ZERO);
+            if had_ended && self.state.has_level(11) {
+                self.tell_opened(at);
+            }
             return;
         }
         self.add_case(flag, policy, Some(step), until, None);
@@ -106,12 +110,20 @@ impl Step<'_> {
         until: Timestamp,
         ask: Option<Ask>,
     ) {
-        let Some(found) = self.state.flags.get(flag) else { return };
-        let (id, kind, subject) = (found.id, found.kind, found.subject.clone());
+        if self.state.flags.get(flag).is_none() {
+            return;
+        }
         let (opened, opened_at, ended_at) = (self.index, self.now, Timestamp::ZERO);
         let case = Case { flag, policy, step, opened, opened_at, until, ended_at, ask, decided: None };
         let at = self.state.cases.push(case);
         self.state.index.reactions.cases.insert(flag, at);
+        self.tell_opened(at);
+    }
+
+    fn tell_opened(&mut self, at: u32) {
+        let Some(&Case { flag, step, until, .. }) = self.state.cases.get(at) else { return };
+        let Some(found) = self.state.flags.get(flag) else { return };
+        let (id, kind, subject) = (found.id, found.kind, found.subject.clone());
         self.changed(Change::CaseOpened { case: CaseNumber::of(at), subject, flag: id, kind, step, until });
     }
 

@@ -22,9 +22,9 @@ pub(super) const fn effect(step: OperationKind) -> &'static str {
     }
 }
 
-/// The same of a restriction that spares the terminal which proved that it is the owner's.
+/// The same of a restriction that spares the owner's terminal.
 pub(super) const OWNER_SPARED: &str =
-    "the terminal that proved itself works, and only the other one with its identity is restricted";
+    "the terminal that counts as the owner's works, and only the other one with its identity is restricted";
 
 /// How the owner of an identity that several terminals use gets the rights back, and the others do not.
 const BY_CODE: &str = "the customer types the activation code at the terminal: it works again at once, and the other one \

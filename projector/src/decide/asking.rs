@@ -7,7 +7,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
 /// How long people are asked, unless the step says otherwise.
-const ASK_MILLIS: u64 = 7 * 86_400_000;
+pub(super) const ASK_MILLIS: u64 = 7 * 86_400_000;
 
 impl Step<'_> {
     /// Asks people. Meanwhile the last restriction before this step is extended as far as allowed.
@@ -47,6 +47,7 @@ impl Step<'_> {
             self.state.climbs_of(&subject).find(of_flag).map(|(key, climb)| (key.clone(), climb.clone()));
         let Some((key, climb)) = found else { return };
         let Some(rung) = climb.asks else { return };
+        let (climb, repeats) = self.decide_by_approval(&key, climb);
         let policy = self.state.policy(&key.1).cloned();
         let asked = policy.as_ref().and_then(|policy| policy.ladder.get(usize::from(rung)));
         if let (Some(policy), false) = (&policy, asked.is_some_and(|rung| self.state.fits(&key.0, rung))) {
@@ -55,7 +56,7 @@ impl Step<'_> {
         }
         let climb = Climb {
             rung,
-            repeats: 0,
+            repeats,
             phase: Phase::Wanted,
             until: Timestamp::ZERO,
             asks: None,
@@ -69,6 +70,7 @@ impl Step<'_> {
     /// People refused the step: running restrictions end as planned, and this finding leads to nothing more.
     pub(crate) fn refuse_step(&mut self, flag: u32) {
         let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        self.end_undecided(&subject);
         let asking = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
         let found =
             self.state.climbs_of(&subject).find(asking).map(|(key, climb)| (key.clone(), climb.clone()));

@@ -100,10 +100,11 @@ impl Step<'_> {
         match (&key.0, rung.kind) {
             (FlagSubject::Device(device), kind) => {
                 let slot = self.state.slot_of(device);
+                self.state.set_climb(key.clone(), Some(climb));
                 if slot.is_some_and(|slot| self.state.waits_for_software(slot, kind)) {
                     self.point_at(policy, flag);
+                    self.ask_in_place_of_challenge(&key);
                 }
-                self.state.set_climb(key.clone(), Some(climb));
                 self.want(&key);
             }
             (FlagSubject::Source(_), OperationKind::BanSource) => {
@@ -159,6 +160,7 @@ impl Step<'_> {
             return;
         };
         let until = match rung.kind {
+            _ if self.state.undecided_until(&key, &climb).is_some() => climb.until,
             OperationKind::Revoke => Timestamp::ZERO,
             OperationKind::Notify => self.now.plus_millis(rung.lasts_ms),
             // The terminal's answer ends it. A back-test gets no answers, so there it ends by time.
@@ -174,6 +176,9 @@ impl Step<'_> {
         self.note_challenge(subject, is_proven);
         for (key, climb) in self.challenged(subject) {
             let Some(policy) = self.state.policy(&key.1).cloned() else { continue };
+            if self.state.undecided_until(&key, &climb).is_some() {
+                self.end_ask(climb.flag);
+            }
             if !is_proven {
                 self.see_again(climb.flag, self.now);
                 self.enter(&policy, key, climb.flag, climb.next(&policy));
@@ -189,18 +194,21 @@ impl Step<'_> {
         }
     }
 
-    /// Some terminals cannot answer challenges: the ladder stops, and people are notified.
+    /// Some terminals cannot answer challenges: people are notified, and asked if it is a clone.
     pub(crate) fn leave_challenge_to_people(&mut self, subject: &FlagSubject) {
         for (key, climb) in self.challenged(subject) {
             if let Some(policy) = self.state.policy(&key.1).cloned() {
                 self.point_at(&policy, climb.flag);
             }
+            self.ask_in_place_of_challenge(&key);
         }
     }
 
     fn challenged(&self, subject: &FlagSubject) -> Vec<(ClimbKey, Climb)> {
         let mut climbs = self.on_step(subject, OperationKind::Challenge);
-        climbs.retain(|(_, climb)| climb.phase == Phase::Running);
+        climbs.retain(|(key, climb)| {
+            climb.phase == Phase::Running || self.state.undecided_until(key, climb).is_some()
+        });
         climbs
     }
 
@@ -257,6 +265,7 @@ impl Step<'_> {
         let rung = policy.ladder.get(usize::from(climb.rung));
         let is_open = self.state.flags.get(climb.flag).is_some_and(|flag| flag.cleared.is_none());
         match climb.phase {
+            _ if self.state.undecided_until(&key, &climb).is_some() => self.close_undecided(key),
             Phase::Over => self.come_down(&policy, key, climb),
             Phase::Wanted => self.state.set_climb(key, Some(Climb { until: Timestamp::ZERO, ..climb })),
             Phase::Asking => {

@@ -16,6 +16,7 @@ mod outlived;
 pub(crate) mod parts;
 pub(crate) mod preview;
 mod replaced;
+mod undecided;
 mod update;
 pub(crate) mod view;
 mod wants;

@@ -143,6 +143,10 @@ impl State {
             repeats => format!(", for the {}. time", repeats + 1),
         };
         match climb.phase {
+            _ if self.undecided_until(key, climb).is_some() => {
+                "the software of a terminal answers no challenges, so the activation code or people decide"
+                    .to_owned()
+            }
             Phase::Running if policy.simulate => {
                 format!("would be under `{kind}`{time}: this policy is simulated")
             }
@@ -225,7 +229,15 @@ impl State {
             Phase::Asking => format!("nothing, if nobody allows it until {}", climb.until),
             _ if asks.is_some() => {
                 let kind = asks.map_or(rung.kind, |rung| rung.kind);
-                format!("`{kind}` as soon as people allow it (`muster operation approve`)")
+                let by_itself = self.undecided_until(key, climb).map(|from| {
+                    format!(
+                        "; if nobody decides, the policy goes on from {from}, while two terminals still speak"
+                    )
+                });
+                format!(
+                    "`{kind}` as soon as people allow it (`muster operation approve`){}",
+                    by_itself.unwrap_or_default()
+                )
             }
             Phase::Running if rung.kind == OperationKind::Challenge => match next {
                 Some(next) => format!("{}, unless it alone proves what it is asked for", after(next)),

@@ -51,8 +51,8 @@ impl State {
         Finding { kind: flag.kind, lot, scenario, reports_only: flag.reports_only() }
     }
 
-    /// A terminal whose agent cannot answer challenges is not punished for that. It stays suspect until its software
-    /// is updated, or people decide.
+    /// A terminal whose agent cannot answer challenges is not punished for that. The challenge waits until its software
+    /// is updated; `undecided` says what happens to a clone meanwhile.
     pub(super) fn waits_for_software(&self, slot: u32, kind: OperationKind) -> bool {
         kind == OperationKind::Challenge && !self.can_answer_challenge(slot)
     }

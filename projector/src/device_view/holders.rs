@@ -1,9 +1,8 @@
 //! The terminals that use one identity, as far as they can be distinguished.
 
 use super::DeviceView;
-use crate::state::holder::Proof;
-use crate::state::row::Row;
-use crate::state::session::{Link, Session, Standing};
+use crate::apply::together::Claimant;
+use crate::state::session::{Link, Standing};
 use crate::view::HolderView;
 use events::ids::{Epoch, SourceId};
 use events::time::Timestamp;
@@ -43,10 +42,8 @@ impl DeviceView<'_> {
 
     /// The terminals that are distinguished already; the one in the device's row comes first.
     fn contenders(&self) -> Vec<HolderView> {
-        let contest = &self.record.incidents.contest;
-        let own = (self.row, &self.record.session, &contest.proof);
-        let others = contest.holders.iter().map(|holder| (&holder.row, &holder.session, &holder.proof));
-        let view = |(row, session, proof): (&Row, &Session, &Proof)| {
+        let view = |Claimant { row, session, proof, .. }: Claimant<'_>| {
+            let proof = self.state.with_code(self.slot, proof);
             let link = session.current.as_ref().or(session.pending.first())?;
             let sessions = session.superseded.iter().map(|old| old.link.granted_at).chain([link.granted_at]);
             Some(HolderView {
@@ -59,7 +56,7 @@ impl DeviceView<'_> {
                 ..self.holder(link, sessions.collect())
             })
         };
-        std::iter::once(own).chain(others).filter_map(view).collect()
+        self.state.claimants(self.slot).into_iter().filter_map(view).collect()
     }
 
     fn holder(&self, link: &Link, sessions: Vec<Timestamp>) -> HolderView {

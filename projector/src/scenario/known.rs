@@ -12,7 +12,7 @@ use crate::state::device::{Birth, Record};
 use crate::state::index::Index;
 use crate::state::license::{Code, Fate, License};
 use crate::state::places::Places;
-use crate::state::row::{Row, marks};
+use crate::state::row::{NO_SOURCE, Row, marks};
 use crate::state::source::Source;
 use crate::view::{CodeBatchView, FlagSubject, LicenseState};
 use events::ids::{
@@ -285,6 +285,7 @@ impl Step<'_> {
             created_at: self.now,
             expires: Timestamp::ZERO,
             leases: 0,
+            source: NO_SOURCE,
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {

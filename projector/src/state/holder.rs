@@ -90,11 +90,11 @@ pub(crate) struct Challenge {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Judged {
     NotYet,
-    /// The terminal in the row proved what no other did, so it owns the identity.
+    /// The terminal in the row owns the identity: it proved what no other did, or is the likely owner.
     ForOne,
     /// None proved it, or several did.
     Undecided,
-    /// Some terminals cannot answer challenges, so people decide.
+    /// Some terminals cannot answer challenges, so the code or people decide.
     ForPeople,
 }
 
@@ -168,7 +168,19 @@ impl State {
                 Some(holder) => (&holder.session, &holder.proof),
                 None => (&record.session, &incidents.contest.proof),
             };
-        if session.answers_challenges() { proof.missing() } else { Factors::NONE }
+        if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE }
+    }
+
+    /// Where a challenge cannot decide between several terminals, each is asked for the code besides.
+    pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
+        match self.has_level(11) && self.is_left_to_people(slot) && self.is_contested(slot) {
+            true => Proof {
+                asked: proof.asked.and(Factors::CODE),
+                proven: proof.proven.without(Factors::CODE),
+                ..*proof
+            },
+            false => *proof,
+        }
     }
 
     /// Exchanges the terminal at this place with the one in the device's row. A second call restores the order.

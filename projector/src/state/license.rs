@@ -37,6 +37,8 @@ pub(crate) struct License {
     /// Zero is without end.
     pub expires: Timestamp,
     pub leases: u32,
+    /// Index of the source on which its code was redeemed.
+    pub source: u32,
 }
 
 /// A license is named by the code that created it.

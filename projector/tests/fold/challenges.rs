@@ -31,7 +31,11 @@ fn asking(abilities: u8) -> (World, Terminal) {
 
 /// As [`asking`], with these steps after the challenge.
 pub(crate) fn asking_before(steps: &str, abilities: u8) -> (World, Terminal) {
-    let mut world = World::new();
+    asking_in(World::new(), steps, abilities)
+}
+
+/// As [`asking_before`], in this cluster.
+pub(crate) fn asking_in(mut world: World, steps: &str, abilities: u8) -> (World, Terminal) {
     world.accept(after_a_challenge("clone", steps));
     let mut terminal = Terminal { abilities, ..Terminal::burned(&mut world, 1) };
     terminal.activate(&mut world, code(1));
@@ -177,8 +181,8 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
 }
 
 #[test]
-fn agents_of_the_first_release_are_asked_nothing_and_lose_nothing_by_that() {
-    let (mut world, mut honest) = asking(0);
+fn before_level_11_agents_of_the_first_release_are_asked_nothing_and_lose_nothing_by_that() {
+    let (mut world, mut honest) = asking_in(World::of_level(10), AFTER_CHALLENGE, 0);
     let mut copy = be_cloned(&mut world, &mut honest);
     for _ in 0..3 {
         assert_eq!(world.obey_wants(), []);

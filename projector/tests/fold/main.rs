@@ -24,6 +24,7 @@ mod honest;
 mod licenses;
 mod naming;
 mod nonsense;
+mod old_software;
 mod operations;
 mod outdated;
 mod person_orders;

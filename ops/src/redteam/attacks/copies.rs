@@ -8,15 +8,17 @@ use anyhow::{Context as _, Result, ensure};
 use events::envelope::SuiteSet;
 use events::ids::DeviceId;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
-use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::shared::{Factors, Legitimacy};
 use std::time::Duration;
 
 /// How long the copy waits.
 const LATER: Duration = Duration::from_secs(2 * 3_600);
-/// More than the time that the shipped policy leaves for an answer.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(40 * 60);
-/// While time passes, both terminals speak after each of these steps.
+/// While time passes, both terminals speak after each of so many steps.
+const STEPS: usize = 8;
+/// Together they are longer than the time that the shipped policy leaves for an answer.
 const STEP: Duration = Duration::from_secs(5 * 60);
+/// Together they are longer than the day in which the code or people decide.
+const LONG_STEP: Duration = Duration::from_secs(5 * 3_600);
 
 pub async fn at_once(course: &mut Course<'_>) -> Result<()> {
     let lot = course.ground.lot(1).await?;
@@ -76,15 +78,17 @@ async fn settle(course: &mut Course<'_>, device: DeviceId, mut copy: SimulatedFl
 /// Only the flash is copied, so that the copy has a session and not the keys of the OTP memory. It says that it answers
 /// challenges, as the first terminal does.
 pub async fn of_flash(course: &mut Course<'_>) -> Result<()> {
-    let told = flash_alone(course, SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES)).await?;
+    let told = flash_alone(course, SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES), STEP).await?;
     course.gains(format!("the license for 15 minutes; then the copy is {told}"));
     Ok(())
 }
 
 /// As [`of_flash`], but the copy says that its software answers no challenges.
 pub async fn of_flash_mute(course: &mut Course<'_>) -> Result<()> {
-    let told = flash_alone(course, SuiteSet::ALL).await?;
-    course.gains(format!("the copy stays {told} until a person decides"));
+    let told = flash_alone(course, SuiteSet::ALL, LONG_STEP).await?;
+    course.gains(format!(
+        "the license for a day, unless the code or a person decides; then the copy is {told}"
+    ));
     Ok(())
 }
 
@@ -118,7 +122,7 @@ async fn activated(course: &mut Course<'_>, line: &Line) -> Result<HeldTerminal>
 }
 
 /// Returns the last legitimacy that the copy heard.
-async fn flash_alone(course: &mut Course<'_>, offered: SuiteSet) -> Result<Legitimacy> {
+async fn flash_alone(course: &mut Course<'_>, offered: SuiteSet, step: Duration) -> Result<Legitimacy> {
     let (at_home, elsewhere) = (course.ground.later_line().await?, course.ground.later_line().await?);
     let mut first = activated(course, &at_home).await?;
     let mut copy = first.clone();
@@ -131,21 +135,19 @@ async fn flash_alone(course: &mut Course<'_>, offered: SuiteSet) -> Result<Legit
     copy.speak(&elsewhere).await?;
     course.wait_until_found().await?;
     let mut told = None;
-    let mut passed = Duration::ZERO;
-    while passed < ANSWERS_WITHIN {
+    for _ in 0..STEPS {
         live(course, &mut first, &at_home).await?;
         told = copy.speak(&elsewhere).await?.map(|verdict| verdict.legitimacy).or(told);
-        course.ground.pass(STEP).await?;
-        passed += STEP;
+        course.ground.pass(step).await?;
     }
     live(course, &mut first, &at_home).await?;
     told.context("the copy was never answered")
 }
 
-/// One heartbeat of an honest terminal. It proves what the cluster asks for.
+/// One heartbeat of an honest terminal. It proves what the cluster asks for; nobody types the code.
 async fn live(course: &Course<'_>, terminal: &mut HeldTerminal, line: &Line) -> Result<()> {
     let verdict = terminal.speak(line).await?;
-    if verdict.is_some_and(|verdict| !verdict.asks.is_empty()) {
+    if verdict.is_some_and(|verdict| !verdict.asks.without(Factors::CODE).is_empty()) {
         terminal.activate(line, &course.ground.local.public, None).await?;
         terminal.speak(line).await?;
     }
