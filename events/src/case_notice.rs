@@ -6,15 +6,28 @@
 //! ```text
 //! generation u32: the case's number, 0 for none │ index u64: why, in its lowest byte │ ordinal u16: 0 │ expires u64: the end
 //! ```
+//!
+//! A reason in other words than those of its kind follows the verdict's body, for agents that show such words.
 
 use crate::case_number::CaseNumber;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::{DirectiveId, FlagKind};
 
+/// The most bytes of a reason in a rule's own words.
+pub const WORDS_BYTES_MAX: usize = 240;
+
+/// Whether a screen can show this as it is: one line, without characters that change the direction of the text around it.
+#[must_use]
+pub fn is_plain_line(words: &str) -> bool {
+    let is_special =
+        |char: char| char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    !words.trim().is_empty() && words.len() <= WORDS_BYTES_MAX && !words.chars().any(is_special)
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct CaseNotice {
     pub case: CaseNumber,
-    /// The finding; none if this version does not know it.
+    /// The finding; none if this version does not know it, or if the sentence of its kind does not describe it.
     pub kind: Option<FlagKind>,
     /// When the rights come back by themselves; zero is without end.
     pub until: Timestamp,

@@ -8,7 +8,6 @@
 //! | who | `resources`: the subject has the role Target, everybody else who took part Related |
 //! | each event once | `metadata.uid`, `metadata.sequence` (the log index) |
 
-use events::case_notice::reason;
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -75,7 +74,7 @@ fn finding(
     };
     let on_trial = flag.reports_only();
     let (severity, severity_name) = if on_trial { (1, "Informational") } else { severity(flag.kind) };
-    let says = flag.says().unwrap_or_else(|| reason(flag.kind).to_owned());
+    let says = flag.says().unwrap_or_else(|| flag.reason().to_owned());
     let mut finding = json!({
         "activity_id": activity_id,
         "activity_name": activity_name,

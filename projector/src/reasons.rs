@@ -1,9 +1,57 @@
-//! Adds reasons to a device's history: the evidence of flags, the cause of orders, and who changed a license.
+//! Reasons in words: of a finding for its customer, and in a device's history the evidence of flags, the cause of orders, and
+//! who changed a license.
 
 use crate::projector::Projector;
-use crate::view::{FlagView, ReasonIn, StoryLine};
+use crate::signal::SignalKind;
+use crate::view::{FlagSubject, FlagView, ReasonIn, StoryLine};
+use events::case_notice;
 use events::ids::{DeviceId, LicenseId, LogIndex};
-use events::vocabulary::shared::OperationKind;
+use events::vocabulary::shared::{FlagKind, OperationKind};
+
+impl FlagView {
+    /// Its kind, if the sentence of that kind follows from its evidence. A scenario may raise any kind for any signal.
+    #[must_use]
+    pub fn shown_kind(&self) -> Option<FlagKind> {
+        let Some(signal) = self.found.as_ref().and_then(|found| SignalKind::named(&found.signal)) else {
+            return Some(self.kind);
+        };
+        let shown = match signal {
+            SignalKind::Replayed => FlagKind::Replay,
+            SignalKind::NotAuthentic => FlagKind::Forgery,
+            SignalKind::RateExceeded => FlagKind::Flood,
+            SignalKind::Disobeyed => FlagKind::Zombie,
+            SignalKind::CodeRefused => FlagKind::CodeBruteforce,
+            SignalKind::Moved => FlagKind::ImpossibleTravel,
+            SignalKind::FirmwareLowered => FlagKind::Rollback,
+            SignalKind::Tampered => FlagKind::Tamper,
+            SignalKind::Silent => FlagKind::Silence,
+            SignalKind::DowngradeRefused => FlagKind::Downgrade,
+            _ => return None,
+        };
+        (shown == self.kind).then_some(shown)
+    }
+
+    /// The reason in one sentence for the customer. It names no evidence and nobody else.
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        if let Some(found) = self.found.as_ref().filter(|found| !found.tell_customer.is_empty()) {
+            return &found.tell_customer;
+        }
+        match (&self.subject, self.shown_kind()) {
+            (FlagSubject::Device(_), Some(kind))
+            | (_, Some(kind @ (FlagKind::CodeBruteforce | FlagKind::Flood))) => case_notice::reason(kind),
+            (FlagSubject::Device(_), None) => "A check of the operator found unusual use of this terminal.",
+            (FlagSubject::Source(_), Some(FlagKind::Replay)) => {
+                "Old messages were sent again through this connection."
+            }
+            (FlagSubject::Source(_), Some(FlagKind::Forgery)) => {
+                "Forged messages came through this connection."
+            }
+            (FlagSubject::Source(_), _) => "A check of the operator found unusual use of this connection.",
+            (_, _) => "A check of the operator found unusual use.",
+        }
+    }
+}
 
 impl Projector {
     pub(crate) fn add_reasons(&self, device: &DeviceId, lines: &mut [StoryLine]) {

@@ -51,7 +51,7 @@ fn of_conditions(conditions: &Conditions) -> Value {
 }
 
 fn of_scenario(scenario: &Scenario) -> Value {
-    json!({
+    let mut meaning = json!({
         "name": scenario.name,
         "version": scenario.version,
         "status": scenario.status.as_str(),
@@ -65,7 +65,11 @@ fn of_scenario(scenario: &Scenario) -> Value {
         "leak_every_millis": scenario.leak_every_millis,
         "raises": scenario.raises.as_str(),
         "honest": scenario.honest,
-    })
+    });
+    if !scenario.tell_customer.is_empty() {
+        meaning["tell_customer"] = json!(scenario.tell_customer);
+    }
+    meaning
 }
 
 fn of_policy(policy: &Policy) -> Value {

@@ -96,8 +96,7 @@ fn describe(status: &Status) -> String {
         text += &format!("case        {}{end}: {}\n", case.number, case.reason);
     }
     if state.code_asked {
-        text += "code        asked for: another terminal uses this identity, and the activation code shows whose it is \
-                 (`muster-agent activate`)\n";
+        text += "code        asked for: the activation code shows whose terminal this is (`muster-agent activate`)\n";
     }
     if state.activation_pending {
         text += "activation  sealed, awaiting the cluster's answer\n";

@@ -155,6 +155,9 @@ impl Beating {
     /// None if the bytes do not open.
     fn read_verdict(&self, request: &RequestDigest, bytes: &[u8], core: &mut Core) -> Option<VerdictBody> {
         let (mut verdict, unknown) = self.keys.read_verdict(request, bytes).ok()?;
+        if let Some((notice, words)) = verdict.notice.zip(self.keys.verdict_words(request, bytes)) {
+            core.learn_words(notice, words);
+        }
         if let Some(UnknownDirective { id, operation }) = unknown {
             // It has the place of the notice, too.
             verdict.notice = core.saved.case;

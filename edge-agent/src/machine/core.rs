@@ -304,6 +304,15 @@ impl Core {
         }
     }
 
+    /// Stores the words that came with the notice of a case. A verdict without words leaves them as they are.
+    pub fn learn_words(&mut self, notice: CaseNotice, words: String) {
+        let words = Some((notice.case, words));
+        if self.saved.case_words != words {
+            self.saved.case_words = words;
+            self.must_persist();
+        }
+    }
+
     pub fn poll_persist(&mut self) -> Option<Snapshot> {
         if !self.gate.dirty || self.gate.in_flight {
             return None;

@@ -268,7 +268,7 @@ impl Machine {
     /// The case for the terminal's screen, while automation restricts the terminal or its license.
     #[must_use]
     pub fn shown_case(&self) -> Option<ShownCase> {
-        self.core.saved.case.map(ShownCase::from)
+        self.core.saved.shown_case()
     }
 
     /// The legitimacy of this terminal in the last sealed answer.

@@ -24,8 +24,10 @@ use zeroize::Zeroizing;
 
 /// First byte of the payload. A layout that only adds fields at its end gets the next number. If a boot loader falls
 /// back to an older agent, that agent reads the fields that it knows.
-const LAYOUT: u8 = 6;
-/// The same without `case` and `code_asked` at its end.
+const LAYOUT: u8 = 7;
+/// The same without `case_words` at its end.
+const LAYOUT_WITHOUT_WORDS: u8 = 6;
+/// The same without `case` and `code_asked`, too.
 const LAYOUT_WITHOUT_CASE: u8 = 5;
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
@@ -96,6 +98,8 @@ pub(super) struct Saved {
     pub case: Option<CaseNotice>,
     /// The cluster asks for the activation code.
     pub code_asked: bool,
+    /// The reason of this case, if the cluster gave it in words.
+    pub case_words: Option<(CaseNumber, String)>,
 }
 
 impl Saved {
@@ -121,6 +125,7 @@ impl Saved {
             time_reached: Timestamp::ZERO,
             case: None,
             code_asked: false,
+            case_words: None,
         }
     }
 
@@ -139,10 +144,10 @@ impl Saved {
         let whole;
         let body = match *layout {
             LAYOUT..LAYOUT_OF_ANOTHER_KIND => body,
-            LAYOUT_WITHOUT_CASE => {
-                let missing =
-                    postcard::to_stdvec(&(None::<CaseNotice>, false)).map_err(|_| SavedError::Malformed)?;
-                whole = Zeroizing::new([body, missing.as_slice()].concat());
+            LAYOUT_WITHOUT_WORDS | LAYOUT_WITHOUT_CASE => {
+                // Each missing field is none or false, which is one zero.
+                let missing: &[u8] = if *layout == LAYOUT_WITHOUT_CASE { &[0; 3] } else { &[0] };
+                whole = Zeroizing::new([body, missing].concat());
                 &whole[..]
             }
             unknown => return Err(SavedError::Layout(unknown)),
@@ -157,6 +162,13 @@ impl Saved {
         self.current = Some(session);
     }
 
+    pub fn shown_case(&self) -> Option<ShownCase> {
+        let notice = self.case?;
+        let words = self.case_words.as_ref().filter(|(case, _)| *case == notice.case);
+        let reason = words.map_or(notice.reason(), |(_, words)| words).to_owned();
+        Some(ShownCase { number: notice.case, reason, kind: notice.kind, until: notice.until })
+    }
+
     /// The newest session that the cluster granted.
     pub fn newest_session(&self) -> Option<&SavedSession> {
         self.next.as_ref().or(self.current.as_ref())
@@ -167,18 +179,11 @@ impl Saved {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ShownCase {
     pub number: CaseNumber,
-    pub reason: &'static str,
-    /// The finding, for a screen in another language; none if this version does not know it.
+    pub reason: String,
+    /// The finding, for a screen in another language; none if only `reason` describes it.
     pub kind: Option<FlagKind>,
     /// When the restriction ends by itself; zero for never.
     pub until: Timestamp,
-}
-
-impl From<CaseNotice> for ShownCase {
-    fn from(notice: CaseNotice) -> Self {
-        let CaseNotice { case, kind, until } = notice;
-        ShownCase { number: case, reason: notice.reason(), kind, until }
-    }
 }
 
 /// The parts of a state that `muster-agent status` shows; no secrets.
@@ -228,7 +233,7 @@ impl StateSummary {
             legitimacy: saved.legitimacy,
             obeyed: saved.obeyed,
             time_floor: saved.time_floor,
-            case: saved.case.map(ShownCase::from),
+            case: saved.shown_case(),
             code_asked: saved.code_asked,
             time_reached: saved.time_reached,
             licensed: saved.license_token.is_some(),
@@ -246,11 +251,13 @@ mod tests {
     fn a_state_of_the_released_layout_is_read_as_one_without_a_case() {
         let saved = Saved { boot_count: 7, ..Saved::fresh(DeviceId::from_bytes([4; 16])) };
         let newest = saved.encode();
-        let mut released = newest[..newest.len() - 2].to_vec();
-        released[0] = LAYOUT_WITHOUT_CASE;
-        let read = Saved::decode(&released).unwrap();
-        assert_eq!((read.boot_count, read.case), (7, None));
-        assert_eq!(*read.encode(), *newest);
+        for (layout, missing) in [(LAYOUT_WITHOUT_CASE, 3), (LAYOUT_WITHOUT_WORDS, 1)] {
+            let mut released = newest[..newest.len() - missing].to_vec();
+            released[0] = layout;
+            let read = Saved::decode(&released).unwrap();
+            assert_eq!((read.boot_count, read.case), (7, None));
+            assert_eq!(*read.encode(), *newest);
+        }
     }
 
     #[test]

@@ -120,12 +120,31 @@ fn a_restricted_terminal_keeps_the_case_for_its_screen_until_it_has_its_rights_b
     // While a directive is named there is no place for it.
     sim.cluster.device_mut(device).directive = None;
     sim.run_until(120_000, |sim| shown(sim).is_some());
-    assert_eq!(shown(&sim), Some((CaseNumber::of(7), "Another terminal uses the identity of this one.")));
+    assert_eq!(
+        shown(&sim),
+        Some((CaseNumber::of(7), "Another terminal uses the identity of this one.".to_owned()))
+    );
     sim.power_cycle(terminal);
     assert!(shown(&sim).is_some(), "the screen says it before the cluster is reached");
     sim.cluster.notice = None;
     sim.cluster.device_mut(device).legitimacy = Legitimacy::Legitimate;
     sim.run_until(120_000, |sim| shown(sim).is_none());
+}
+
+#[test]
+fn the_words_of_a_rule_stay_on_the_screen_for_their_own_case_only() {
+    let mut sim = Sim::new(71);
+    let terminal = sim.add_beating_terminal();
+    let shows = |sim: &Sim, words: &str| shown_case(sim, terminal).is_some_and(|case| case.reason == words);
+    (sim.cluster.notice, sim.cluster.words) = (Some(notice()), Some("Please call us."));
+    sim.run_until(120_000, |sim| shows(sim, "Please call us."));
+    sim.cluster.words = None;
+    sim.power_cycle(terminal);
+    let before = sim.terminals[terminal].acknowledged();
+    sim.run_until(240_000, |sim| sim.terminals[terminal].acknowledged() > before + 1);
+    assert!(shows(&sim, "Please call us."));
+    sim.cluster.notice = Some(CaseNotice { case: CaseNumber::of(8), ..notice() });
+    sim.run_until(120_000, |sim| shows(sim, notice().reason()));
 }
 
 #[test]

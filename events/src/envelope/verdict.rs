@@ -11,7 +11,8 @@
 //! Bits 4 to 7 of the legitimacy's byte hold the factors of a challenge. Only agents with the ability to answer
 //! challenges get any.
 //!
-//! Without a directive its fields may hold a notice for the screen ([`crate::case_notice`]).
+//! Without a directive its fields may hold a notice for the screen ([`crate::case_notice`]). For agents with the ability, the
+//! words of that notice may follow the body, filled up with zeros so that their length tells nothing.
 
 use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
@@ -19,7 +20,7 @@ use super::header::{DownHeader, MessageKind};
 use super::heartbeat::RequestDigest;
 use super::reader::Reader;
 use super::session::SessionKeys;
-use crate::case_notice::CaseNotice;
+use crate::case_notice::{CaseNotice, WORDS_BYTES_MAX, is_plain_line};
 use crate::ids::LogIndex;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind, plain_enum};
@@ -28,6 +29,7 @@ pub const BODY_BYTES: usize = 41;
 /// The offset of the directive's operation in the body.
 const OPERATION_AT: usize = 32;
 pub const VERDICT_BYTES: usize = DownHeader::BYTES + BODY_BYTES + TAG_BYTES;
+const WITH_WORDS_BYTES: usize = VERDICT_BYTES + WORDS_BYTES_MAX;
 
 plain_enum! {
     /// What became of the heartbeat.
@@ -87,6 +89,33 @@ impl SessionKeys {
         self.seal_encoded(request, nonce, body.index, &encode_body(body))
     }
 
+    /// As [`SessionKeys::seal_verdict`], with the words of its notice. Only agents that say so can read it.
+    #[must_use]
+    pub fn seal_verdict_with_words(
+        &self,
+        request: &RequestDigest,
+        nonce: [u8; 12],
+        body: &VerdictBody,
+        words: &str,
+    ) -> Vec<u8> {
+        let header = DownHeader { kind: MessageKind::Verdict, index: body.index, nonce }.encode();
+        let mut sealed = [&encode_body(body)[..], words.as_bytes()].concat();
+        sealed.resize(BODY_BYTES + WORDS_BYTES_MAX, 0);
+        let tag = self.down.seal_in_place(&nonce, &[&header, request.as_bytes()], &mut sealed);
+        [&header[..], &sealed, &tag].concat()
+    }
+
+    /// The words of a verdict's notice; none if it has none that a screen can show.
+    #[must_use]
+    pub fn verdict_words(&self, request: &RequestDigest, message: &[u8]) -> Option<String> {
+        if message.len() != WITH_WORDS_BYTES {
+            return None;
+        }
+        let (_, plain) = self.open_body(request, message).ok()?;
+        let words = str::from_utf8(plain.get(BODY_BYTES..)?).ok()?.trim_end_matches('\0');
+        is_plain_line(words).then(|| words.to_owned())
+    }
+
     /// Seals a verdict as a later version might, whose directive has an operation of this number. For tests of
     /// agents.
     #[doc(hidden)]
@@ -134,13 +163,21 @@ impl SessionKeys {
         request: &RequestDigest,
         message: &[u8],
     ) -> Result<(VerdictBody, Option<UnknownDirective>), EnvelopeError> {
+        let (index, plain) = self.open_body(request, message)?;
+        parse_body(index, plain.get(..BODY_BYTES).ok_or(EnvelopeError::Malformed)?)
+    }
+
+    fn open_body(
+        &self,
+        request: &RequestDigest,
+        message: &[u8],
+    ) -> Result<(LogIndex, Vec<u8>), EnvelopeError> {
         let header = DownHeader::parse(message, MessageKind::Verdict)?;
-        if message.len() != VERDICT_BYTES {
+        if ![VERDICT_BYTES, WITH_WORDS_BYTES].contains(&message.len()) {
             return Err(EnvelopeError::Malformed);
         }
         let (aad, sealed) = message.split_at(DownHeader::BYTES);
-        let body = self.down.open(&header.nonce, &[aad, request.as_bytes()], sealed)?;
-        parse_body(header.index, &body)
+        Ok((header.index, self.down.open(&header.nonce, &[aad, request.as_bytes()], sealed)?))
     }
 }
 
@@ -234,6 +271,22 @@ mod tests {
         assert_eq!(keys().open_verdict(&request, &message), Ok(body()));
         let other = RequestDigest::of(b"other request");
         assert_eq!(keys().open_verdict(&other, &message), Err(EnvelopeError::NotAuthentic));
+    }
+
+    #[test]
+    fn the_words_of_a_notice_cannot_be_read_changed_cut_off_or_moved_to_another_request() {
+        let request = RequestDigest::of(b"request");
+        let sealed = |words| keys().seal_verdict_with_words(&request, [8; 12], &body(), words);
+        let message = sealed("Bitte rufen Sie uns an: Büro Süd");
+        assert_eq!(keys().open_verdict(&request, &message), Ok(body()));
+        assert_eq!(keys().verdict_words(&request, &message).unwrap(), "Bitte rufen Sie uns an: Büro Süd");
+        assert_eq!(message.len(), sealed("x").len());
+        assert_eq!(keys().verdict_words(&RequestDigest::of(b"other request"), &message), None);
+        assert!(keys().open_verdict(&request, &message[..VERDICT_BYTES]).is_err());
+        let mut changed = message;
+        changed[VERDICT_BYTES] ^= 1;
+        assert_eq!(keys().verdict_words(&request, &changed), None);
+        assert_eq!(keys().verdict_words(&request, &sealed("\u{1b}[2J")), None);
     }
 
     #[test]

@@ -32,4 +32,6 @@ pub struct ChallengeOrdered {
 pub mod abilities {
     /// It proves what verdicts ask for, and takes an activation code while it is restricted.
     pub const ANSWERS_CHALLENGES: u8 = 1;
+    /// It reads verdicts that have words for the screen behind their body.
+    pub const SHOWS_WORDS: u8 = 2;
 }

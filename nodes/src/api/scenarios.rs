@@ -83,7 +83,7 @@ pub(super) async fn adopt(
     refuse_unless_known(&state)?;
     let set = read(&state, &heads, &adopt.text)?;
     if set.needs_level_11() {
-        super::people::refuse_unless_raised(&state, 11, "a field of these scenarios")?;
+        super::people::refuse_unless_raised(&state, 11, "`tell_customer` or `known` in a scenario")?;
     }
     if set.is_empty() {
         let why = "the set names no scenario: nothing would be found any more";

@@ -23,6 +23,17 @@ impl Sealer {
         Sealer { nonces: Nonces::new(entropy), room: BytesMut::new(), shared: 0 }
     }
 
+    /// As [`Sealer::verdict`], with the words of its notice.
+    pub fn verdict_with_words(
+        &mut self,
+        keys: &SessionKeys,
+        request: &RequestDigest,
+        verdict: &VerdictBody,
+        words: &str,
+    ) -> Bytes {
+        keys.seal_verdict_with_words(request, self.nonces.draw(), verdict, words).into()
+    }
+
     /// Seals a verdict under a fresh random nonce (protocol.md rule 11).
     pub fn verdict(&mut self, keys: &SessionKeys, request: &RequestDigest, verdict: &VerdictBody) -> Bytes {
         if self.room.capacity() < VERDICT_BYTES {

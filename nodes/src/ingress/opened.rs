@@ -99,10 +99,24 @@ impl Opened {
 
     /// Seals the verdict.
     #[must_use]
-    pub fn answer(mut self, sealer: &mut Sealer, verdict: &VerdictBody) -> Outgoing {
+    pub fn answer(self, sealer: &mut Sealer, verdict: &VerdictBody) -> Outgoing {
+        self.answer_with(sealer, verdict, None)
+    }
+
+    /// Seals the verdict, with the words of its notice if it has some.
+    #[must_use]
+    pub fn answer_with(
+        mut self,
+        sealer: &mut Sealer,
+        verdict: &VerdictBody,
+        words: Option<&str>,
+    ) -> Outgoing {
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
-        let sealed = sealer.verdict(&self.session.keys, &self.request, verdict);
+        let sealed = match words {
+            Some(words) => sealer.verdict_with_words(&self.session.keys, &self.request, verdict, words),
+            None => sealer.verdict(&self.session.keys, &self.request, verdict),
+        };
         Outgoing::to(self.received.inbox, sealed)
     }
 }

@@ -168,11 +168,11 @@ impl<'a> Sealing<'a> {
             self.heartbeat(companion, outcome);
         }
         if let Some(mut verdict) = verdict(self.moment.index, self.moment.stamp, outcome) {
-            self.context.complete(&mut verdict, &heartbeat, &self.with_held_license);
+            let words = self.context.complete(&mut verdict, &heartbeat, &self.with_held_license);
             self.context.counters.verdicts.add(1);
             let waited = self.now_millis.saturating_sub(heartbeat.received.arrived_millis);
             self.context.projector.measures().verdict_seconds.observe(waited as f64 / 1000.0);
-            return self.burst.push(heartbeat.answer(&mut self.sealer, &verdict));
+            return self.burst.push(heartbeat.answer_with(&mut self.sealer, &verdict, words.as_deref()));
         }
         match outcome.status {
             // It was new when this node judged it, and another node answered it meanwhile. Nobody is charged for this

@@ -233,6 +233,9 @@ fn human_detail(detail: &FlagDetail) -> String {
         Some(found) => {
             let reports = if found.reports_only { " (experimental: no policy acts on it)" } else { "" };
             line("by", format!("scenario {} version {}{reports}", found.scenario, found.version));
+            if !found.tell_customer.is_empty() {
+                line("for customers", found.tell_customer.clone());
+            }
             found.honest.iter().for_each(|honest| line("or else", honest.clone()));
         }
     }

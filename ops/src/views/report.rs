@@ -35,6 +35,8 @@ pub struct Report {
 #[derive(Debug, Serialize)]
 pub struct Found {
     pub kind: FlagKind,
+    /// The sentence of the kind, if it describes all of them.
+    pub means: Option<&'static str>,
     pub findings: usize,
     /// Nobody closed these.
     pub open: usize,
@@ -165,6 +167,10 @@ fn found(
     });
     let found = Found {
         kind,
+        means: flags
+            .iter()
+            .all(|flag| flag.shown_kind().is_some())
+            .then(|| events::case_notice::reason(kind)),
         findings: flags.len(),
         open: flags.iter().filter(|flag| flag.cleared.is_none()).count(),
         first: flags.iter().map(|flag| flag.raised_at).min()?,

@@ -6,7 +6,6 @@ use crate::device_view::DeviceView;
 use crate::projector::Projector;
 use crate::state::State;
 use crate::view::FlagSubject;
-use events::case_notice::reason;
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, FlagId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -133,7 +132,7 @@ impl State {
             // Nothing was taken, or not from the owner.
             (None, _) => String::new(),
             (Some(_), _) if spares_owner => String::new(),
-            (Some(step), None) => way_back(flag.kind, step, by_code),
+            (Some(step), None) => way_back(flag.shown_kind(), step, by_code),
             (Some(step), Some(_)) => way_back_after_all(step, &flag.subject, license, by_code),
         };
         let effect = if spares_owner { OWNER_SPARED } else { case.step.map_or("", effect) };
@@ -146,7 +145,7 @@ impl State {
             reference: view.as_ref().and_then(|view| view.reference().map(ToOwned::to_owned)),
             flag: flag.id,
             kind: flag.kind,
-            reason: reason(flag.kind).to_owned(),
+            reason: flag.reason().to_owned(),
             evidence: flag.evidence.clone(),
             step: case.step,
             effect: effect.to_owned(),

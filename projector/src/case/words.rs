@@ -32,25 +32,23 @@ const BY_CODE: &str = "the customer types the activation code at the terminal: i
 
 /// How a step can be lifted before its end. `by_code` says that the terminal asks for the activation code.
 #[must_use]
-pub(super) fn way_back(kind: FlagKind, step: OperationKind, by_code: bool) -> String {
+pub(super) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: bool) -> String {
     match by_code {
         true => format!("{BY_CODE}. `muster case decide --reverse` gives both their rights back"),
         false => way_back_by_person(kind, step).to_owned(),
     }
 }
 
-const fn way_back_by_person(kind: FlagKind, step: OperationKind) -> &'static str {
+const fn way_back_by_person(kind: Option<FlagKind>, step: OperationKind) -> &'static str {
     match (kind, step) {
         (_, OperationKind::BanSource) => "`muster case decide --reverse` lets the connection in again",
         (_, OperationKind::SuspendLicense) => "`muster case decide --reverse` gives the license back",
-        (FlagKind::Clone, _) => {
+        (Some(FlagKind::Clone), _) => {
             "ask for the proof of purchase, then `muster case decide --reverse`; a license that was copied goes to a new \
              device with `muster license transfer`"
         }
-        (FlagKind::Tamper | FlagKind::Simulator, _) => {
-            "have the device looked at, then `muster case decide --reverse`"
-        }
-        (FlagKind::Rollback | FlagKind::Downgrade, _) => {
+        (Some(FlagKind::Tamper), _) => "have the device looked at, then `muster case decide --reverse`",
+        (Some(FlagKind::Rollback | FlagKind::Downgrade), _) => {
             "update the software (a restricted terminal still takes updates), then `muster case decide --reverse`"
         }
         _ => "look at the evidence, then `muster case decide --reverse`",

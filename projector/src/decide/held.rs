@@ -28,6 +28,9 @@ pub struct HeldStep {
     pub kind: FlagKind,
     /// The scenario that found it; none if the protocol proved it.
     pub scenario: Option<String>,
+    /// The finding in words; empty from nodes of earlier versions.
+    #[serde(default)]
+    pub says: String,
     /// When the finding was raised.
     pub found_at: Timestamp,
     /// The device has a license, so its customer would notice.
@@ -76,6 +79,7 @@ impl State {
             flag: flag.id,
             kind: flag.kind,
             scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
+            says: flag.says().unwrap_or_else(|| flag.reason().to_owned()),
             found_at: flag.raised_at,
             licensed: slot.is_some_and(|slot| self.has_customer(slot)),
         };

@@ -2,9 +2,10 @@
 
 use super::DeviceView;
 use super::taken::{NumberedCase, Taken};
+use crate::state::holder::Judged;
 use crate::state::incidents::Refused;
-use crate::view::{BanView, Explanation, LicenseMove, LicenseState, RefusedView};
-use events::case_notice;
+use crate::state::row::marks;
+use crate::view::{BanView, Explanation, FlagSubject, LicenseMove, LicenseState, RefusedView};
 use events::case_number::CaseNumber;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
@@ -133,21 +134,72 @@ impl DeviceView<'_> {
     }
 
     fn suspect(&self) -> Said {
-        let device = self.id();
         if self.open_clone() {
-            let next = format!(
-                "`muster device restrict {device}` restricts both until the customer types the activation code; clear the flag if \
-                 both are the customer's"
-            );
-            return ("suspect: two terminals use its identity".to_owned(), Some(next));
+            return self.cloned();
         }
         let until = self.record.incidents.suspect_until;
         let ends =
             if until == Timestamp::ZERO { String::new() } else { format!(", and it ends {until} by itself") };
-        let why = format!(
-            "suspect: its session was taken back once, by a copy or by flash that forgot a write{ends}"
+        let closed = || {
+            self.flags()
+                .filter(|flag| flag.kind == FlagKind::Clone)
+                .filter_map(|flag| flag.cleared.as_ref())
+                .last()
+        };
+        let why = if self.row.has(marks::FORKED) {
+            "its session was taken back once, by a copy or by flash that forgot a write".to_owned()
+        } else if let Some(challenged) = self.challenged() {
+            challenged
+        } else if let Some(closed) = closed() {
+            format!(
+                "two terminals used its identity; {} closed that finding at {} ({})",
+                closed.by, closed.stamp, closed.reason
+            )
+        } else {
+            "nothing is open against it any more".to_owned()
+        };
+        (format!("suspect: {why}{ends}"), None)
+    }
+
+    /// What it was asked to prove, why, and what came of it.
+    fn challenged(&self) -> Option<String> {
+        let contest = &self.record.incidents.contest;
+        let challenge = contest.challenge?;
+        let order = self.state.operations.get(challenge.order)?;
+        let factors: Vec<_> = challenge.factors.iter().map(Factor::as_str).collect();
+        let result = match challenge.judged {
+            _ if contest.proof.is_complete() => "has proven it",
+            Judged::NotYet => "has not answered yet",
+            Judged::ForPeople => "its software answers no challenges",
+            Judged::ForOne | Judged::Undecided => "did not prove it in time",
+        };
+        let (factors, why) = (factors.join(", "), self.why(&order.cause));
+        Some(format!("it was asked at {} to prove {factors} ({why}), and {result}", challenge.asked_at))
+    }
+
+    /// Its `clone` finding is open, and nothing is taken yet.
+    fn cloned(&self) -> Said {
+        let (device, sentence) = (self.id(), "suspect: two terminals use its identity");
+        let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
+        if let Some((from, (case, _))) = self.state.undecided(&FlagSubject::Device(device)).zip(asking) {
+            let next = format!(
+                "the customer types the activation code at the terminal, which decides it; or `muster operation approve {}`. \
+                 If nobody decides, the policy goes on from {from}; clear the flag if both are the customer's",
+                CaseNumber::of(case)
+            );
+            return (
+                format!("{sentence}, and the software of at least one answers no challenges"),
+                Some(next),
+            );
+        }
+        let whom = match self.state.is_settled(self.slot) {
+            true => "the one that did not prove itself",
+            false => "both until the customer types the activation code",
+        };
+        let next = format!(
+            "`muster device restrict {device}` restricts {whom}; clear the flag if both are the customer's"
         );
-        (why, None)
+        (sentence.to_owned(), Some(next))
     }
 
     /// Restricted or revoked by an order.
@@ -201,9 +253,9 @@ impl DeviceView<'_> {
             Cause::Operator { name, reason } => format!("{name} ordered it, {reason}"),
             Cause::Flag(id) => {
                 let flag = self.state.index.flags.get(id).and_then(|at| self.state.flags.get(*at));
-                match flag.map(|flag| flag.kind) {
-                    Some(FlagKind::Clone) => "two terminals use its identity".to_owned(),
-                    Some(kind) => in_a_sentence(case_notice::reason(kind)),
+                match flag {
+                    Some(flag) if flag.kind == FlagKind::Clone => "two terminals use its identity".to_owned(),
+                    Some(flag) => flag.says().unwrap_or_else(|| in_a_sentence(flag.reason())),
                     None => format!("flag {id} was raised"),
                 }
             }

@@ -5,10 +5,11 @@ use crate::case::Case;
 use crate::projector::Projector;
 use crate::state::State;
 use crate::state::row::marks;
-use crate::view::{BanView, FlagSubject, LicenseState, OperationView};
-use events::case_notice::CaseNotice;
+use crate::view::{BanView, FlagSubject, FlagView, LicenseState, OperationView};
+use events::case_notice::{CaseNotice, reason};
 use events::case_number::CaseNumber;
 use events::ids::{Epoch, Slot, SourceId};
+use events::vocabulary::challenge::abilities::SHOWS_WORDS;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::Legitimacy;
 use std::collections::BTreeSet;
@@ -61,7 +62,7 @@ impl State {
         }
     }
 
-    fn case_of_flag(&self, flag: u32) -> Option<NumberedCase<'_>> {
+    pub(crate) fn case_of_flag(&self, flag: u32) -> Option<NumberedCase<'_>> {
         let at = *self.index.reactions.cases.get(&flag)?;
         Some((at, self.cases.get(at)?))
     }
@@ -106,8 +107,18 @@ impl Projector {
     pub fn case_notice(&self, slot: Slot, epoch: Epoch) -> Option<CaseNotice> {
         let Taken { order, case } = self.state.taken(slot, epoch)?;
         let (at, case) = case?;
-        let kind = self.state.flags.get(case.flag).map(|flag| flag.kind);
+        let kind = self.state.flags.get(case.flag).and_then(FlagView::shown_kind);
         Some(CaseNotice { case: CaseNumber::of(at), kind, until: order.directive.expires })
+    }
+
+    /// The reason of that notice, if the terminal cannot tell it from the kind, and its agent shows words.
+    #[must_use]
+    pub fn case_words(&self, slot: Slot, epoch: Epoch) -> Option<String> {
+        let flag = self.state.flags.get(self.state.taken(slot, epoch)?.case?.1.flag)?;
+        let (_, session) = self.state.speaker(slot, epoch)?;
+        let is_read = session.find(epoch)?.link().abilities & SHOWS_WORDS != 0;
+        let is_known = flag.shown_kind().is_some_and(|kind| reason(kind) == flag.reason());
+        (is_read && !is_known).then(|| flag.reason().to_owned())
     }
 
     /// Those of these devices whose license automation suspended. Nothing else in the outcome of a heartbeat says so.

@@ -92,6 +92,8 @@ impl Step<'_> {
             version: scenario.version,
             reports_only: is_on_trial,
             says: scenario.says.clone(),
+            tell_customer: scenario.tell_customer.clone(),
+            signal: scenario.on.to_string(),
             members,
             honest: scenario.honest.clone(),
             gave_way: overflow.gave_way,

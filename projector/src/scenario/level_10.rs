@@ -7,7 +7,7 @@ use crate::signal::Field;
 impl Scenario {
     /// This scenario without what level 11 brought.
     fn for_level_10(&self) -> Scenario {
-        let mut older = self.clone();
+        let mut older = Scenario { tell_customer: String::new(), ..self.clone() };
         for conditions in [&mut older.conditions, &mut older.except] {
             conditions.retain(|(field, _)| *field != Field::Known);
         }

@@ -95,6 +95,9 @@ pub struct Scenario {
     pub status: Status,
     /// The finding in words; `{count}` and the field that it groups by in braces are filled in.
     pub says: String,
+    /// The reason that a customer reads, as it is; empty if the rule brings none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub tell_customer: String,
     pub on: SignalKind,
     /// All must match; each matches if the signal has one of the values.
     #[serde(rename = "where")]

@@ -8,15 +8,17 @@ use super::{Conditions, Scenario, Status};
 use crate::near;
 use crate::rule_file::{Item, Mistakes, Name, Read, Reader, clip};
 use crate::signal::{Field, SignalKind, Value};
+use events::case_notice::{WORDS_BYTES_MAX, is_plain_line};
 use events::vocabulary::shared::FlagKind;
 use std::ops::Range;
 use toml::de::{DeTable, DeValue};
 
 /// The fields of a scenario, in the order in which they are written, with an example of each.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 13] = [
     ("version", "2"),
     ("status", "\"stable\""),
     ("says", "\"{source} had {count} codes refused\""),
+    ("tell_customer", "\"This terminal was reported as stolen.\""),
     ("on", "\"code_refused\""),
     ("where", "{ lot = \"lot_g40r40g\" }"),
     ("except", "{ source = [\"eu.test-bench\"] }"),
@@ -85,6 +87,8 @@ impl Reader<'_> {
         let status =
             wrong.keep(fields.get("status").map_or(Ok(Status::Experimental), |item| self.status(item)));
         let honest = wrong.keep(fields.get("honest").map_or(Ok(Vec::new()), |item| self.honest(item)));
+        let tell_customer = wrong
+            .keep(fields.get("tell_customer").map_or(Ok(String::new()), |item| self.tell_customer(item)));
 
         // What else is allowed depends on the signal.
         let mut conditions = |key: &str, on| {
@@ -116,6 +120,7 @@ impl Reader<'_> {
                 version: version?,
                 status: status?,
                 says: says?,
+                tell_customer: tell_customer?,
                 on: on?,
                 conditions: wanted?,
                 except: except?,
@@ -171,6 +176,17 @@ impl Reader<'_> {
             return self.wrong(item, key, &wanted);
         }
         Ok(text.to_owned())
+    }
+
+    fn tell_customer(&self, item: &Item<'_>) -> Read<String> {
+        let wanted = format!(
+            "a sentence in quotes, of one line and at most {WORDS_BYTES_MAX} bytes, without control characters"
+        );
+        let words = self.text(item, "tell_customer", &wanted)?;
+        if !is_plain_line(words) {
+            return self.wrong(item, "tell_customer", &wanted);
+        }
+        Ok(words.to_owned())
     }
 
     /// Checks that the placeholders can be filled in.

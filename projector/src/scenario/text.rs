@@ -24,6 +24,9 @@ impl Scenario {
         if !self.says.is_empty() {
             line("says", quoted(&self.says));
         }
+        if !self.tell_customer.is_empty() {
+            line("tell_customer", quoted(&self.tell_customer));
+        }
         line("on", quoted(self.on.as_str()));
         for (key, conditions) in [("where", &self.conditions), ("except", &self.except)] {
             if conditions.is_empty() {

@@ -16,6 +16,12 @@ pub struct Found {
     pub reports_only: bool,
     /// With placeholders in braces; [`FlagView::says`] fills them in.
     pub says: String,
+    /// The scenario's own words for the customer; empty if it has none.
+    #[serde(default)]
+    pub tell_customer: String,
+    /// The signal that it counted; empty from nodes of earlier versions.
+    #[serde(default)]
+    pub signal: String,
     /// The participants: for distinct values, all in the bucket when it overflowed; otherwise the last few that were
     /// named besides the flag's subject.
     pub members: Vec<Member>,
@@ -100,10 +106,15 @@ impl FlagView {
         self.found.as_ref().is_some_and(|found| found.reports_only)
     }
 
-    /// The finding in a sentence; none if no scenario found it, or if that one says nothing.
+    /// The finding in a sentence; none if no scenario found it.
     #[must_use]
     pub fn says(&self) -> Option<String> {
-        let found = self.found.as_ref().filter(|found| !found.says.is_empty())?;
+        let found = self.found.as_ref()?;
+        if found.says.is_empty() {
+            let (scenario, signal, subject) = (&found.scenario, &found.signal, self.subject.name());
+            return Some(format!("scenario {scenario} counted {signal} signals of {subject}"))
+                .filter(|_| !signal.is_empty());
+        }
         let says = found.says.replace("{count}", &self.count.to_string());
         // The remaining placeholder is the field that it groups by.
         let (Some(from), Some(to)) = (says.find('{'), says.find('}')) else { return Some(says) };

@@ -1,15 +1,22 @@
 //! Why a device stands as it does, told to a person.
 
+use crate::breaker::{NEW_CUSTOMERS, RESTRICTS};
+use crate::challenges::{MINUTE, asking_before, be_cloned};
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code, source};
 use events::case_notice::CaseNotice;
 use events::time::Timestamp;
+use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::OperationKind;
-use events::vocabulary::{CaseDecided, LicenseSuspended, PoliciesAdopted, SourceBanned};
+use events::vocabulary::shared::{Factor, OperationKind};
+use events::vocabulary::{
+    CaseDecided, ChallengeOrdered, FlagCleared, LicenseSuspended, PoliciesAdopted, ScenariosAdopted,
+    SourceBanned,
+};
+use projector::scenario::ScenarioSet;
 use projector::view::{Explanation, FlagSubject};
-use projector::{CaseStanding, CaseView, WantBan};
+use projector::{CaseStanding, CaseView, Decline, Outcome, WantBan};
 
 fn explain(world: &World, terminal: &Terminal) -> Explanation {
     world.fold.device(terminal.slot).unwrap().explain()
@@ -102,6 +109,73 @@ fn a_suspended_license_is_shown_with_who_suspended_it_and_why() {
         told.sentence.contains("is suspended since") && told.sentence.ends_with("kim ordered it, chargeback")
     );
     assert!(told.next_step.unwrap().contains("muster license resume lic_"));
+}
+
+#[test]
+fn a_suspect_device_is_explained_by_what_made_it_suspect() {
+    let (mut world, mut terminal) = asking_before("{ restrict = \"24h\" }", ANSWERS_CHALLENGES);
+    let says = |world: &World, terminal: &Terminal, words: &str| {
+        let sentence = explain(world, terminal).sentence;
+        assert!(sentence.contains(words) && !sentence.contains("forgot a write"), "{words}: {sentence}");
+    };
+    let (device, expires) = (terminal.id, world.now().plus_millis(15 * MINUTE));
+    let (by, reason) = ("kim".to_owned(), "routine".to_owned());
+    world.tell(ChallengeOrdered {
+        device,
+        factors: vec![Factor::Otp],
+        expires,
+        by: by.clone(),
+        reason: reason.clone(),
+    });
+    says(&world, &terminal, "to prove otp (kim ordered it, routine), and has not answered yet");
+    assert_eq!((terminal.beat(&mut world), terminal.beat(&mut world)), (COMMITTED, COMMITTED));
+    world.wait(HOUR);
+    says(&world, &terminal, "did not prove it in time");
+
+    world.wait(2 * DAY);
+    let _ = be_cloned(&mut world, &mut terminal);
+    let flag = world.fold.flags().next().unwrap().id;
+    world.accept(FlagCleared { flag, by, reason });
+    says(&world, &terminal, "kim closed that finding");
+}
+
+/// A new customer whom this rule finds and a policy restricts.
+fn restricted_by(rule: &str, abilities: u8) -> (World, Terminal) {
+    let mut world = World::new();
+    world.adopt(rule, RESTRICTS);
+    let mut terminal = Terminal { abilities, ..Terminal::burned(&mut world, 1) };
+    terminal.activate(&mut world, code(1));
+    assert_eq!(terminal.beat(&mut world), COMMITTED);
+    world.obey_wants();
+    (world, terminal)
+}
+
+#[test]
+fn nobody_reads_the_sentence_of_a_kind_that_the_evidence_does_not_show() {
+    let (world, terminal) = restricted_by(NEW_CUSTOMERS, 0);
+    let sentence = explain(&world, &terminal).sentence;
+    assert!(sentence.contains("scenario new counted activated signals"), "{sentence}");
+    assert_eq!(notice(&world, &terminal).unwrap().reason(), "The operator restricted this terminal.");
+    assert_eq!(
+        the_case(&world, &terminal).reason,
+        "A check of the operator found unusual use of this terminal."
+    );
+}
+
+#[test]
+fn the_words_of_a_rule_reach_support_as_they_are_and_only_agents_that_can_read_them() {
+    let rule = format!("{NEW_CUSTOMERS}tell_customer = \"Call {{count}} <b>us</b>.\"\n");
+    for (abilities, sent) in [(ANSWERS_CHALLENGES, None), (SHOWS_WORDS, Some("Call {count} <b>us</b>."))] {
+        let (world, terminal) = restricted_by(&rule, abilities);
+        assert_eq!(the_case(&world, &terminal).reason, "Call {count} <b>us</b>.");
+        assert_eq!(world.fold.case_words(terminal.slot, terminal.epoch).as_deref(), sent);
+    }
+    let adopted = ScenariosAdopted { text: rule, by: "ada".into(), reason: "a test".into() };
+    assert_eq!(World::of_level(10).tell(adopted), Outcome::Declined(Decline::Malformed));
+    for words in ["", "two\\nlines", "\\u001b[2J", "\\u202eevil", &"ü".repeat(121)] {
+        let refused = ScenarioSet::read_adopted(&format!("{NEW_CUSTOMERS}tell_customer = \"{words}\"\n"));
+        assert!(refused.unwrap_err().to_string().contains("at most 240 bytes"), "{words}");
+    }
 }
 
 /// The only case of a device.

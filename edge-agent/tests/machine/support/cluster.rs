@@ -48,6 +48,7 @@ pub struct ModelCluster {
     pub later_operation: Option<u8>,
     /// What restricted terminals are told for their screens.
     pub notice: Option<CaseNotice>,
+    pub words: Option<&'static str>,
     codes: BTreeMap<CodeDigest, Option<DeviceId>>,
     rng: SeededRng,
 }
@@ -142,6 +143,7 @@ impl ModelCluster {
             knows_spools: true,
             later_operation: None,
             notice: None,
+            words: None,
             codes: BTreeMap::new(),
             rng,
         }
@@ -395,6 +397,9 @@ impl ModelCluster {
         };
         let nonce = self.random();
         let request = RequestDigest::of(bytes);
+        if let Some(words) = self.words {
+            return Ok(keys.seal_verdict_with_words(&request, nonce, &verdict, words));
+        }
         let sealed = match self.later_operation {
             Some(operation) => keys.seal_later_verdict(&request, nonce, &verdict, operation),
             None => keys.seal_verdict(&request, nonce, &verdict),

@@ -10,7 +10,6 @@ use crate::views::counted::counted;
 use crate::views::report::{Found, Latest, Ordered, Report, Taken, read};
 use anyhow::Result;
 use clap::Args;
-use events::case_notice::reason;
 use events::vocabulary::shared::OperationKind;
 
 /// Sum up what was found, what followed, and what people ordered
@@ -38,7 +37,7 @@ fn in_words(report: &Report) -> String {
     }
     for found in found {
         say("found", of_kind(found));
-        say("  means", reason(found.kind).to_owned());
+        found.means.iter().for_each(|means| say("  means", (*means).to_owned()));
         found.latest.iter().for_each(|latest| say("  latest", one(latest)));
         if found.flagged > 0 {
             let devices = counted(found.flagged as u64, "device");

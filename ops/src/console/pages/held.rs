@@ -1,6 +1,7 @@
 //! Steps that automation would take if the breaker did not hold them. A person releases or drops those that the page shows.
 
 use super::cases::subject;
+use super::finding::attack;
 use super::labels::Labels;
 use super::parts::{number, reason, since, words};
 use crate::api::Api;
@@ -61,7 +62,7 @@ fn one(held: &HeldStep, labels: &Labels, is_chosen: bool, now: Timestamp) -> Mar
         article.case {
             input type="checkbox" name="flag" value=(held.flag) id=(id) checked[is_chosen];
             div {
-                h3 { label for=(id) { (events::case_notice::reason(held.kind)) } }
+                h3 { label for=(id) { @if held.says.is_empty() { (attack(held.kind)) } @else { bdi { (held.says) } } } }
                 p.facts {
                     (subject(&held.subject, labels.get(held.subject.device())))
                     span { "step " strong { (words(held.step.as_str())) } }
@@ -91,6 +92,7 @@ mod tests {
             flag: FlagId::from_bytes([number; 8]),
             kind: FlagKind::Clone,
             scenario: None,
+            says: "<b>copied</b>".to_owned(),
             found_at: Timestamp::from_millis(1_000),
             licensed: number == 1,
         }
