@@ -53,6 +53,7 @@ mod whole_story;
 pub use case::{ApprovalView, AskView, CaseStanding, CaseView, DecisionView};
 pub use changes::Change;
 pub use decide::held::HeldStep;
+pub use decide::hits::StepHits;
 pub use decide::parts::{FleetPart, PartView};
 pub use decide::preview::{AdoptionPreview, NextStep, StepBegins, TrialCopy};
 pub use decide::view::{LadderStep, LadderView, PoliciesView};

@@ -29,6 +29,7 @@ pub(super) async fn show(
             devices: flag.devices().filter_map(view).collect(),
             case: fold.cases_of(&flag.subject).into_iter().find(|case| case.flag == id),
             ladders: fold.ladders_of(&flag.subject),
+            steps: fold.step_hits(&id),
             flag,
         })
     });

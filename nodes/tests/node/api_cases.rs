@@ -148,6 +148,8 @@ async fn a_step_that_the_breaker_holds_is_listed_and_released_or_dropped_by_its_
 
     let detail: FlagDetail = served.get(&format!("/v1/flags/{}", step.flag)).await;
     assert_eq!((detail.devices[0].device, detail.says), (device, None));
+    let hits = &detail.steps[0];
+    assert_eq!((hits.step, hits.taken, &hits.devices[..]), (OperationKind::Restrict, false, &[device][..]));
     assert_eq!(detail.members[0].who, device.to_string());
     assert!(detail.members.len() > 1, "who else speaks in its name: {:?}", detail.members);
     let _: Done = served.done(&format!("/v1/flags/{}/confirm", step.flag), &why).await;

@@ -16,7 +16,7 @@ use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{ClearFlag, Done, FlagDetail, FlagPage};
 use projector::CaseStanding;
-use projector::view::{Cleared, DeviceSummary, FlagView};
+use projector::view::{Cleared, DeviceSummary, FlagSubject, FlagView};
 
 #[derive(Subcommand)]
 pub(crate) enum FlagCommand {
@@ -24,7 +24,7 @@ pub(crate) enum FlagCommand {
     List(TableArguments),
     Export(export::ExportArguments),
     Report(report::ReportArguments),
-    /// Show one flag: what was found, since when, who took part and who of them has a license, and what follows
+    /// Show one flag: what was found, since when, who took part and who of them has a license, and whom each step hits
     Show {
         /// The flag's id (fla_…)
         flag: FlagId,
@@ -213,7 +213,7 @@ const DEVICES_SHOWN: usize = 20;
 const MEMBERS_SHOWN: usize = 12;
 
 fn human_detail(detail: &FlagDetail) -> String {
-    let FlagDetail { flag, right, says, members, devices, case, ladders } = detail;
+    let FlagDetail { flag, right, says, members, devices, case, ladders, steps } = detail;
     let state = if flag.cleared.is_none() { "open" } else { "closed" };
     let mut text = format!("flag {}  {state}\n", flag.id);
     let mut line = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
@@ -247,13 +247,19 @@ fn human_detail(detail: &FlagDetail) -> String {
     }
     let paying = devices.iter().filter(|device| device.license.is_some()).count();
     if !devices.is_empty() {
-        line("devices", format!("{}, of which {paying} have a license", devices.len()));
+        line("devices", format!("{} took part, of which {paying} have a license", devices.len()));
     }
     for device in devices.iter().take(DEVICES_SHOWN) {
         line("", human_device(device));
     }
     if devices.len() > DEVICES_SHOWN {
         line("", format!("… and {} more; --json lists all", devices.len() - DEVICES_SHOWN));
+    }
+    for hits in steps {
+        line("step", format!("{} {}", hits.step, hits.says));
+        if matches!(flag.subject, FlagSubject::Source(_)) {
+            hits.devices.iter().for_each(|device| line("", device.to_string()));
+        }
     }
     let judged = |judged: &Cleared| format!("by {} at {}: {}", judged.by, judged.stamp, judged.reason);
     flag.confirmed.iter().for_each(|confirmed| line("confirmed", judged(confirmed)));

@@ -11,6 +11,7 @@ pub use view::{ApprovalView, AskView, CaseStanding, CaseView, DecisionView};
 
 use crate::apply::step::Step;
 use crate::changes::Change;
+use crate::decide::hits::Reach;
 use crate::outcome::{Decline, Outcome};
 use crate::state::State;
 use crate::view::FlagSubject;
@@ -37,6 +38,8 @@ pub(crate) struct Case {
     pub until: Timestamp,
     /// When the reaction was over; zero while it is in force.
     pub ended_at: Timestamp,
+    /// Whom the step hit when it was taken.
+    pub reach: Option<Reach>,
     pub ask: Option<Ask>,
     pub decided: Option<DecisionView>,
 }
@@ -91,8 +94,10 @@ impl Step<'_> {
         until: Timestamp,
     ) {
         let known = self.state.index.reactions.cases.get(&flag).copied();
+        let reach = known.and_then(|_| self.state.reach(flag, step));
         if let Some((at, case)) = known.and_then(|at| Some((at, self.state.cases.get_mut(at)?))) {
             let had_ended = !case.is_open();
+            case.reach = reach;
             (case.step, case.until, case.ended_at) = (Some(step), until, Timestamp::ZERO);
             if had_ended && self.state.has_level(11) {
                 self.tell_opened(at);
@@ -114,7 +119,8 @@ impl Step<'_> {
             return;
         }
         let (opened, opened_at, ended_at) = (self.index, self.now, Timestamp::ZERO);
-        let case = Case { flag, policy, step, opened, opened_at, until, ended_at, ask, decided: None };
+        let reach = step.and_then(|step| self.state.reach(flag, step));
+        let case = Case { flag, policy, step, opened, opened_at, until, ended_at, reach, ask, decided: None };
         let at = self.state.cases.push(case);
         self.state.index.reactions.cases.insert(flag, at);
         self.tell_opened(at);

@@ -33,7 +33,7 @@ pub struct HeldStep {
     pub says: String,
     /// When the finding was raised.
     pub found_at: Timestamp,
-    /// The device has a license, so its customer would notice.
+    /// The device has a license, or one on the source has, so a customer would notice.
     pub licensed: bool,
 }
 
@@ -68,10 +68,9 @@ impl State {
         })
     }
 
-    /// A held step, with the number of its finding.
+    /// A held step, with the number of its finding. [`Projector::held_steps`] fills in `licensed`, for all at once.
     fn held_step(&self, key: &ClimbKey, climb: &Climb) -> Option<(u32, HeldStep)> {
         let flag = self.flags.get(climb.flag)?;
-        let slot = self.slot_of_subject(&key.0);
         let held = HeldStep {
             subject: key.0.clone(),
             step: self.rung_of(key)?.kind,
@@ -81,7 +80,7 @@ impl State {
             scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
             says: flag.says().unwrap_or_else(|| flag.reason().to_owned()),
             found_at: flag.raised_at,
-            licensed: slot.is_some_and(|slot| self.has_customer(slot)),
+            licensed: false,
         };
         Some((climb.flag, held))
     }
@@ -93,6 +92,9 @@ impl Projector {
     pub fn held_steps(&self) -> Vec<(u32, HeldStep)> {
         let held = self.state.held().filter_map(|(key, climb)| self.state.held_step(key, climb));
         let mut held: Vec<_> = held.collect();
+        let licensed =
+            self.state.with_customers(&self.state.held().map(|(key, _)| &key.0).collect::<Vec<_>>());
+        held.iter_mut().for_each(|(_, step)| step.licensed = licensed.contains(&step.subject));
         held.sort_by_key(|(flag, _)| *flag);
         held
     }

@@ -10,6 +10,7 @@ pub(crate) mod breaker;
 pub(crate) mod climb;
 mod harmful;
 pub(crate) mod held;
+pub(crate) mod hits;
 mod ladder;
 mod outdated;
 mod outlived;

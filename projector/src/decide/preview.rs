@@ -27,7 +27,7 @@ pub struct AdoptionPreview {
     pub findings: BTreeMap<String, u32>,
     /// Devices and sources from which something would be taken.
     pub devices: u32,
-    /// Those of them that have a license.
+    /// Those of them that have a license, or that a device with a license uses.
     #[serde(default)]
     pub licensed: u32,
     /// How many the breaker allows now.
@@ -46,7 +46,7 @@ pub struct NextStep {
     pub how: StepBegins,
     /// How many subjects of findings.
     pub count: u32,
-    /// Devices among them that have a license.
+    /// Those of them that have a license, or that a device with a license uses.
     pub licensed: u32,
     /// The first of them.
     pub subjects: Vec<FlagSubject>,
@@ -212,10 +212,7 @@ impl State {
     }
 
     fn licensed_among(&self, subjects: &BTreeSet<&FlagSubject>) -> u32 {
-        let has_license = |subject: &&&FlagSubject| {
-            self.slot_of_subject(subject).is_some_and(|slot| self.has_customer(slot))
-        };
-        count(subjects.iter().filter(has_license).count())
+        count(self.with_customers(&subjects.iter().copied().collect::<Vec<_>>()).len())
     }
 }
 

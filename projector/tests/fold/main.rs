@@ -20,6 +20,7 @@ mod explain;
 mod factory;
 mod guessed_codes;
 mod heartbeats;
+mod hits;
 mod honest;
 mod licenses;
 mod naming;

@@ -5,7 +5,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use projector::scenario::Status;
 use projector::view::{AdoptionView, AllowanceView, DeviceSummary, FlagView, Member};
-use projector::{AdoptionPreview, CaseView, LadderView};
+use projector::{AdoptionPreview, CaseView, LadderView, StepHits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -76,6 +76,9 @@ pub struct FlagDetail {
     pub case: Option<CaseView>,
     /// Where its subject stands, by policy.
     pub ladders: Vec<LadderView>,
+    /// Whom each step for it hits, or would hit.
+    #[serde(default)]
+    pub steps: Vec<StepHits>,
 }
 
 /// Scenarios as somebody wrote them.

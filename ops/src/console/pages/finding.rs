@@ -81,7 +81,7 @@ fn screen(detail: &FlagDetail, labels: &Labels, now: Timestamp) -> Markup {
                 @if flag.cleared.is_none() { span.state.restricted { "open" } } @else { span.state { "closed" } }
                 code.whole { (flag.id) }
             }
-            @if !ladders.is_empty() || case.is_some() {
+            @if !ladders.is_empty() || case.is_some() || !detail.steps.is_empty() {
                 section.panel {
                     h2 { "Reaction" }
                     @if let Some(case) = case {
@@ -95,6 +95,7 @@ fn screen(detail: &FlagDetail, labels: &Labels, now: Timestamp) -> Markup {
                         }
                     }
                     @for ladder in ladders { (steps(ladder)) (standing_on(ladder)) }
+                    (hits(detail))
                 }
             }
             div.beside {
@@ -114,6 +115,21 @@ fn steps(ladder: &LadderView) -> Markup {
             @for (at, step) in ladder.steps.iter().enumerate() {
                 @if at > 0 { " → " }
                 @if step.is_here { strong.state.suspect aria-current="step" { (words(step.kind.as_str())) } } @else { (words(step.kind.as_str())) }
+            }
+        }
+    }
+}
+
+/// Whom each step hits. The terminals of a source are named, since they need not have taken part.
+fn hits(detail: &FlagDetail) -> Markup {
+    let is_source = matches!(detail.flag.subject, FlagSubject::Source(_));
+    html! {
+        ul.plainlist {
+            @for hits in &detail.steps {
+                li {
+                    strong { (words(hits.step.as_str())) } " " (hits.says)
+                    @if is_source { @for device in &hits.devices { " " small { (participant(&device.to_string())) } } }
+                }
             }
         }
     }
@@ -141,7 +157,7 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
     html! {
         @if !devices.is_empty() {
             section.panel {
-                h2 { (devices.len()) @if devices.len() == 1 { " device" } @else { " devices" } ", " (paying) " with a license" }
+                h2 { (devices.len()) @if devices.len() == 1 { " device" } @else { " devices" } " took part, " (paying) " with a license" }
                 div.wide {
                     table.list {
                         thead { tr { th { "Device" } th { "Status" } th.minor { "Source" } th { "Last heard" } } }
@@ -222,6 +238,10 @@ mod tests {
             },
             "right": null, "says": null, "devices": [], "case": null,
             "members": [{ "who": "<b>shop</b>", "index": 9 }],
+            "steps": [{
+                "step": "ban-source", "taken": false, "terminals": 3, "licensed": 3, "devices": [],
+                "says": "would hit 3 terminals on eu.shop-7, 3 with a license",
+            }],
             "ladders": [{
                 "policy": "factory", "simulate": false, "flag": id, "kind": "tamper", "until": 0,
                 "steps": [step("notify", true), step("ban-source", false)],
@@ -244,6 +264,7 @@ mod tests {
             "{shown}"
         );
         assert!(shown.contains("&lt;b&gt;shop&lt;/b&gt;") && !shown.contains("<b>shop"), "{shown}");
+        assert!(shown.contains("would hit 3 terminals on eu.shop-7, 3 with a license"), "{shown}");
         for act in ["confirm", "settle", "clear"] {
             assert!(shown.contains(&format!("value=\"{act}\"")), "{act}: {shown}");
         }
