@@ -6,6 +6,7 @@ pub use past_changes::PastChanges;
 
 use crate::storage::archive::Archive;
 use crate::storage::error::StorageError;
+use crate::storage::retention::Absent;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use projector::ApplyError;
@@ -23,8 +24,10 @@ const LOOKS_AGAIN_AFTER: Duration = Duration::from_millis(5);
 pub enum HistoryError {
     #[error("whoever asked has gone")]
     NobodyAsks,
-    #[error("this node holds the log up to entry {held} of {through}")]
-    Incomplete { held: LogIndex, through: LogIndex },
+    #[error("entry {missing} of the log is not on this node")]
+    Incomplete { missing: LogIndex },
+    #[error("entries {} to {} of the log are not on this node: {absent}", absent.from, absent.through)]
+    MovedAway { absent: Absent },
     #[error(
         "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {0}"
     )]
@@ -50,8 +53,8 @@ impl HistoryReader {
         HistoryReader { archive: own.again(), asked: Arc::downgrade(asked) }
     }
 
-    /// Passes the entries from `from` up to `through` to `take`, until that returns true. It sleeps as long as it
-    /// works, so that ingress keeps at least half of the core. Blocks.
+    /// Passes the entries from `from` up to `through` to `take`, until that returns true; a missing one is an error. It
+    /// sleeps as long as it works, so that ingress keeps at least half of the core. Blocks.
     pub fn read(
         &self,
         from: LogIndex,
@@ -64,11 +67,19 @@ impl HistoryReader {
                 return Err(HistoryError::NobodyAsks);
             }
             let began = Instant::now();
-            let entries = self.archive.range(next, READ_BYTES)?;
+            let entries = self.archive.range(next, READ_BYTES);
+            if !entries.as_ref().is_ok_and(|entries| !entries.is_empty())
+                && let Some(absent) = self.archive.absent_from(next)
+            {
+                return Err(HistoryError::MovedAway { absent });
+            }
+            let entries = entries?;
             let Some(last) = entries.last() else {
-                let waits = missing_since.get_or_insert(began).elapsed();
-                if next > through || waits > WRITTEN_WITHIN {
+                if next > through {
                     return Ok(());
+                }
+                if missing_since.get_or_insert(began).elapsed() > WRITTEN_WITHIN {
+                    return Err(HistoryError::Incomplete { missing: next });
                 }
                 std::thread::sleep(LOOKS_AGAIN_AFTER);
                 continue;
@@ -94,7 +105,7 @@ mod tests {
         let asked = Arc::new(());
         let archive = Archive::new(Arc::new(OsDisk), Vec::new(), keys);
         let nothing = HistoryReader::new(&archive, &asked);
-        assert!(nothing.read(0, 0, |_| false).is_ok());
+        assert!(matches!(nothing.read(0, 0, |_| false), Err(HistoryError::Incomplete { missing: 0 })));
         drop(asked);
         assert!(matches!(nothing.read(0, 0, |_| false), Err(HistoryError::NobodyAsks)));
     }

@@ -46,8 +46,12 @@ impl From<HistoryError> for Refused {
     fn from(error: HistoryError) -> Self {
         let (code, what_to_do) = match &error {
             HistoryError::NobodyAsks => (RefusalCode::Unavailable, "ask again"),
-            HistoryError::Incomplete { .. } => {
-                (RefusalCode::Unavailable, "its history is being fetched; ask another node")
+            HistoryError::Incomplete { .. } => (
+                RefusalCode::Unavailable,
+                "its history is being fetched, or its archive is away; ask another node",
+            ),
+            HistoryError::MovedAway { .. } => {
+                (RefusalCode::Unavailable, "put those files back into the archive, or ask another node")
             }
             HistoryError::TooManyDevices(_) => (
                 RefusalCode::Declined,

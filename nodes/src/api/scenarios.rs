@@ -146,6 +146,15 @@ fn judge(log: &History, instead: Instead, through: LogIndex) -> Result<BackTestR
             test.take(index, fold.stamp(), notes);
         }
         Ok(index >= through)
+    })
+    .map_err(|Refused(refusal)| {
+        // Declined, so that commands still adopt what needs no test.
+        let (why, what_to_do) = (refusal.message, refusal.what_to_do);
+        Refused::new(
+            RefusalCode::Declined,
+            format!("nothing was tested: {why}"),
+            format!("{what_to_do}; or {UNTESTED}"),
+        )
     })?;
     Ok(test.report(fold.applied(), fold.stamp()))
 }

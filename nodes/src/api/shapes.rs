@@ -7,6 +7,7 @@
 //! is posted may be posted again, to any node: the fold drops what it has already. With an `Idempotency-Key` the log
 //! itself remembers the key, so that a request that comes again is not done again even if the state moved on.
 
+mod archive;
 mod bans;
 pub mod calendar;
 mod codes;
@@ -25,6 +26,7 @@ mod scenarios;
 mod search;
 mod update;
 
+pub use archive::*;
 pub use bans::*;
 pub use codes::*;
 pub use evidence::*;
@@ -172,6 +174,9 @@ pub struct Status {
     /// without receivers; none from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook_receivers: Option<u32>,
+    /// None without `[retention]`, and from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveView>,
     /// None from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distance: Option<DistanceView>,
@@ -179,6 +184,9 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nats: Option<NatsView>,
     pub counts: Counts,
+    /// None from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent_heartbeats: Option<RecentHeartbeats>,
     /// Terminals that spoke before and missed more than three heartbeats: switched off, cut off, or refused. None from an
     /// older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -191,6 +199,13 @@ pub struct Status {
     pub lacking_keys: Vec<KeyUse>,
     /// Counts since this start of the process, by name.
     pub counters: BTreeMap<String, u64>,
+}
+
+/// The heartbeats of the last minute, or of the last heartbeat interval if that is longer; after a start, of a shorter time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecentHeartbeats {
+    pub count: u64,
+    pub within_millis: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

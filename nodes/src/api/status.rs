@@ -1,8 +1,8 @@
 //! The status of this node and what it knows of the others.
 
 use super::shapes::{
-    AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView, Refusal,
-    RegionTerminalsView, Role, Status,
+    AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView,
+    RecentHeartbeats, Refusal, RegionTerminalsView, Role, Status,
 };
 use super::{ApiDeps, ApiState};
 use crate::bus::BusHealth;
@@ -39,6 +39,7 @@ pub(super) async fn status(State(state): State<ApiState>) -> Json<Status> {
     let reports = deps.reports.borrow().clone();
     let own = deps.config.own_member();
     let counted = state.census.now(&state).await;
+    let (count, within_millis) = deps.measures.heartbeat_rate.lock().recent();
     Json(Status {
         cluster: deps.config.cluster,
         node: deps.config.node,
@@ -65,9 +66,11 @@ pub(super) async fn status(State(state): State<ApiState>) -> Json<Status> {
         level_in_force: Some(deps.projector.read(Projector::level_in_force)),
         members: members(&state, &reports, applied),
         webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
+        archive: deps.measures.archive.lock().clone().map(Into::into),
         distance: Some(distance(&state, &reports)),
         nats: Some(nats(deps)),
         counts,
+        recent_heartbeats: Some(RecentHeartbeats { count, within_millis }),
         silent: Some(counted.silent),
         terminals: terminals(counted.terminals),
         lacking_keys: counted.lacking,

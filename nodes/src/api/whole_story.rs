@@ -58,18 +58,11 @@ fn tell(log: &History, device: DeviceId, through: LogIndex) -> Result<Story, Ref
         Ok(index >= through)
     })?;
     let view = fold.slot_of(&device).and_then(|slot| fold.device(slot));
-    match view.map(|view| (view.summary(), Some(view.explain()))) {
-        Some((summary, explanation)) if fold.applied() >= through => {
-            let subject = FlagSubject::Device(device);
-            let (cases, ladders) = (fold.cases_of(&subject), fold.ladders_of(&subject));
-            Ok(Story { summary, lines: story.end(&fold), explanation, cases, ladders })
-        }
-        Some(_) | None => {
-            let why = format!("this node holds the log up to entry {} of {through}", fold.applied());
-            let what_to_do = "its history is being fetched; ask another node";
-            Err(Refused::new(RefusalCode::Unavailable, why, what_to_do))
-        }
-    }
+    let view = view.ok_or_else(|| Refused::not_found(device))?;
+    let (summary, explanation) = (view.summary(), Some(view.explain()));
+    let subject = FlagSubject::Device(device);
+    let (cases, ladders) = (fold.cases_of(&subject), fold.ladders_of(&subject));
+    Ok(Story { summary, lines: story.end(&fold), explanation, cases, ladders })
 }
 
 fn unfoldable(error: ApplyError) -> Refused {

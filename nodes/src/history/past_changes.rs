@@ -86,13 +86,7 @@ impl PastChanges {
             }
             failed.is_some() || index >= through || found.len() == limit
         })?;
-        match failed {
-            Some(error) => Err(error.into()),
-            None if found.len() < limit && fold.applied() < through => {
-                Err(HistoryError::Incomplete { held: fold.applied(), through })
-            }
-            None => Ok(found),
-        }
+        failed.map_or(Ok(found), |error| Err(error.into()))
     }
 
     /// A state that contains nothing after `after`, and the next entry for it.

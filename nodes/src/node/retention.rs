@@ -5,10 +5,10 @@ use crate::clock::Clock;
 use crate::config::{NodeConfig, RetentionConfig};
 use crate::storage::LOG_FOLDER;
 use crate::storage::disk::Disk;
-use crate::storage::error::StorageError;
+use crate::storage::error::{Corruption, StorageError};
 use crate::storage::gaps::{BACKFILL_FOLDER, GapBook};
 use crate::storage::retention::{Holdings, Retention, Shelved};
-use crate::telemetry::measures::Measures;
+use crate::telemetry::measures::{ArchiveReport, Measures};
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
 use std::sync::Arc;
@@ -17,6 +17,8 @@ use tokio::sync::watch;
 
 /// The index of the fetched history in [`Retaining::logs`].
 const FETCHED: usize = 0;
+/// All headers of a sound archive are read at one of this many looks.
+const LOOKS_PER_CHECK: u64 = 60;
 
 /// The logs of one node, oldest history first, each with its archive.
 pub struct Retaining {
@@ -44,12 +46,11 @@ impl Retaining {
         let (whose, keys) = ((config.cluster, config.node), || keys.clone());
         let retention = |from, to| {
             let of = Retention::new(disk.clone(), (data.join(from), to), whose, keys());
-            Arc::new(of.leaving_free(config.limits.disk_reserve_bytes))
+            of.leaving_free(config.limits.disk_reserve_bytes)
         };
-        let logs = vec![
-            retention(BACKFILL_FOLDER, archive.join(BACKFILL_FOLDER)),
-            retention(LOG_FOLDER, archive.clone()),
-        ];
+        let fetched = Arc::new(retention(BACKFILL_FOLDER, archive.join(BACKFILL_FOLDER)));
+        let logs =
+            vec![fetched.clone(), Arc::new(retention(LOG_FOLDER, archive.clone()).with_fetched(fetched))];
         let unproven = gaps.unproven();
         Some(Retaining { config: kept, logs, unproven, clock: clock.clone(), measures: measures.clone() })
     }
@@ -57,33 +58,48 @@ impl Retaining {
     pub(super) async fn run(self) {
         let mut due = tokio::time::interval(Duration::from_secs(self.config.check_seconds));
         due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
+        let mut report = ArchiveReport::default();
+        for looks in 0_u64.. {
             due.tick().await;
-            if let Err(why) = self.look().await {
-                self.measures.archive_failures.inc();
+            let failure = self.look().await.err();
+            if looks % LOOKS_PER_CHECK == 0 || report.failure.is_some() || report.mixed.is_some() {
+                let logs = self.logs.clone();
+                report = blocking(move || Ok(check(&logs))).await.unwrap_or_default();
+            }
+            report.failure = failure.or(report.failure);
+            if let Some(why) = &report.failure {
                 tracing::error!(
                     why,
                     archive = %self.config.archive_directory.display(),
                     "the log cannot be archived as a whole; nothing is removed that is not, and it is tried again"
                 );
             }
+            if let Some(mixed) = &report.mixed {
+                tracing::error!("{mixed}");
+            }
+            if report.failure.is_some() || report.mixed.is_some() {
+                self.measures.archive_failures.inc();
+            }
+            *self.measures.archive.lock() = Some(report.clone());
         }
     }
 
     /// Archives segments, then removes those beyond the limits. Damage and lack of space are reported after that.
     async fn look(&self) -> Result<(), String> {
         let mut holdings = Vec::new();
-        for (number, log) in self.logs.iter().enumerate() {
+        // The node's own log comes first, since it keeps an earlier history apart for both.
+        for (number, log) in self.logs.iter().enumerate().rev() {
             let (log, waits) = (log.clone(), number == FETCHED && *self.unproven.borrow() > 0);
-            holdings.push(blocking(move || if waits { log.archived() } else { log.archive() }).await?);
+            holdings.insert(0, blocking(move || if waits { log.archived() } else { log.archive() }).await?);
         }
         self.tell(&holdings);
         let going = too_much(&holdings, &self.config, self.clock.now());
         for (log, through) in self.logs.iter().zip(going) {
             let Some(through) = through else { continue };
             let log = log.clone();
-            blocking(move || log.retire(through)).await?;
-            tracing::info!(through, "segments that lie in the archive were removed from this node");
+            if let Some(through) = blocking(move || log.retire(through)).await? {
+                tracing::info!(through, "segments that lie in the archive were removed from this node");
+            }
         }
         holdings.into_iter().find_map(|held| held.unfinished).map_or(Ok(()), Err)
     }
@@ -96,6 +112,25 @@ impl Retaining {
         self.measures.archived_segments.set(i64::try_from(segments).unwrap_or(i64::MAX));
         self.measures.archived_through.set(i64::try_from(through).unwrap_or(i64::MAX));
     }
+}
+
+/// Reads the headers of the archives. Blocks.
+fn check(logs: &[Arc<Retention>]) -> ArchiveReport {
+    let mut report = ArchiveReport::default();
+    for log in logs {
+        let earlier = log.earlier_histories().unwrap_or_default();
+        report.earlier_histories.extend(earlier.iter().map(|folder| folder.display().to_string()));
+        match log.check() {
+            Ok(()) => {}
+            Err(mixed @ StorageError::MixedArchive { .. }) => report.mixed = Some(mixed.to_string()),
+            Err(StorageError::Corrupt(Corruption { path, what, .. })) => {
+                report.failure =
+                    Some(format!("{} is damaged: {what}; put a copy of it there", path.display()));
+            }
+            Err(error) => report.failure = Some(error.to_string()),
+        }
+    }
+    report
 }
 
 /// The last segment of each log to remove: those that are too old, and the oldest ones until the total size fits.

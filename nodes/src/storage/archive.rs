@@ -5,6 +5,7 @@ use super::disk::Disk;
 use super::error::StorageError;
 use super::log::DurableLog;
 use super::log_reader::{History, LogReader};
+use super::retention::{Absent, Manifest};
 use super::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::keys::SegmentKeys;
@@ -76,6 +77,13 @@ impl Archive {
         }
         let newest = self.newest(from, bytes_max)?;
         if newest.is_empty() { failed.map_or(Ok(newest), Err) } else { Ok(newest) }
+    }
+
+    /// The archived segments from the one with entry `index` on, if their files were moved away.
+    #[must_use]
+    pub fn absent_from(&self, index: LogIndex) -> Option<Absent> {
+        let disk = &*self.disk;
+        self.dirs.iter().find_map(|dir| Manifest::read(disk, dir).ok()??.absent_from(disk, index).ok()?)
     }
 
     /// Committed entries of the running log from `from` on; none if they are purged there.

@@ -93,6 +93,11 @@ pub enum StorageError {
          it can be read without it"
     )]
     ManifestMalformed { path: PathBuf, offset: u64, why: String },
+    #[error(
+        "the archive {archive} is mixed: {next} does not continue the segment before it there. They are of two \
+         histories, from before and after a restore (docs/operating.md says what to do)"
+    )]
+    MixedArchive { archive: PathBuf, next: PathBuf },
     #[error("entry {index} that a peer sent for the repair of this log is refused: {why}")]
     PeersEntry { index: u64, why: &'static str },
     #[error(transparent)]
@@ -232,6 +237,7 @@ impl From<StorageError> for io::Error {
             | StorageError::BirthMalformed { .. }
             | StorageError::NeedsRepair { .. }
             | StorageError::ManifestMalformed { .. }
+            | StorageError::MixedArchive { .. }
             | StorageError::PeersEntry { .. } => io::ErrorKind::InvalidData,
             StorageError::Refused(_) | StorageError::TooLarge(_) | StorageError::PurgeConflict { .. } => {
                 io::ErrorKind::InvalidInput

@@ -393,6 +393,11 @@ impl LogReader {
                 self.release(committed.index);
             }
         }
+        let is_copy = self.manifest.as_ref().is_some_and(|it| it.find(self.segment - 1).is_some());
+        let follows = found == header.previous_length && header.standing == self.report.standing;
+        if is_copy && !follows && !self.past_damage {
+            return Err(StorageError::MixedArchive { archive: self.dir.clone(), next: path.to_owned() });
+        }
         if found != header.previous_length && !self.past_damage {
             let before = segment_path(&self.dir, self.segment - 1);
             let what = CorruptionKind::Length { expected: header.previous_length, found };

@@ -1,6 +1,8 @@
 //! Measurements for the metrics, recorded where they are taken.
 
+use super::heartbeat_rate::HeartbeatRate;
 use crate::storage::disk::{Disk, DiskFile, DiskLock};
+use parking_lot::Mutex;
 use projector::Change;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -21,12 +23,13 @@ pub struct Measures {
     pub written_bytes: Counter,
     /// How long the fold took for one entry, in seconds.
     pub apply_seconds: Histogram,
-    /// Entries that the fold applied.
+    /// Entries that the fold applied, without those that were written before this start.
     pub entries: Counter,
     /// Events of those entries.
     pub events: Counter,
     /// Heartbeats of those entries that came as rows.
     pub heartbeats: Counter,
+    pub heartbeat_rate: Mutex<HeartbeatRate>,
     /// Operations that the fold saw ordered or settled.
     pub operations: Family<OperationLabels, Counter>,
     /// From the arrival of a heartbeat at this node to its sealed verdict, in seconds.
@@ -41,10 +44,23 @@ pub struct Measures {
     pub damaged_segments: Gauge,
     /// How often the archive could not be written.
     pub archive_failures: Counter,
+    /// What retention found when it looked last; none without retention.
+    pub archive: Mutex<Option<ArchiveReport>>,
     /// How often no snapshot was made because there was no room for it.
     pub snapshots_skipped: Counter,
     /// How often history from peers contradicted a signed checkpoint.
     pub histories_disbelieved: Counter,
+}
+
+/// What people must know about a node's archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveReport {
+    /// Why something cannot be archived, or which copy is damaged.
+    pub failure: Option<String>,
+    /// Where it has segments of two histories.
+    pub mixed: Option<String>,
+    /// The folders of the histories that restores ended.
+    pub earlier_histories: Vec<String>,
 }
 
 /// Labels: the kind of an operation, and `ordered` or how it was settled.
@@ -79,6 +95,7 @@ impl Default for Measures {
             entries: Counter::default(),
             events: Counter::default(),
             heartbeats: Counter::default(),
+            heartbeat_rate: Mutex::default(),
             operations: Family::default(),
             // 1 millisecond to 32 seconds.
             verdict_seconds: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
@@ -88,6 +105,7 @@ impl Default for Measures {
             archived_through: Gauge::default(),
             damaged_segments: Gauge::default(),
             archive_failures: Counter::default(),
+            archive: Mutex::default(),
             snapshots_skipped: Counter::default(),
             histories_disbelieved: Counter::default(),
         }
@@ -134,6 +152,10 @@ impl Disk for MeasuredDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.disk.rename(from, to)
+    }
+
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.link(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -3,6 +3,7 @@
 //! Logs go to standard error, for people or as JSON. Traces go by OTLP to an endpoint, if one is configured; the
 //! context comes from and goes to others as a W3C `traceparent` ([`trace`]).
 
+pub mod heartbeat_rate;
 pub mod measures;
 mod sampler;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 mod copies;
+mod restores;
 #[path = "../storage_support/mod.rs"]
 mod storage_support;
 

@@ -42,9 +42,10 @@ pub(crate) enum PolicyCommand {
         /// Only read the file, without a cluster
         #[arg(long, conflicts_with = "data")]
         offline: bool,
-        /// Show what it would have done in this log: a node's data directory (`muster replay what-if` can do more)
+        /// Show what it would have done in this log: a node's data directory, and again for its archive (`muster replay
+        /// what-if` can do more)
         #[arg(long, value_name = "DIR")]
-        data: Option<PathBuf>,
+        data: Vec<PathBuf>,
         /// The cluster's keyring, for --data [default: the one that the context names]
         #[arg(long, value_name = "FILE", requires = "data")]
         keyring: Option<PathBuf>,
@@ -62,7 +63,7 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<()> {
             global.format().print(&policies, human_list)
         }
         PolicyCommand::Show { name, shipped } => show(global, name.as_deref(), shipped).await,
-        PolicyCommand::Check { file, data: Some(data), keyring, .. } => {
+        PolicyCommand::Check { file, data, keyring, .. } if !data.is_empty() => {
             try_out(global, &file, &Files::of(data, keyring))
         }
         PolicyCommand::Check { file, offline, .. } => adopt::check(global, &file, offline).await,

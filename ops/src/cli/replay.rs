@@ -103,8 +103,8 @@ pub(super) fn until(text: &str) -> Result<Moment, String> {
 
 impl Files {
     /// One log, with default options.
-    pub(crate) fn of(data: PathBuf, keyring: Option<PathBuf>) -> Self {
-        Files { data: vec![data], keyring, skip_unknown: false, threads: None, progress: false }
+    pub(crate) fn of(data: Vec<PathBuf>, keyring: Option<PathBuf>) -> Self {
+        Files { data, keyring, skip_unknown: false, threads: None, progress: false }
     }
 
     /// Begins to fold the given logs.

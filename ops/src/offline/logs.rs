@@ -164,7 +164,8 @@ impl Logs {
                 NOT_HELD,
                 format!(
                     "entries {from} to {through} are not in this log: they came to this node in a snapshot, or retention \
-                     removed them and its archive holds them (name it as one more --data). {}",
+                     removed them and its archive holds them (name it as one more --data, and put back what was moved to \
+                     colder storage). {}",
                     advice(readable)
                 ),
             )),

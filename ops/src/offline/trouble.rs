@@ -32,6 +32,9 @@ pub(crate) fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow
                 advice(readable)
             ),
         ),
+        mixed @ StorageError::MixedArchive { .. } => {
+            coded(NOT_HELD, format!("{mixed}. {}", advice(readable)))
+        }
         other => anyhow::Error::new(other),
     }
 }

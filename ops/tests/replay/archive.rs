@@ -62,12 +62,61 @@ fn log_and_archive_together_are_replayed_explained_proved_and_verified_as_the_wh
 fn without_its_archive_a_log_reports_the_missing_entries_and_where_they_may_be() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
-    retire(&author);
-    for command in [&["replay"][..], &["log", "verify"]] {
+    let archive = retire(&author);
+    let policies = dir.path().join("policies.toml");
+    std::fs::write(&policies, projector::policy::SHIPPED).unwrap();
+    let check = ["policy", "check", path(&policies)];
+    for command in [&["replay"][..], &["replay", "what-if"], &check] {
         let ran = muster(&with(&author, None, command));
         assert_ne!(ran.code, 0, "{command:?}: {}", ran.stdout);
         assert!(ran.stderr.contains("archive"), "{command:?}: {}{}", ran.stdout, ran.stderr);
     }
+    assert!(muster(&with(&author, Some(&archive), &check)).stdout.contains("tested on 2025"));
+    let nothing = muster(&with(&author, Some(&archive), &["replay", "what-if", "--until", "2001-01-01"]));
+    assert!(nothing.code != 0 && nothing.stderr.contains("nothing was tested"), "{}", nothing.stdout);
+}
+
+#[test]
+fn a_log_whose_beginning_is_archived_is_not_called_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let author = history(dir.path());
+    let archive = retire(&author);
+    let verify = |archive, says: &str| {
+        let ran = muster(&with(&author, archive, &["log", "verify"]));
+        assert!(ran.stdout.contains(says), "{says}: {}{}", ran.stdout, ran.stderr);
+        assert_eq!(ran.code != 0, ran.stdout.contains("DAMAGED"), "{}", ran.stdout);
+        ran.code
+    };
+    assert_eq!(verify(None, "are archived. No signed head"), 0);
+    let (oldest, cold) = (archive.join("segment-0000000000000001.log"), dir.path().join("cold"));
+    std::fs::rename(oldest, cold).unwrap();
+    assert_eq!(verify(Some(&archive), "lacks segment-0000000000000001.log"), 0);
+    let files = std::fs::read_dir(author.data().join("log")).unwrap().map(|file| file.unwrap().path());
+    let first = files.filter(|file| file.extension().is_some_and(|it| it == "log")).min().unwrap();
+    let mut bytes = std::fs::read(&first).unwrap();
+    bytes[20] ^= 1;
+    std::fs::write(&first, bytes).unwrap();
+    assert_ne!(verify(None, "THE LOG IS DAMAGED"), 0);
+}
+
+#[test]
+fn an_archive_of_another_history_than_its_log_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let author = history(dir.path());
+    let archive = retire(&author);
+    let mut other = Author::begin_with(&dir.path().join("other"), read_keyring(&author), 1);
+    other.restart();
+    other.purge();
+    other.restart();
+    other.lead();
+    other.stop();
+    retire(&other);
+    let ran = muster(&with(&other, Some(&archive), &["log", "verify"]));
+    assert!(ran.code == 5 && ran.stdout.starts_with("THE ARCHIVE IS MIXED"), "{}", ran.stdout);
+}
+
+fn read_keyring(author: &Author) -> events::keyring::Keyring {
+    events::keyring::Keyring::from_json(&author.keyring.to_json()).unwrap()
 }
 
 /// A command with the flags about this log, and about its archive.

@@ -3,14 +3,19 @@
 use super::retired::Retired;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, CorruptionKind, StorageError};
-use crate::storage::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_path};
+use crate::storage::segment_file::{Owner, SegmentFile, numbers_of_segments, read_range, segment_path};
 use events::ids::LogIndex;
-use events::log::segment::{SegmentHeader, SegmentIdentity};
+use events::log::segment::{HEADER_BYTES, SealedHeader, SegmentHeader, SegmentIdentity};
 use std::io::ErrorKind;
 use std::path::Path;
 
 /// The segments with a valid header, oldest first, with their lengths.
+#[derive(Default)]
 pub(super) struct Headers {
+    /// The last segment that retention removed; 0 for none.
+    pub(super) retired: u64,
+    /// The highest number of a segment; 0 for none.
+    pub(super) newest: u64,
     segments: Vec<(SegmentHeader, u64)>,
     /// How many of them an open of the log does not need, are before any damage, and have a successor.
     history: usize,
@@ -42,7 +47,22 @@ impl Headers {
         // The end of the last one before damage is unknown.
         let sure = if damage.is_some() { whole.saturating_sub(1) } else { whole };
         let history = first_needed(&segments).min(sure);
-        Ok(Headers { segments, history, damage })
+        Ok(Headers { retired: first - 1, newest: last, segments, history, damage })
+    }
+
+    fn with_length(&self, segment: u64) -> Option<&(SegmentHeader, u64)> {
+        let at = self.segments.binary_search_by_key(&segment, |(header, _)| header.identity.segment);
+        self.segments.get(at.ok()?)
+    }
+
+    pub(super) fn find(&self, segment: u64) -> Option<&SegmentHeader> {
+        self.with_length(segment).map(|(header, _)| header)
+    }
+
+    /// The header and length of a segment that is as long as the next one says.
+    pub(super) fn closed(&self, segment: u64) -> Option<(&SegmentHeader, u64)> {
+        let (header, length) = self.with_length(segment)?;
+        (self.find(segment + 1)?.previous_length == *length).then_some((header, *length))
     }
 
     /// The segments that no open of the log would read.
@@ -52,8 +72,7 @@ impl Headers {
 
     /// The last entry that the log held at the end of a segment of history, as the next one says.
     pub(super) fn last_after(&self, segment: u64) -> Option<LogIndex> {
-        let after = self.segments.iter().find(|(header, _)| header.identity.segment == segment + 1);
-        after.and_then(|(next, _)| next.standing.last).map(|last| last.index)
+        self.find(segment + 1)?.standing.last.map(|last| last.index)
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -62,10 +81,22 @@ impl Headers {
 
     /// The log's state once `segment` and all before it are removed; `None` unless one follows.
     pub(super) fn retired_through(&self, segment: u64) -> Option<Retired> {
-        let at = self.segments.iter().position(|(header, _)| header.identity.segment == segment)?;
-        let (next, _) = self.segments.get(at + 1)?;
-        Some(Retired::before(next, self.segments[at].0.identity.generation))
+        Some(Retired::before(self.find(segment + 1)?, self.find(segment)?.identity.generation))
     }
+}
+
+/// What a file's header claims, unless it is damaged, and the file's length; `None` without a file. It needs no key.
+pub(super) fn header_and_length(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<Option<(Option<SegmentHeader>, u64)>, StorageError> {
+    let file = match disk.open_read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(StorageError::io("opening", path))?,
+    };
+    let bytes = read_range(&*file, 0, HEADER_BYTES).map_err(StorageError::io("reading", path))?;
+    let header = SealedHeader::parse(&bytes).ok().map(|sealed| sealed.claims().clone());
+    Ok(Some((header, file.length().map_err(StorageError::io("reading the length of", path))?)))
 }
 
 /// `None` for a last segment that is being created, or that an open removed since.

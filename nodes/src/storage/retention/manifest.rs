@@ -4,11 +4,13 @@
 //! crash is ignored, and removed before the next one is written. Each line ends with a digest of itself, so that
 //! damage is noticed; the frames of the segment prove its contents.
 
-use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::Disk;
 use crate::storage::error::{CorruptionKind, StorageError};
-use crate::storage::segment_file::{Owner, read_range};
+use crate::storage::json_file::remove_if_there;
+use crate::storage::segment_file::{Owner, numbers_of_segments, read_range};
 use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, LogIndex, NodeId};
+use events::log::segment::SegmentHeader;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -17,6 +19,8 @@ use std::path::{Path, PathBuf};
 
 /// The manifest's name within the archive directory.
 pub const MANIFEST_FILE: &str = "manifest.jsonl";
+/// A whole manifest that is not in force yet.
+pub(super) const PREPARED_FILE: &str = "manifest.tmp";
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1024 * 1024;
@@ -44,6 +48,35 @@ pub struct ArchivedSegment {
     pub sha256: String,
 }
 
+impl ArchivedSegment {
+    /// Whether the segment with this header begins where this one ends.
+    pub(super) fn is_followed_by(&self, next: &SegmentHeader) -> bool {
+        self.bytes == next.previous_length && self.last <= next.standing.last.map(|last| last.index)
+    }
+}
+
+/// Consecutive segments that a manifest names, and that were moved to colder storage or lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Absent {
+    archive: PathBuf,
+    first_file: String,
+    files: usize,
+    /// Their first and their last entry.
+    pub from: LogIndex,
+    pub through: LogIndex,
+}
+
+impl std::fmt::Display for Absent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the archive {} lacks {}", self.archive.display(), self.first_file)?;
+        match self.files.saturating_sub(1) {
+            0 => Ok(()),
+            1 => f.write_str(" and the segment after it"),
+            more => write!(f, " and the {more} segments after it"),
+        }
+    }
+}
+
 /// The lines, and where the next one goes.
 pub struct Manifest {
     path: PathBuf,
@@ -57,13 +90,8 @@ impl Manifest {
     pub(super) fn open(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Manifest, StorageError> {
         let path = dir.join(MANIFEST_FILE);
         let Some((manifest, found)) = Manifest::parse(disk, dir)? else {
-            disk.create_dir(dir).map_err(StorageError::io("creating", dir))?;
-            if let Some(parent) = dir.parent() {
-                disk.sync_dir(parent).map_err(StorageError::io("syncing", parent))?;
-            }
-            let file = disk.create_new(&path).map_err(StorageError::io("creating", &path))?;
-            file.sync_data().map_err(StorageError::io("syncing", &path))?;
-            disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
+            Manifest::prepare(disk, dir, std::iter::empty())?;
+            Manifest::install(disk, dir)?;
             return Ok(Manifest { path, lines: Vec::new(), length: 0 });
         };
         for line in &manifest.lines {
@@ -77,6 +105,32 @@ impl Manifest {
         Ok(manifest)
     }
 
+    /// Writes a whole manifest beside the one in force, durably. The folder is created if it is missing.
+    pub(super) fn prepare<'a>(
+        disk: &dyn Disk,
+        dir: &Path,
+        lines: impl Iterator<Item = &'a ArchivedSegment>,
+    ) -> Result<(), StorageError> {
+        disk.create_dir(dir).map_err(StorageError::io("creating", dir))?;
+        if let Some(parent) = dir.parent() {
+            disk.sync_dir(parent).map_err(StorageError::io("syncing", parent))?;
+        }
+        let path = dir.join(PREPARED_FILE);
+        let text = lines.map(|line| text_of(line, &path)).collect::<Result<Vec<_>, _>>()?.concat();
+        remove_if_there(disk, &path)?;
+        let file = disk.create_new(&path).map_err(StorageError::io("creating", &path))?;
+        file.write_at(0, &text).map_err(StorageError::write(&path, 0))?;
+        file.sync_data().map_err(StorageError::io("syncing", &path))?;
+        disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+    }
+
+    /// Puts the prepared manifest in force.
+    pub(super) fn install(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+        let path = dir.join(MANIFEST_FILE);
+        disk.rename(&dir.join(PREPARED_FILE), &path).map_err(StorageError::io("renaming to", &path))?;
+        disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+    }
+
     /// The manifest in `dir`; `None` if there is none, so `dir` is no archive.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Manifest>, StorageError> {
         Ok(Manifest::parse(disk, dir)?.map(|(manifest, _)| manifest))
@@ -85,6 +139,28 @@ impl Manifest {
     #[must_use]
     pub fn lines(&self) -> &[ArchivedSegment] {
         &self.lines
+    }
+
+    /// The first consecutive segments whose files are not in the archive, from the one with entry `index` on: a later one
+    /// may say that the entry is committed.
+    pub fn absent_from(&self, disk: &dyn Disk, index: LogIndex) -> Result<Option<Absent>, StorageError> {
+        let archive = self.path.parent().unwrap_or(Path::new("."));
+        let present = numbers_of_segments(disk, archive)?;
+        let is_absent = |line: &&ArchivedSegment| present.binary_search(&line.segment).is_err();
+        let has_index = |line: &&ArchivedSegment| line.first <= Some(index) && Some(index) <= line.last;
+        let Some(holder) = self.lines.iter().rev().find(has_index) else { return Ok(None) };
+        let Some(first) = (holder.segment..).map_while(|segment| self.find(segment)).find(is_absent) else {
+            return Ok(None);
+        };
+        let run: Vec<_> =
+            (first.segment..).map_while(|segment| self.find(segment).filter(is_absent)).collect();
+        Ok(Some(Absent {
+            archive: archive.to_owned(),
+            first_file: first.file.clone(),
+            files: run.len(),
+            from: run.iter().find_map(|line| line.first).unwrap_or(index + 1),
+            through: run.iter().filter_map(|line| line.last).max().unwrap_or(index),
+        }))
     }
 
     /// The last entry of history in these segments.
@@ -123,14 +199,16 @@ impl Manifest {
             Err(error) => return Err(StorageError::io("opening", &path)(error)),
         };
         let length = file.length().map_err(StorageError::io("reading the length of", &path))?;
-        Ok(length == line.bytes && (!is_read || digest_of(&*file, &path)? == line.sha256))
+        Ok(length == line.bytes && (!is_read || digest_of(disk, &path)? == line.sha256))
     }
 
     /// Adds a line; when this returns it is durable.
     pub(super) fn add(&mut self, disk: &dyn Disk, line: ArchivedSegment) -> Result<(), StorageError> {
+        if self.find(line.segment) == Some(&line) {
+            return Ok(());
+        }
         let path = &self.path;
-        let text = serde_json::to_vec(&line).map_err(|e| StorageError::io("encoding", path)(e.into()))?;
-        let text = checked(text);
+        let text = text_of(&line, path)?;
         let file = disk.open_write(path).map_err(StorageError::io("opening", path))?;
         file.write_at(self.length, &text).map_err(StorageError::write(path, self.length))?;
         file.sync_data().map_err(StorageError::io("syncing", path))?;
@@ -164,16 +242,21 @@ impl Manifest {
 }
 
 /// Of a whole file, as `sha256sum` prints it.
-pub(super) fn digest_of(file: &dyn DiskFile, path: &Path) -> Result<String, StorageError> {
+pub(super) fn digest_of(disk: &dyn Disk, path: &Path) -> Result<String, StorageError> {
+    let file = disk.open_read(path).map_err(StorageError::io("opening", path))?;
     let (mut digest, mut offset) = (Sha256::new(), 0);
     loop {
-        let bytes = read_range(file, offset, READ_BYTES).map_err(StorageError::io("reading", path))?;
+        let bytes = read_range(&*file, offset, READ_BYTES).map_err(StorageError::io("reading", path))?;
         if bytes.is_empty() {
             return Ok(HEXLOWER.encode(&digest.finalize()));
         }
         digest.update(&bytes);
         offset += bytes.len() as u64;
     }
+}
+
+fn text_of(line: &ArchivedSegment, manifest: &Path) -> Result<Vec<u8>, StorageError> {
+    serde_json::to_vec(line).map(checked).map_err(|e| StorageError::io("encoding", manifest)(e.into()))
 }
 
 /// A line with its digest.

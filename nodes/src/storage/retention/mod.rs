@@ -13,26 +13,31 @@
 //! - Every segment contains the log's birth mark, and at least one always remains, so that a shortened log is not
 //!   taken for an empty one.
 //! - After any power cut, a segment is in the log, or in the archive with its line, or in both.
-//! - A copy is checked frame by frame before its line is written, and again before the original is removed.
+//! - A copy is checked frame by frame before its line is written. The original is removed only if the copy has the same
+//!   bytes at that moment (compare.rs).
+//! - No file of the archive is overwritten with other bytes. The history before a restore is kept apart (histories.rs).
 //! - Archiving stops at damage: earlier segments are archived and removed nevertheless, and the damage is reported
 //!   each time.
 //! - If the archive is on the log's disk, no copy may use the log's reserved space (disk_reserve_bytes).
 
+mod check;
+mod compare;
 mod headers;
+mod histories;
 mod manifest;
 mod retired;
 
-pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest};
+pub use check::check_archive;
+pub use manifest::{Absent, ArchivedSegment, MANIFEST_FILE, Manifest};
 pub(super) use retired::Retired;
 
 use super::disk::Disk;
 use super::error::{Corruption, StorageError};
 use super::json_file::remove_if_there;
 use super::log_reader::{History, HistoryEntry, LogReader};
-use super::segment_file::{
-    Owner, SegmentFile, numbers_of_segments, read_range, segment_number_of, segment_path,
-};
+use super::segment_file::{Owner, SegmentFile, read_range, segment_number_of, segment_path};
 use super::stream::{SegmentStream, Streamed};
+use compare::{Archived, Survey};
 use events::batch::split_stamp;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::keys::SegmentKeys;
@@ -45,6 +50,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes copied at a time.
 const COPIED_BYTES: usize = 1024 * 1024;
@@ -57,6 +63,10 @@ pub struct Retention {
     owner: Owner,
     /// Bytes that a copy must leave free on the disk of the log.
     reserve_bytes: u64,
+    /// The retention of the entries that the node fetched to fill this log's gaps.
+    fetched: Option<Arc<Retention>>,
+    /// The segment that was not removed because its copy differs; 0 for none.
+    doubted: AtomicU64,
 }
 
 /// A segment that is archived and still in the log.
@@ -109,7 +119,13 @@ impl Retention {
         keys: SegmentKeys,
     ) -> Self {
         let owner = Owner { cluster: Some(cluster), node: Some(node), keys };
-        Retention { disk, log, archive, owner, reserve_bytes: 0 }
+        Retention { disk, log, archive, owner, reserve_bytes: 0, fetched: None, doubted: AtomicU64::new(0) }
+    }
+
+    /// The archive of `fetched` belongs to the same history as this one.
+    #[must_use]
+    pub fn with_fetched(self, fetched: Arc<Retention>) -> Self {
+        Retention { fetched: Some(fetched), ..self }
     }
 
     /// Keeps this many bytes free for the log, if the archive is on its disk.
@@ -133,23 +149,23 @@ impl Retention {
         }
         let headers = Headers::read(&*self.disk, &self.log, &self.owner)?;
         let mut unfinished = headers.damage.as_ref().map(ToString::to_string);
-        if headers.history().next().is_none() && known.is_none() {
+        if headers.history().next().is_none() && self.names_in(&self.archive)?.is_empty() {
             return Ok(Holdings { log_bytes: headers.bytes(), unfinished, ..Holdings::default() });
         }
-        let mut manifest = Manifest::open(&*self.disk, &self.archive, &self.owner)?;
-        if let Some(other) = headers.history().find(|it| manifest.find(it.segment).is_some_and(is_not(*it))) {
-            self.set_aside(other.segment)?;
-        }
-        let mut missing = Vec::new();
-        for identity in headers.history() {
-            // A copy that was lost is made again, while the original exists.
-            let is_there = match manifest.find(identity.segment).filter(|line| !is_not(identity)(line)) {
-                Some(line) => manifest.has_copy(&*self.disk, line, false)?,
-                None => false,
-            };
-            if !is_there {
-                missing.push(identity);
-            }
+        let survey = self.keep_apart(self.survey(headers)?)?;
+        let history_that_is = |archived| {
+            survey.headers.history().filter(|it| survey.archived(it.segment) == archived).collect()
+        };
+        // A copy that was lost or damaged is made again, while the original exists.
+        let missing: Vec<_> = history_that_is(Archived::Nothing);
+        let damaged: Vec<_> = history_that_is(Archived::Unknown);
+        let Survey { headers, mut manifest, .. } = survey;
+        if let Some(damaged) = damaged.first() {
+            let (path, archive) = (segment_path(&self.log, damaged.segment), self.archive.display());
+            unfinished.get_or_insert(format!(
+                "{} is damaged, and is not removed until it is mended or the copy from {archive} is put in its place",
+                path.display()
+            ));
         }
         if let (Some(first), Some(last)) = (missing.first(), missing.last()) {
             let LookedThrough { held, given, ended } = self.look_through(first.segment, last.segment)?;
@@ -183,38 +199,52 @@ impl Retention {
         Ok(manifest.map(|manifest| manifest.holdings()).unwrap_or_default())
     }
 
-    /// Removes the segments up to `through` from the log, all of which are archived.
-    pub fn retire(&self, through: u64) -> Result<(), StorageError> {
+    /// Refuses an archive that is mixed, or that has a cut copy. Reads the header of every file.
+    pub fn check(&self) -> Result<(), StorageError> {
+        check_archive(&*self.disk, &self.archive, &self.log)
+    }
+
+    /// Removes the segments up to `through` from the log, as far as the archive has the same bytes. Returns the last one
+    /// that was removed.
+    pub fn retire(&self, through: u64) -> Result<Option<u64>, StorageError> {
         let headers = Headers::read(&*self.disk, &self.log, &self.owner)?;
         let manifest = Manifest::open(&*self.disk, &self.archive, &self.owner)?;
         let mut last = None;
-        for it in headers.history().take_while(|it| it.segment <= through) {
-            let Some(line) = manifest.find(it.segment).filter(|line| !is_not(it)(line)) else { break };
-            if !manifest.has_copy(&*self.disk, line, true)? {
-                tracing::error!(
-                    file = line.file,
-                    "the archive lacks a copy that its manifest names: nothing after it is removed"
+        for SegmentIdentity { segment, .. } in headers.history().take_while(|it| it.segment <= through) {
+            if self.compare(&headers, &manifest, segment, true)? != Archived::Same {
+                tracing::warn!(
+                    segment,
+                    "the archive lacks the bytes of this segment: it stays, and is archived again"
                 );
+                self.doubted.store(segment, Ordering::Relaxed);
                 break;
             }
-            last = Some(it);
+            last = Some(segment);
         }
-        let Some(last) = last else { return Ok(()) };
-        let Some(retired) = headers.retired_through(last.segment) else { return Ok(()) };
+        let Some(retired) = last.and_then(|last| headers.retired_through(last)) else { return Ok(None) };
         retired.persist(&*self.disk, &self.log, &self.owner)?;
-        retired.remove_files(&*self.disk, &self.log)
+        retired.remove_files(&*self.disk, &self.log)?;
+        Ok(last)
     }
 
-    /// A repair rewrote segments under the same numbers. Renames the old copies from `first` on, so that new ones can
-    /// be made. All their entries are in the log.
-    fn set_aside(&self, first: u64) -> Result<(), StorageError> {
-        let (disk, dir) = (&*self.disk, &self.archive);
-        for segment in numbers_of_segments(disk, dir)?.into_iter().filter(|segment| *segment >= first) {
-            let path = segment_path(dir, segment);
-            let aside = path.with_extension("log.replaced");
-            disk.rename(&path, &aside).map_err(StorageError::io("renaming to", &aside))?;
+    fn exists(&self, path: &Path) -> Result<bool, StorageError> {
+        match self.disk.open_read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            opened => opened.map(|_| true).map_err(StorageError::io("opening", path)),
         }
-        disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+    }
+
+    /// Keeps a copy, if there is one, under a name that no reader opens and no other file has.
+    fn rename_aside(&self, copy: &Path) -> Result<(), StorageError> {
+        if !self.exists(copy)? {
+            return Ok(());
+        }
+        let (mut aside, mut count) = (copy.with_extension("log.replaced"), 1);
+        while self.exists(&aside)? {
+            count += 1;
+            aside = copy.with_extension(format!("log.replaced.{count}"));
+        }
+        self.disk.rename(copy, &aside).map_err(StorageError::io("renaming to", &aside))
     }
 
     /// Reads the history in these segments. Later records of the log say which of their entries were committed.
@@ -259,17 +289,6 @@ impl Retention {
         }
     }
 
-    /// Copies one segment; when this returns the copy is durable.
-    fn copy(&self, identity: SegmentIdentity, held: Held) -> Result<ArchivedSegment, StorageError> {
-        let temporary = self.archive.join("copy.tmp");
-        let copied = self.copy_by(&temporary, identity, held);
-        if copied.is_err() {
-            // Removed, since the disk may be full.
-            let _ = remove_if_there(&*self.disk, &temporary);
-        }
-        copied
-    }
-
     /// Refuses a copy that would use the log's reserved space.
     fn check_room(&self, bytes: u64) -> Result<(), StorageError> {
         let (disk, dir, needed) = (&*self.disk, &self.archive, bytes + self.reserve_bytes);
@@ -283,23 +302,36 @@ impl Retention {
         Ok(())
     }
 
-    fn copy_by(
+    /// Copies a file beside `to`, and gives it that name once it is synced and `check` passed. Returns its length.
+    fn copy_checked(
         &self,
-        temporary: &Path,
-        identity: SegmentIdentity,
-        held: Held,
-    ) -> Result<ArchivedSegment, StorageError> {
-        let SegmentIdentity { cluster, node, segment, generation } = identity;
-        let (disk, path) = (&*self.disk, segment_path(&self.log, segment));
-        let copy = segment_path(&self.archive, segment);
+        from: &Path,
+        to: &Path,
+        check: impl FnOnce(&Path) -> Result<(), StorageError>,
+    ) -> Result<u64, StorageError> {
+        let temporary = to.with_file_name("copy.tmp");
+        let copied = self.copy_bytes(from, &temporary).and_then(|length| {
+            check(&temporary)?;
+            self.disk.rename(&temporary, to).map_err(StorageError::io("renaming to", to))?;
+            Ok(length)
+        });
+        if copied.is_err() {
+            // Removed, since the disk may be full.
+            let _ = remove_if_there(&*self.disk, &temporary);
+        }
+        copied
+    }
+
+    fn copy_bytes(&self, path: &Path, temporary: &Path) -> Result<u64, StorageError> {
+        let disk = &*self.disk;
         remove_if_there(disk, temporary)?;
-        let from = disk.open_read(&path).map_err(StorageError::io("opening", &path))?;
-        self.check_room(from.length().map_err(StorageError::io("reading the length of", &path))?)?;
+        let from = disk.open_read(path).map_err(StorageError::io("opening", path))?;
+        self.check_room(from.length().map_err(StorageError::io("reading the length of", path))?)?;
         let to = disk.create_new(temporary).map_err(StorageError::io("creating", temporary))?;
         let mut offset = 0;
         loop {
             let bytes =
-                read_range(&*from, offset, COPIED_BYTES).map_err(StorageError::io("reading", &path))?;
+                read_range(&*from, offset, COPIED_BYTES).map_err(StorageError::io("reading", path))?;
             if bytes.is_empty() {
                 break;
             }
@@ -307,9 +339,22 @@ impl Retention {
             offset += bytes.len() as u64;
         }
         to.sync_data().map_err(StorageError::io("syncing", temporary))?;
-        let sha256 = digest_of(&*to, temporary)?;
-        self.check_frames(temporary, segment)?;
-        disk.rename(temporary, &copy).map_err(StorageError::io("renaming to", &copy))?;
+        Ok(offset)
+    }
+
+    /// Copies one segment; when this returns the copy is durable.
+    fn copy(&self, identity: SegmentIdentity, held: Held) -> Result<ArchivedSegment, StorageError> {
+        let SegmentIdentity { cluster, node, segment, generation } = identity;
+        let (disk, copy, mut sha256) = (&*self.disk, segment_path(&self.archive, segment), String::new());
+        let bytes = self.copy_checked(&segment_path(&self.log, segment), &copy, |temporary| {
+            sha256 = digest_of(disk, temporary)?;
+            self.check_frames(temporary, segment)?;
+            // A file with other bytes is damaged, or somebody put it there from another history.
+            match self.exists(&copy)? && digest_of(disk, &copy)? != sha256 {
+                true => self.rename_aside(&copy),
+                false => Ok(()),
+            }
+        })?;
         disk.sync_dir(&self.archive).map_err(StorageError::io("syncing", &self.archive))?;
         let Held { entries, stamps } = held;
         Ok(ArchivedSegment {
@@ -322,7 +367,7 @@ impl Retention {
             last: entries.map(|(_, last)| last),
             first_stamp: stamps.map(|(first, _)| first),
             last_stamp: stamps.map(|(_, last)| last),
-            bytes: offset,
+            bytes,
             sha256,
         })
     }
@@ -337,11 +382,6 @@ impl Manifest {
             ..Holdings::default()
         }
     }
-}
-
-/// Whether a line describes another segment with the same number.
-fn is_not(identity: SegmentIdentity) -> impl Fn(&ArchivedSegment) -> bool {
-    move |line| line.generation != identity.generation
 }
 
 impl Held {

@@ -7,7 +7,7 @@ use crate::output::Table;
 use crate::views::leader::{agreed_leader, voters};
 use anyhow::{Context, Result};
 use events::time::Timestamp;
-use nodes::api::shapes::{ClockView, DigestAt, KeyUse, Status};
+use nodes::api::shapes::{ArchiveView, ClockView, DigestAt, KeyUse, Status};
 use projector::PartView;
 use projector::view::BreakerView;
 use serde::Serialize;
@@ -60,6 +60,9 @@ pub(super) async fn status(global: &Global) -> Result<()> {
         runs: reached.iter().all(|status| runs(status)),
         has_keys: reached.iter().all(|status| status.lacking_keys.is_empty()),
         dark: regions.iter().any(|region| region.dark),
+        mixed_archive: reached
+            .iter()
+            .any(|status| status.archive.as_ref().is_some_and(|it| it.mixed.is_some())),
     };
     let webhooks_equal = tell_the_same(reached.iter().copied().filter_map(told));
     let said = ClusterStatus { leader, digests_equal, webhooks_equal, regions, nodes };
@@ -86,6 +89,8 @@ struct Verdict {
     has_keys: bool,
     /// A region of which no node answers.
     dark: bool,
+    /// A node's archive has segments of two histories.
+    mixed_archive: bool,
 }
 
 impl Verdict {
@@ -102,6 +107,7 @@ impl Verdict {
             Verdict { has_keys: false, .. } => Some((NOT_HELD, "a node lacks keys, and rejects terminals")),
             Verdict { runs: false, .. } => Some((NOT_HELD, "automation stopped")),
             Verdict { dark: true, .. } => Some((NOT_HELD, "a region is dark")),
+            Verdict { mixed_archive: true, .. } => Some((NOT_HELD, "an archive is mixed")),
             Verdict {
                 anybody: true,
                 leader: true,
@@ -109,6 +115,7 @@ impl Verdict {
                 runs: true,
                 has_keys: true,
                 dark: false,
+                mixed_archive: false,
             } => None,
         }
     }
@@ -217,6 +224,14 @@ fn human_status(said: &ClusterStatus) -> String {
                 "{}: it reaches no NATS server, and so no terminal: is nats-server started? The node's log says why\n",
                 status.name
             ));
+        }
+        if let Some(ArchiveView { failure, mixed, earlier_histories }) = &status.archive {
+            let failure = failure.iter().map(|why| format!("its archive is not complete: {why}"));
+            let earlier =
+                earlier_histories.iter().map(|it| format!("the history before a restore is kept in {it}"));
+            for what in mixed.iter().cloned().chain(failure).chain(earlier) {
+                trouble.push_str(&format!("{}: {what}\n", status.name));
+            }
         }
         if let Some(why) = &status.automation.why {
             trouble.push_str(&format!("{}: automation stopped: {why}\n", status.name));
@@ -350,14 +365,22 @@ mod tests {
 
     #[test]
     fn the_exit_code_tells_a_cluster_that_cannot_decide_from_one_that_must_be_looked_at() {
-        let well =
-            Verdict { anybody: true, leader: true, differ: false, runs: true, has_keys: true, dark: false };
+        let well = Verdict {
+            anybody: true,
+            leader: true,
+            differ: false,
+            runs: true,
+            has_keys: true,
+            dark: false,
+            mixed_archive: false,
+        };
         let code = |verdict: Verdict| verdict.trouble().map(|(code, _)| code);
         assert_eq!(code(well), None);
         assert_eq!(code(Verdict { differ: true, ..well }), Some(NOT_HELD));
         assert_eq!(code(Verdict { runs: false, ..well }), Some(NOT_HELD));
         assert_eq!(code(Verdict { has_keys: false, ..well }), Some(NOT_HELD));
         assert_eq!(code(Verdict { dark: true, ..well }), Some(NOT_HELD));
+        assert_eq!(code(Verdict { mixed_archive: true, ..well }), Some(NOT_HELD));
         assert_eq!(code(Verdict { leader: false, runs: false, ..well }), Some(UNREACHABLE));
         assert_eq!(code(Verdict { anybody: false, leader: false, ..well }), Some(UNREACHABLE));
     }

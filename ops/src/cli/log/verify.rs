@@ -6,6 +6,8 @@
 //!                              ─▶ with --cluster: the state's digests at the indices that running nodes report
 //! ```
 
+mod human;
+
 use super::Line;
 use crate::cli::Global;
 use crate::cli::evidence::open_checkpoint;
@@ -26,6 +28,7 @@ use nodes::storage::error::StorageError;
 use nodes::storage::gaps::BACKFILL_FOLDER;
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::notes;
+use nodes::storage::retention::{Absent, Manifest, check_archive};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -33,7 +36,8 @@ use std::path::PathBuf;
 /// Check logs frame by frame, entry by entry, and against all signed heads
 ///
 /// An error has a file and an offset. If somebody with the keys altered the log, the error has the range of entries
-/// that contains the change.
+/// that contains the change. Signed heads are checked only on the whole history: if retention removed its beginning, name the
+/// archive as one more --data.
 #[derive(Args)]
 pub(crate) struct VerifyArguments {
     /// A node's data directory; several nodes' of one cluster are checked one by one and against each other
@@ -69,6 +73,15 @@ struct Verified {
     heads: Vec<Judged>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     nodes: Vec<NodeCompared>,
+    /// Entries up to this one are archived, and in none of the folders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archived_through: Option<LogIndex>,
+    /// What could not be checked without them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unchecked: Option<String>,
+    /// Those of the errors that say that an archive has segments of two histories.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    mixed: Vec<String>,
     /// The first error.
     fault: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -100,6 +113,12 @@ struct Folder {
     /// Events of unknown kinds, by kind. A newer version wrote them, and their contents are not checked.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     unknown: BTreeMap<u16, u64>,
+    /// The last entry that retention removed from it, or that was moved out of this archive.
+    #[serde(skip)]
+    archived_through: Option<LogIndex>,
+    /// The oldest files of this archive, if they were moved.
+    #[serde(skip)]
+    absent: Option<Absent>,
     /// The sizes of the signed heads in it.
     #[serde(skip)]
     sizes: BTreeSet<u64>,
@@ -138,6 +157,9 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
             progress.pass_done(bytes);
         }
         folder.read_notes(&keyring)?;
+        folder.absent = Manifest::read(&OsDisk, data)?
+            .and_then(|it| it.absent_from(&OsDisk, 0).ok()?.filter(|it| it.from == 0));
+        folder.archived_through = folder.archived_through.max(folder.absent.as_ref().map(|it| it.through));
         expected.extend(super::snapshots::heads(
             &mut folder.snapshot_faults,
             &mut folder.snapshots,
@@ -152,7 +174,12 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     };
     let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());
     let audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), expected).keeping(sizes);
-    let history = read_history(&arguments.data, &keyring, audit, &statuses, &mut progress)?;
+    let archived_through = folders.iter().map(|folder| folder.archived_through).min().flatten();
+    let history = match archived_through {
+        None => read_history(&arguments.data, &keyring, audit, &statuses, &mut progress)?,
+        Some(through) => read_rest(&arguments.data, &keyring, through + 1)?,
+    };
+    let unchecked = archived_through.map(|through| unchecked(through, &folders));
     progress.end();
 
     // The folder's own check may already have reported why the history ended. It has not if the cause is a difference
@@ -160,25 +187,55 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     let is_told = |broken: &String| {
         folders.iter().flat_map(|folder| &folder.fault_places).any(|place| broken.starts_with(place.as_str()))
     };
-    let mut faults: Vec<_> = folders.iter().flat_map(|folder| folder.faults.clone()).collect();
+    let mixed = mixed_archives(&arguments.data);
+    let mut faults = mixed.clone();
+    faults.extend(folders.iter().flat_map(|folder| &folder.faults).filter(|it| !mixed.contains(it)).cloned());
     faults.extend(history.broken.filter(|broken| !is_told(broken)));
     let snapshot_faults: Vec<_> = folders.iter().flat_map(|folder| folder.snapshot_faults.clone()).collect();
     let folder = folders.remove(0);
     faults.extend(history.heads.iter().filter(|head| !head.holds && !head.unknown).map(described));
     faults.extend(history.nodes.iter().filter_map(NodeCompared::fault));
+    // Whoever asks for a comparison must not take it for done.
+    let not_compared = unchecked.clone().filter(|_| arguments.cluster || !arguments.checkpoint.is_empty());
+    let fault = faults.first().or(snapshot_faults.first()).cloned().or(not_compared);
     let said = Verified {
-        ok: faults.is_empty() && snapshot_faults.is_empty(),
+        ok: fault.is_none(),
         folder,
         others: folders,
         tree: history.tree,
         heads: history.heads,
         nodes: history.nodes,
-        fault: faults.first().or(snapshot_faults.first()).cloned(),
+        archived_through,
+        unchecked,
+        mixed,
+        fault,
         faults,
         snapshot_faults,
     };
-    global.format().print(&said, human)?;
+    global.format().print(&said, human::human)?;
     said.fault.map_or(Ok(()), |why| Err(answered(NOT_HELD, why)))
+}
+
+/// Where the oldest entries are, and what could not be checked without them.
+fn unchecked(through: LogIndex, folders: &[Folder]) -> String {
+    let what_to_do = match folders.iter().find_map(|folder| folder.absent.as_ref()) {
+        Some(absent) => format!("{absent}; put back what was moved to colder storage"),
+        None => {
+            "name the archive as one more --data (`node-<id>` in `retention.archive_directory`)".to_owned()
+        }
+    };
+    format!(
+        "Entries 0 to {through} are archived. No signed head and no digest was checked without them: {what_to_do}"
+    )
+}
+
+/// Each archive among the folders that has two histories, or another one than its node's log.
+fn mixed_archives(data: &[PathBuf]) -> Vec<String> {
+    let mixed = |archive: &PathBuf| {
+        let checked = data.iter().map(|node| check_archive(&OsDisk, archive, &node.join(LOG_FOLDER)));
+        checked.filter_map(Result::err).find(|error| matches!(error, StorageError::MixedArchive { .. }))
+    };
+    data.iter().filter_map(mixed).map(|error| error.to_string()).collect()
 }
 
 /// Each log is read separately, and then as a part of the whole history.
@@ -242,6 +299,7 @@ impl Folder {
             self.uncommitted = report.uncommitted;
         }
         self.last = self.last.max(last);
+        self.archived_through = self.archived_through.max(report.retired_through);
         (self.cluster, self.node) = (report.cluster.or(self.cluster), report.node.or(self.node));
         self.segments += report.segments;
         self.frames += report.frames;
@@ -305,6 +363,14 @@ struct WholeHistory {
     nodes: Vec<NodeCompared>,
     /// Why it could not be read to its end.
     broken: Option<String>,
+}
+
+/// Reads a history whose beginning is archived: the folders must agree, and nothing else may be missing.
+fn read_rest(data: &[PathBuf], keyring: &Keyring, from: LogIndex) -> Result<WholeHistory> {
+    let mut logs = open_logs(data, keyring)?.starting_at(from);
+    let broken = std::iter::from_fn(|| logs.next_entry().transpose()).find_map(Result::err);
+    let broken = broken.map(|error| format!("{error:#}"));
+    Ok(WholeHistory { tree: None, heads: Vec::new(), nodes: Vec::new(), broken })
 }
 
 fn read_history(
@@ -406,73 +472,4 @@ fn described(head: &Judged) -> String {
         ),
         None => format!("the head of {size} entries that {from} carries does not hold: {why}"),
     }
-}
-
-fn human(said: &Verified) -> String {
-    let mut text = match said.faults.is_empty() {
-        true => "The log is sound.\n".to_owned(),
-        false => said.faults.iter().map(|fault| format!("THE LOG IS DAMAGED: {fault}\n")).collect(),
-    };
-    for fault in &said.snapshot_faults {
-        text.push_str(&format!("A SNAPSHOT IS DAMAGED: {fault}\n"));
-    }
-    if let Some((size, root)) = &said.tree {
-        text.push_str(&format!("Merkle root {root} over {size} entries\n"));
-    }
-    let held: Vec<_> = said.heads.iter().filter(|head| head.holds).collect();
-    if let Some(last) = held.iter().max_by_key(|head| head.size) {
-        text.push_str(&format!(
-            "{} signed heads are right, the largest with {} entries ({})\n",
-            held.len(),
-            last.size,
-            last.from
-        ));
-    }
-    for head in said.heads.iter().filter(|head| head.unknown) {
-        let why = head.why.as_deref().unwrap_or_default();
-        text.push_str(&format!("the head of {} entries in {}: {why}\n", head.size, head.from));
-    }
-    for node in said.nodes.iter().filter(|node| node.why.is_none()) {
-        let number = node.node.unwrap_or_default();
-        text.push_str(&format!("node {number}: {} digests match the log\n", node.compared));
-    }
-    std::iter::once(&said.folder).chain(&said.others).for_each(|folder| text.push_str(&human_folder(folder)));
-    text.trim_end().to_owned()
-}
-
-fn human_folder(folder: &Folder) -> String {
-    let range = match (folder.first, folder.last) {
-        (Some(first), Some(last)) => format!("log index {first} to {last}"),
-        _ => "empty".to_owned(),
-    };
-    let gaps: Vec<_> = folder.gaps.iter().map(|(from, through)| format!("{from} to {through}")).collect();
-    let tail = match &folder.torn_tail {
-        Some(place) => format!(
-            "\n  incomplete end: {} bytes, {place} (a running node may be writing them)",
-            folder.torn_tail_bytes
-        ),
-        None => String::new(),
-    };
-    let unknown: Vec<_> =
-        folder.unknown.iter().map(|(kind, count)| format!("{count} of kind {kind}")).collect();
-    let unknown = match unknown.is_empty() {
-        true => String::new(),
-        false => format!(
-            "\n  events of kinds that this version does not know, whose content was not checked: {}; a newer muster wrote \
-             them",
-            unknown.join(", ")
-        ),
-    };
-    format!(
-        "{}: {} segments, {} frames, {} bytes, {} snapshots: {} committed entries, {range}; {} more not known \
-         committed; gaps: {}{tail}{unknown}\n",
-        folder.data.display(),
-        folder.segments,
-        folder.frames,
-        folder.bytes,
-        folder.snapshots,
-        folder.entries,
-        folder.uncommitted,
-        if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") },
-    )
 }

@@ -86,6 +86,9 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
 /// A report without findings would look as if the rules found nothing.
 fn refuse_nothing(since: Option<Moment>, report: &BackTestReport) -> Result<()> {
     let BackTestReport { through, until, .. } = report;
+    if until.as_millis() == 0 {
+        return Err(coded(USAGE, "nothing was tested: the log has no event, or none up to --until"));
+    }
     let is_later = match since {
         None => false,
         Some(Moment::Index(since)) => since > *through,

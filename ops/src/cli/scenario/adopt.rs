@@ -7,7 +7,7 @@ use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, huma
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::Files;
 use crate::cli::replay::what_if::{Kept, back_test};
-use crate::exit::{code_of, in_words, refusal_of, refused};
+use crate::exit::{REFUSED, code_of, in_words, refusal_of, refused};
 use crate::offline::Moment;
 use crate::output::{Format, line};
 use anyhow::Result;
@@ -34,9 +34,9 @@ pub(crate) struct HowArguments {
     #[arg(long, conflicts_with = "blind")]
     dry_run: bool,
     /// Test them on the log in a node's data directory, not on a running node: for a fleet that is too large for that. The
-    /// first test reads the whole log, and later ones take seconds
+    /// first test reads the whole log, and later ones take seconds. Give it again for the node's archive
     #[arg(long, value_name = "DIR", conflicts_with = "blind")]
-    data: Option<PathBuf>,
+    data: Vec<PathBuf>,
     /// The cluster's keyring, for --data [default: the one that the context names]
     #[arg(long, value_name = "FILE", requires = "data")]
     keyring: Option<PathBuf>,
@@ -130,7 +130,7 @@ fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &HowArguments) -> Op
         set.iter().filter_map(|now| Some((now, Alteration::between(before.get(&now.name), Some(now))?)));
     let more = altered.filter(|(_, alteration)| alteration.may_do_more());
     let must = more.map(|(now, alteration)| alteration.is_untried() && now.status == Status::Stable).max();
-    must.or_else(|| (how.dry_run || how.data.is_some()).then_some(false))
+    must.or_else(|| (how.dry_run || !how.data.is_empty()).then_some(false))
 }
 
 /// The report of a test on history, or why no node could make one. A node reads its whole log, so this may take long.
@@ -141,14 +141,19 @@ async fn test(
     how: &HowArguments,
     must: bool,
 ) -> Result<(Option<BackTestReport>, Option<String>)> {
-    if let Some(data) = &how.data {
+    if !how.data.is_empty() {
         let instead = Instead { scenarios: Some(set.clone()), ..Instead::default() };
-        let files = Files::of(data.clone(), how.keyring.clone());
+        let files = Files::of(how.data.clone(), how.keyring.clone());
         return Ok((Some(back_test(global, &files, &Kept::default(), instead, Moment::END)?), None));
     }
     let asked = TryScenarios { text: Some(set.text()), policies: None };
     // Only one node is to read its whole log.
     let error = match api.patient().post_once("/v1/scenarios/back-test", &asked).await {
+        // A node of an earlier version answers so if it lacks the beginning of its log.
+        Ok(BackTestReport { through: 0, .. }) => {
+            let why = format!("nothing was tested: the node lacks the oldest entries of its log; {UNTESTED}");
+            refused(REFUSED, Some(RefusalCode::Declined), why)
+        }
         Ok(report) => return Ok((Some(report), None)),
         Err(error) => error,
     };
@@ -275,7 +280,7 @@ mod tests {
         HowArguments {
             blind: false,
             dry_run: false,
-            data: None,
+            data: Vec::new(),
             keyring: None,
             yes: true,
             reason: "a test".into(),

@@ -1,0 +1,80 @@
+//! Prints the result of `muster log verify` for people.
+
+use super::{Folder, Verified};
+
+pub(super) fn human(said: &Verified) -> String {
+    let heading =
+        |fault| if said.mixed.contains(fault) { "THE ARCHIVE IS MIXED" } else { "THE LOG IS DAMAGED" };
+    let mut text = match said.archived_through {
+        _ if !said.faults.is_empty() => {
+            said.faults.iter().map(|fault| format!("{}: {fault}\n", heading(fault))).collect()
+        }
+        Some(through) => format!("The log is sound from entry {} on.\n", through + 1),
+        None => "The log is sound.\n".to_owned(),
+    };
+    if let Some(unchecked) = &said.unchecked {
+        text.push_str(&format!("{unchecked}\n"));
+    }
+    for fault in &said.snapshot_faults {
+        text.push_str(&format!("A SNAPSHOT IS DAMAGED: {fault}\n"));
+    }
+    if let Some((size, root)) = &said.tree {
+        text.push_str(&format!("Merkle root {root} over {size} entries\n"));
+    }
+    let held: Vec<_> = said.heads.iter().filter(|head| head.holds).collect();
+    if let Some(last) = held.iter().max_by_key(|head| head.size) {
+        text.push_str(&format!(
+            "{} signed heads are right, the largest with {} entries ({})\n",
+            held.len(),
+            last.size,
+            last.from
+        ));
+    }
+    for head in said.heads.iter().filter(|head| head.unknown) {
+        let why = head.why.as_deref().unwrap_or_default();
+        text.push_str(&format!("the head of {} entries in {}: {why}\n", head.size, head.from));
+    }
+    for node in said.nodes.iter().filter(|node| node.why.is_none()) {
+        let number = node.node.unwrap_or_default();
+        text.push_str(&format!("node {number}: {} digests match the log\n", node.compared));
+    }
+    std::iter::once(&said.folder).chain(&said.others).for_each(|folder| text.push_str(&human_folder(folder)));
+    text.trim_end().to_owned()
+}
+
+fn human_folder(folder: &Folder) -> String {
+    let range = match (folder.first, folder.last) {
+        (Some(first), Some(last)) => format!("log index {first} to {last}"),
+        _ => "empty".to_owned(),
+    };
+    let gaps: Vec<_> = folder.gaps.iter().map(|(from, through)| format!("{from} to {through}")).collect();
+    let tail = match &folder.torn_tail {
+        Some(place) => format!(
+            "\n  incomplete end: {} bytes, {place} (a running node may be writing them)",
+            folder.torn_tail_bytes
+        ),
+        None => String::new(),
+    };
+    let unknown: Vec<_> =
+        folder.unknown.iter().map(|(kind, count)| format!("{count} of kind {kind}")).collect();
+    let unknown = match unknown.is_empty() {
+        true => String::new(),
+        false => format!(
+            "\n  events of kinds that this version does not know, whose content was not checked: {}; a newer muster wrote \
+             them",
+            unknown.join(", ")
+        ),
+    };
+    format!(
+        "{}: {} segments, {} frames, {} bytes, {} snapshots: {} committed entries, {range}; {} more not known \
+         committed; gaps: {}{tail}{unknown}\n",
+        folder.data.display(),
+        folder.segments,
+        folder.frames,
+        folder.bytes,
+        folder.snapshots,
+        folder.entries,
+        folder.uncommitted,
+        if gaps.is_empty() { "none".to_owned() } else { gaps.join(", ") },
+    )
+}
