@@ -2,8 +2,10 @@
 //! a watcher whose connection broke can continue where it was.
 
 mod event_kind;
+mod restore;
 
 pub use event_kind::EventKind;
+pub use restore::{LastRestore, index_of};
 
 use events::ids::{LogIndex, NodeId};
 use events::time::Timestamp;
@@ -39,6 +41,8 @@ pub enum Told {
     },
     /// A snapshot replaced the state. The changes up to `index` are not published.
     Replaced,
+    /// The log says that the cluster was restored from a backup.
+    Restored(LastRestore),
 }
 
 /// The last changes, as they are stored for the next start.
@@ -62,6 +66,7 @@ struct Inner {
     /// All changes of entries above this index are kept.
     complete_above: LogIndex,
     applied: LogIndex,
+    restore: LastRestore,
 }
 
 /// Where a new watcher begins.
@@ -72,11 +77,13 @@ pub struct Subscribed {
     pub gap: Option<LogIndex>,
     /// How far this node's state came.
     pub applied: LogIndex,
+    pub restore: LastRestore,
 }
 
 impl Default for ChangeFeed {
     fn default() -> Self {
-        let inner = Inner { recent: VecDeque::new(), complete_above: 0, applied: 0 };
+        let inner =
+            Inner { recent: VecDeque::new(), complete_above: 0, applied: 0, restore: LastRestore::default() };
         ChangeFeed { inner: Mutex::new(inner), live: broadcast::Sender::new(LIVE_KEPT) }
     }
 }
@@ -107,6 +114,14 @@ impl ChangeFeed {
         let _ = self.live.send(Arc::new(changed));
     }
 
+    /// Publishes the last restore, if it is a new one. It is not kept.
+    pub fn tell_restore(&self, restore: LastRestore) {
+        let mut inner = self.inner.lock();
+        if std::mem::replace(&mut inner.restore, restore).at != restore.at {
+            let _ = self.live.send(Arc::new(Changed { index: inner.applied, told: Told::Restored(restore) }));
+        }
+    }
+
     /// A snapshot replaced the state. Its changes are unknown here, and watchers are told so.
     pub fn stand_at(&self, applied: LogIndex) {
         let mut inner = self.inner.lock();
@@ -121,7 +136,7 @@ impl ChangeFeed {
         let inner = self.inner.lock();
         let changes = inner.recent.iter().filter_map(|changed| match &changed.told {
             Told::Changes { stamp, changes } => Some((changed.index, *stamp, changes.clone())),
-            Told::Leadership { .. } | Told::Replaced => None,
+            Told::Leadership { .. } | Told::Replaced | Told::Restored(_) => None,
         });
         let changes = changes.collect();
         KeptChanges { complete_above: inner.complete_above, through: inner.applied, changes }
@@ -163,13 +178,13 @@ impl ChangeFeed {
     pub fn subscribe(&self, after: Option<LogIndex>) -> Subscribed {
         let inner = self.inner.lock();
         let live = self.live.subscribe();
-        let applied = inner.applied;
+        let (applied, restore) = (inner.applied, inner.restore);
         let Some(after) = after else {
-            return Subscribed { kept: VecDeque::new(), live, gap: None, applied };
+            return Subscribed { kept: VecDeque::new(), live, gap: None, applied, restore };
         };
         let gap = (after < inner.complete_above).then_some(inner.complete_above + 1);
         let kept = inner.recent.iter().filter(|changed| changed.index > after).cloned().collect();
-        Subscribed { kept, live, gap, applied }
+        Subscribed { kept, live, gap, applied, restore }
     }
 }
 

@@ -1,10 +1,12 @@
 //! The fold of this node, shared by one writer (the state machine) and many readers.
 
 use crate::applied_tree::AppliedTree;
-use crate::feed::ChangeFeed;
+use crate::clock::Clock;
+use crate::feed::{ChangeFeed, LastRestore};
 use crate::telemetry::measures::Measures;
 use crate::telemetry::traced::Traced;
 use events::ids::LogIndex;
+use events::time::Timestamp;
 use parking_lot::{Mutex, RwLock};
 pub use projector::StateDigest;
 use projector::{ApplyError, Effect, Outcomes, Projector};
@@ -45,6 +47,8 @@ struct Inner {
     feed: ChangeFeed,
     traced: Traced,
     measures: Arc<Measures>,
+    /// The node's clock, and its monotonic time at the start.
+    started: Option<(Arc<dyn Clock>, u64)>,
     tree: AppliedTree,
     /// Ascending by index.
     digests: Mutex<VecDeque<LevelDigest>>,
@@ -55,22 +59,27 @@ struct Inner {
 impl SharedProjector {
     #[must_use]
     pub fn new(fold: Projector) -> Self {
-        SharedProjector::measured(fold, Arc::default())
+        SharedProjector::start(fold, Arc::default(), None, true)
     }
 
-    /// As [`SharedProjector::new`]; the duration of each apply is recorded in `measures`.
+    /// As [`SharedProjector::new`]; each entry that is written from now on is recorded in `measures`.
     #[must_use]
-    pub fn measured(fold: Projector, measures: Arc<Measures>) -> Self {
-        SharedProjector::start(fold, measures, true)
+    pub fn measured(fold: Projector, measures: Arc<Measures>, clock: Arc<dyn Clock>) -> Self {
+        SharedProjector::start(fold, measures, Some(clock), true)
     }
 
     /// As [`SharedProjector::new`], for a simulated node: it has no peers that compare digests.
     #[must_use]
     pub fn without_peers(fold: Projector) -> Self {
-        SharedProjector::start(fold, Arc::default(), false)
+        SharedProjector::start(fold, Arc::default(), None, false)
     }
 
-    fn start(fold: Projector, measures: Arc<Measures>, has_peers: bool) -> Self {
+    fn start(
+        fold: Projector,
+        measures: Arc<Measures>,
+        clock: Option<Arc<dyn Clock>>,
+        has_peers: bool,
+    ) -> Self {
         let applied = watch::Sender::new(fold.applied());
         let effects = broadcast::Sender::new(EFFECTS_KEPT);
         SharedProjector(Arc::new(Inner {
@@ -80,6 +89,7 @@ impl SharedProjector {
             feed: ChangeFeed::default(),
             traced: Traced::default(),
             measures,
+            started: clock.map(|clock| (clock.clone(), clock.monotonic_millis())),
             tree: AppliedTree::default(),
             digests: Mutex::default(),
             has_peers,
@@ -141,6 +151,8 @@ impl SharedProjector {
         let mut fold = self.0.fold.write();
         let applied = fold.apply(index, payload)?;
         self.note_digest(index, &mut fold);
+        let (restore, now) = (LastRestore::of(&fold), fold.stamp());
+        let (heartbeats, interval) = (fold.heartbeats(), fold.heartbeat_millis());
         drop(fold);
         for effect in applied.effects {
             // Compared here and not in a task, so that no checkpoint is missed and the roots of recent sizes are
@@ -152,13 +164,25 @@ impl SharedProjector {
             let _ = self.0.effects.send(Caused { index, effect });
         }
         let measures = &self.0.measures;
-        measures.entries.inc();
-        measures.events.inc_by(applied.outcomes.events.len() as u64);
-        measures.heartbeats.inc_by(applied.outcomes.heartbeats.len() as u64);
-        measures.note_operations(&applied.changes);
-        measures.apply_seconds.observe(began.elapsed().as_secs_f64());
+        measures.heartbeat_rate.lock().note(now, heartbeats, interval);
+        if self.is_since_start(now) {
+            measures.entries.inc();
+            measures.events.inc_by(applied.outcomes.events.len() as u64);
+            measures.heartbeats.inc_by(applied.outcomes.heartbeats.len() as u64);
+            measures.note_operations(&applied.changes);
+            measures.apply_seconds.observe(began.elapsed().as_secs_f64());
+        }
         self.0.feed.tell(index, applied.outcomes.stamp, applied.changes);
+        self.0.feed.tell_restore(restore);
         Ok(applied.outcomes)
+    }
+
+    /// Older entries are history that a node folds again or catches up with; counted, they would look like a peak of
+    /// traffic. The age of the process decides, since its wall clock may have been set after the start.
+    fn is_since_start(&self, stamp: Timestamp) -> bool {
+        self.0.started.as_ref().is_none_or(|(clock, started)| {
+            clock.now().millis_since(stamp) <= clock.monotonic_millis().saturating_sub(*started)
+        })
     }
 
     /// Passes over an entry that carries no batch (a new term, a membership).
@@ -184,6 +208,7 @@ impl SharedProjector {
         let mut own = self.0.fold.write();
         self.0.digests.lock().clear();
         self.0.feed.stand_at(fold.applied());
+        self.0.feed.tell_restore(LastRestore::of(&fold));
         let before = std::mem::replace(&mut *own, fold);
         drop(own);
         self.publish_applied();

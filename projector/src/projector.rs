@@ -75,6 +75,20 @@ impl Projector {
         self.state.applied
     }
 
+    /// When the log was told of its last restore from a backup.
+    #[must_use]
+    pub fn restored_at(&self) -> Option<Timestamp> {
+        let millis =
+            self.state.quiet_until.as_millis().checked_sub(crate::settings::QUIET_AFTER_RESTORE_MILLIS);
+        millis.map(Timestamp::from_millis)
+    }
+
+    /// Heartbeats committed.
+    #[must_use]
+    pub fn heartbeats(&self) -> u64 {
+        self.state.heartbeats
+    }
+
     /// Log time: the highest stamp so far.
     #[must_use]
     pub fn stamp(&self) -> Timestamp {

@@ -4,6 +4,9 @@
 use crate::detect::bucket::Size;
 use serde::{Deserialize, Serialize};
 
+/// For this time after a restore refusals count against nobody (protocol.md rule 7), in milliseconds.
+pub(crate) const QUIET_AFTER_RESTORE_MILLIS: u64 = 600_000;
+
 /// Times are log time, in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

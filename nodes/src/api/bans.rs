@@ -96,7 +96,7 @@ pub(super) async fn list(
     Asked(query): Asked<BanQuery>,
 ) -> Result<Json<BanPage>, Refused> {
     let BanQuery { source, .. } = &query;
-    let ask = PageAsk::new(format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
     let is_wanted = |ban: &&BanView| {
         ban.index >= ask.from && source.as_ref().is_none_or(|wanted| ban.source.is_meant_by(wanted))
     };

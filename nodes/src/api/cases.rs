@@ -34,6 +34,7 @@ pub(super) async fn list(
 ) -> Result<Json<CasePage>, Refused> {
     let CaseQuery { open, asks, kind, device, .. } = query.clone();
     let ask = PageAsk::new(
+        &state,
         format!("cases {open:?} {asks:?} {kind:?} {device:?}"),
         query.after.as_ref(),
         query.limit,

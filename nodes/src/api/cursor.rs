@@ -6,10 +6,12 @@
 //! ```
 //!
 //! A cursor needs no secret, since a forged one only reads what the caller may read anyhow. The digest refuses the
-//! cursor of another query, which would silently skip items.
+//! cursor of another query, or one from before a restore, which would silently skip items.
 
+use super::ApiState;
 use super::refusal::Refused;
 use super::shapes::Cursor;
+use crate::feed::LastRestore;
 use data_encoding::BASE64URL_NOPAD;
 use sha2::{Digest, Sha256};
 
@@ -28,9 +30,13 @@ pub(super) struct PageAsk<P = u64> {
 
 impl PageAsk {
     /// `query` names the list and its conditions, without cursor and limit.
-    pub(super) fn new(query: String, after: Option<&Cursor>, limit: Option<usize>) -> Result<Self, Refused> {
-        let number = |position: &[u8]| position.try_into().ok().map(u64::from_be_bytes);
-        PageAsk::read(query, after, limit, number)
+    pub(super) fn new(
+        state: &ApiState,
+        query: String,
+        after: Option<&Cursor>,
+        limit: Option<usize>,
+    ) -> Result<Self, Refused> {
+        PageAsk::read(in_history(state, query), after, limit, number)
     }
 
     /// The cursor of the page that begins at `position`.
@@ -42,11 +48,12 @@ impl PageAsk {
 impl PageAsk<String> {
     /// As [`PageAsk::new`], for a list that is ordered by names.
     pub(super) fn by_name(
+        state: &ApiState,
         query: String,
         after: Option<&Cursor>,
         limit: Option<usize>,
     ) -> Result<Self, Refused> {
-        PageAsk::read(query, after, limit, |position| String::from_utf8(position.to_vec()).ok())
+        PageAsk::read(in_history(state, query), after, limit, name)
     }
 
     /// The cursor of the page that begins with `name`.
@@ -72,11 +79,28 @@ impl<P: Default> PageAsk<P> {
             None => P::default(),
             Some(cursor) => position_of(&query, cursor).as_deref().and_then(position).ok_or_else(|| {
                 Refused::malformed(
-                    "query: `after` is no cursor of this query; give `next` of the page before, unchanged",
+                    "query: `after` is no cursor of this query; give `next` of the page before, unchanged. After a \
+                     restore of the cluster, begin with the first page",
                 )
             })?,
         };
         Ok(PageAsk { limit, from, query })
+    }
+}
+
+fn number(position: &[u8]) -> Option<u64> {
+    position.try_into().ok().map(u64::from_be_bytes)
+}
+
+fn name(position: &[u8]) -> Option<String> {
+    String::from_utf8(position.to_vec()).ok()
+}
+
+/// After a restore other items have the same positions, so the query is another one.
+fn in_history(state: &ApiState, query: String) -> String {
+    match state.deps.projector.read(LastRestore::of).recent() {
+        Some(restored_at) => format!("{query} restored {restored_at}"),
+        None => query,
     }
 }
 
@@ -107,7 +131,7 @@ mod tests {
     use super::*;
 
     fn ask(query: &str, after: Option<&Cursor>) -> Result<PageAsk, Refused> {
-        PageAsk::new(query.to_owned(), after, Some(10))
+        PageAsk::read(query.to_owned(), after, Some(10), number)
     }
 
     #[test]
@@ -115,7 +139,7 @@ mod tests {
         let next = ask("devices", None).unwrap().next(41);
         assert_eq!(ask("devices", Some(&next)).unwrap().from, 41);
         assert!(ask("devices lot_1", Some(&next)).is_err());
-        let by_name = |after| PageAsk::by_name("groups".to_owned(), after, None);
+        let by_name = |after| PageAsk::read("groups".to_owned(), after, None, name);
         let next = by_name(None).unwrap().next("lab");
         assert_eq!(by_name(Some(&next)).unwrap().from, "lab");
         assert!(ask("groups", Some(&next)).is_err(), "a name is no number");

@@ -29,7 +29,7 @@ pub(super) async fn list(
 ) -> Result<Json<HeldPage>, Refused> {
     let HeldQuery { policy, kind, scenario, .. } = &query;
     let name = format!("held {policy:?} {kind:?} {scenario:?}");
-    let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |held: &HeldStep| {
         policy.as_ref().is_none_or(|policy| same(&held.policy, policy))
             && kind.is_none_or(|kind| held.kind == kind)

@@ -8,7 +8,7 @@ use super::extract::Asked;
 use super::limits;
 use super::refusal::Refused;
 use super::shapes::{LiveEvent, Refusal};
-use crate::feed::{ChangeFeed, Changed, Subscribed, Told};
+use crate::feed::{ChangeFeed, Changed, LastRestore, Subscribed, Told, index_of};
 use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -30,6 +30,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// How many events may wait to be sent, and for how long before the watcher loses its place.
 const UNREAD_MAX: usize = 8;
 const READ_WITHIN: Duration = Duration::from_secs(30);
+/// Tells nginx to pass each event on at once.
+pub const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 /// The header in which `EventSource` names the last event that it read.
 const LAST_EVENT_ID: &str = "last-event-id";
 
@@ -37,7 +39,7 @@ const LAST_EVENT_ID: &str = "last-event-id";
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub(super) struct LiveQuery {
-    /// The log index that was seen last, for clients that cannot send the header `Last-Event-ID`.
+    /// The id that was seen last, for clients that cannot send the header `Last-Event-ID`.
     after: Option<LogIndex>,
 }
 
@@ -69,11 +71,11 @@ pub(super) async fn events(
     };
     if let Some(after) = after {
         // The watcher may come from a node that is a moment ahead of this one, so this one catches up first.
-        state.caught_up(after).await;
+        state.caught_up(index_of(after)).await;
     }
     let stopping = state.stopping.clone();
     let stream = watch(state.deps.projector.feed(), after, place, stopping);
-    Ok(Sse::new(stream.map(Ok::<_, Infallible>)).into_response())
+    Ok((UNBUFFERED, Sse::new(stream.map(Ok::<_, Infallible>))).into_response())
 }
 
 /// The stream of one watcher.
@@ -87,6 +89,7 @@ struct Watcher {
     reset: Option<LogIndex>,
     /// The index that was sent last, or that the watcher named.
     seen: LogIndex,
+    restore: LastRestore,
     cut: bool,
 }
 
@@ -98,14 +101,15 @@ fn watch<P: Send + 'static>(
     place: P,
     stopping: CancellationToken,
 ) -> impl Stream<Item = Event> + use<P> {
-    let subscribed = feed.subscribe(after);
-    let seen = after.unwrap_or(0);
+    let subscribed = feed.subscribe(after.map(index_of));
+    let seen = after.map_or(0, index_of);
     // An index beyond the end of this log is from the log before a restore.
     let of_another_log = (seen > subscribed.applied).then_some(subscribed.applied + 1);
-    let reset = subscribed.gap.or(of_another_log);
+    let doubted = after.is_some_and(|id| subscribed.restore.doubts(id)).then_some(seen + 1);
+    let reset = subscribed.gap.or(of_another_log).or(doubted);
     let begins_after = after.is_none().then_some(subscribed.applied);
-    let Subscribed { kept, live, .. } = subscribed;
-    let mut watcher = Watcher { begins_after, kept, live, reset, seen, cut: false };
+    let Subscribed { kept, live, restore, .. } = subscribed;
+    let mut watcher = Watcher { begins_after, kept, live, reset, seen, restore, cut: false };
     let (events, handed_on) = mpsc::channel(UNREAD_MAX);
     tokio::spawn(async move {
         let _place = place;
@@ -141,7 +145,7 @@ impl Watcher {
         }
         if let Some(index) = self.begins_after.take() {
             // Sets only the id, so that a client whose connection breaks before the first event misses nothing.
-            return Some(Event::default().id(index.to_string()));
+            return Some(Event::default().id(self.restore.id_of(index).to_string()));
         }
         if let Some(from) = self.reset.take() {
             return Some(self.begin_again(from));
@@ -167,19 +171,24 @@ impl Watcher {
                 self.seen = changed.index;
                 let event =
                     LiveEvent::Changes { index: changed.index, stamp: *stamp, changes: changes.clone() };
-                said(&event, Some(changed.index))
+                said(&event, Some(self.restore.id_of(changed.index)))
             }
             Told::Leadership { leader, term } => {
                 said(&LiveEvent::Leadership { leader: *leader, term: *term }, None)
             }
             Told::Replaced => self.begin_again(changed.index + 1),
+            Told::Restored(restore) => {
+                self.restore = *restore;
+                self.begin_again(changed.index + 1)
+            }
         }
     }
 
     /// With an id, so that a client that reconnects does not ask for missing changes again.
     fn begin_again(&mut self, from: LogIndex) -> Event {
         let after = std::mem::replace(&mut self.seen, from - 1);
-        said(&LiveEvent::Reset { after, from }, Some(from - 1))
+        let restored_at = self.restore.recent();
+        said(&LiveEvent::Reset { after, from, restored_at }, Some(self.restore.id_of(from - 1)))
     }
 }
 
@@ -192,11 +201,24 @@ fn said(event: &LiveEvent, id: Option<LogIndex>) -> Event {
     };
     // A struct of strings and numbers has a JSON form.
     let data = clock_times::with_times(&serde_json::to_vec(event).unwrap_or_default());
-    let said = Event::default().event(name).data(String::from_utf8_lossy(&data));
+    let said = Event::default().event(name).data(in_ascii(&String::from_utf8_lossy(&data)));
     match id {
         Some(index) => said.id(index.to_string()),
         None => said,
     }
+}
+
+/// The same JSON with `\u` escapes for all but ASCII. Some clients read the stream as Latin-1, or end lines at other
+/// characters than the line feed.
+fn in_ascii(json: &str) -> String {
+    let mut ascii = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => ascii.push(char::from(byte)),
+            Ok(_) | Err(_) => ascii.push_str(&format!("\\u{unit:04x}")),
+        }
+    }
+    ascii
 }
 
 #[cfg(test)]

@@ -62,6 +62,7 @@ mod whole_story;
 mod write;
 
 pub use early::EarlyHealth;
+pub use live::UNBUFFERED;
 
 use crate::bus::{BusHealth, UsedServer};
 use crate::clock_guard::ClockGuard;
@@ -278,7 +279,8 @@ async fn tell_leadership(raft: MusterRaft, projector: SharedProjector, measures:
             let metrics = metrics.borrow_watched();
             (metrics.current_leader, metrics.current_term)
         };
-        if now.1 != last.1 {
+        // The terms up to the first one that this process sees began before it.
+        if last.1 > 0 {
             measures.elections.inc_by(now.1.saturating_sub(last.1));
         }
         if now != last {

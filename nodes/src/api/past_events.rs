@@ -4,7 +4,7 @@ use super::ApiState;
 use super::extract::Asked;
 use super::refusal::Refused;
 use super::shapes::{LiveEvent, PastEventPage, PastEventQuery, Refusal};
-use crate::feed::{Changed, Told};
+use crate::feed::{Changed, LastRestore, Told, index_of};
 use crate::history::{HistoryError, PastChanges};
 use axum::Json;
 use axum::extract::State;
@@ -41,17 +41,27 @@ pub(super) async fn past_events(
         limit @ 1..=PAGE_MAX => limit,
         got => return Err(Refused::malformed(format!("query: `limit` is {got}, expected 1 to {PAGE_MAX}"))),
     };
-    let subscribed = state.deps.projector.feed().subscribe(Some(query.after));
+    let after = index_of(query.after);
+    if query.after != after || state.deps.projector.read(LastRestore::of).recent().is_some() {
+        // A node that only lags must not take the id for one of another history.
+        state.caught_up(after).await;
+    }
+    let subscribed = state.deps.projector.feed().subscribe(Some(after));
+    let (restore, applied) = (subscribed.restore, state.deps.projector.read(|fold| fold.applied()));
+    if restore.disowns(query.after) || after > applied && restore.recent().is_some() {
+        let reset = LiveEvent::Reset { after, from: applied + 1, restored_at: restore.recent() };
+        return Ok(Json(PastEventPage { events: vec![reset], next: None, restored_at: restore.at }));
+    }
     let (mut changed, is_all) = match subscribed.gap {
         None => (Vec::new(), true),
-        Some(from) => state.last_read.between(&state.deps.past_changes, query.after, from - 1).await?,
+        Some(from) => state.last_read.between(&state.deps.past_changes, after, from - 1).await?,
     };
     if is_all {
         let read = changed.last().map(|last| last.index);
         changed.extend(subscribed.kept.into_iter().filter(|kept| Some(kept.index) > read));
     }
     let events = changed.iter().filter_map(|changed| event(changed)).take(limit + 1).collect();
-    Ok(Json(page(events, limit, is_all)))
+    Ok(Json(PastEventPage { restored_at: restore.at, ..page(events, limit, is_all) }))
 }
 
 impl LastRead {
@@ -88,7 +98,7 @@ fn event(changed: &Changed) -> Option<LiveEvent> {
         Told::Changes { stamp, changes } => {
             Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes: changes.clone() })
         }
-        Told::Leadership { .. } | Told::Replaced => None,
+        Told::Leadership { .. } | Told::Replaced | Told::Restored(_) => None,
     }
 }
 
@@ -100,7 +110,7 @@ fn page(mut events: Vec<LiveEvent>, limit: usize, all: bool) -> PastEventPage {
         LiveEvent::Changes { index, .. } => Some(*index),
         _ => None,
     });
-    PastEventPage { next: last.filter(|_| has_more), events }
+    PastEventPage { next: last.filter(|_| has_more), events, restored_at: None }
 }
 
 #[cfg(test)]

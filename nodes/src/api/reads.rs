@@ -40,7 +40,7 @@ pub(super) async fn devices(
     let DeviceQuery { legitimacy, lot, source, flag, license, silent, region, .. } = &query;
     let name =
         format!("devices {legitimacy:?} {lot:?} {source:?} {flag:?} {license:?} {silent:?} {region:?}");
-    let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let part = |fold: &Projector, ask: &PageAsk| {
         let from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
         let all = (from..).map_while(|slot| fold.device(slot));
@@ -139,7 +139,7 @@ pub(super) async fn flags(State(state): State<ApiState>, Asked(query): Asked<Fla
     let FlagQuery { open, kind, device, source, scenario, since_index, since, .. } = &query;
     let name =
         format!("flags {open:?} {kind:?} {device:?} {source:?} {scenario:?} {since_index:?} {since:?}");
-    let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_on = |subject: &FlagSubject| match (subject, device, source) {
         (_, None, None) => true,
         (FlagSubject::Device(on), Some(device), _) => on == device,
@@ -183,7 +183,7 @@ pub(super) async fn operations(
 ) -> Answer<OperationPage> {
     let OperationQuery { open, kind, device, .. } = &query;
     let name = format!("operations {open:?} {kind:?} {device:?}");
-    let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |operation: &OperationView| {
         open.is_none_or(|open| open == operation.settled.is_none())
             && kind.is_none_or(|wanted| operation.directive.kind == wanted)
@@ -210,7 +210,7 @@ pub(super) async fn licenses(
 ) -> Answer<LicensePage> {
     let LicenseQuery { state: wanted, reseller, device, batch, reference, ends_before, .. } = &query;
     let name = format!("licenses {wanted:?} {reseller:?} {device:?} {batch:?} {reference:?} {ends_before:?}");
-    let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |license: &LicenseView| {
         wanted.is_none_or(|wanted| license.state == wanted)
             && reseller.as_ref().is_none_or(|wanted| same(&license.reseller, wanted))
@@ -252,7 +252,7 @@ pub(super) async fn licenses(
 #[utoipa::path(get, path = "/v1/lots", tag = "factory", params(PageQuery),
     responses((status = 200, body = LotPage), (status = "default", body = Refusal)))]
 pub(super) async fn lots(State(state): State<ApiState>, Asked(query): Asked<PageQuery>) -> Answer<LotPage> {
-    let ask = PageAsk::new("lots".to_owned(), query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
     // Lots are ordered by id, and new ones come in between, so a page begins at an id and not at a number.
     let place = |lot: &LotId| u64::from(u32::from_be_bytes(*lot.as_bytes()));
     Ok(Json(state.deps.projector.read(|fold| {
@@ -272,7 +272,7 @@ pub(super) async fn sources(
     State(state): State<ApiState>,
     Asked(query): Asked<PageQuery>,
 ) -> Answer<SourcePage> {
-    let ask = PageAsk::new("sources".to_owned(), query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, "sources".to_owned(), query.after.as_ref(), query.limit)?;
     let (sources, next) = state.deps.projector.read(|fold| {
         let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
         page(&ask, (from..).map_while(|at| fold.source_numbered(at)).map(Some))
@@ -284,7 +284,7 @@ pub(super) async fn sources(
 #[utoipa::path(get, path = "/v1/codes", tag = "factory", params(PageQuery),
     responses((status = 200, body = CodePage), (status = "default", body = Refusal)))]
 pub(super) async fn codes(State(state): State<ApiState>, Asked(query): Asked<PageQuery>) -> Answer<CodePage> {
-    let ask = PageAsk::new("codes".to_owned(), query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, "codes".to_owned(), query.after.as_ref(), query.limit)?;
     let (batches, next) = state.deps.projector.read(|fold| {
         let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
         page(&ask, (from..).map_while(|at| fold.code_batch_numbered(at)).map(Some))

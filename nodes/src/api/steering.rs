@@ -41,7 +41,7 @@ pub(super) async fn devices(
     Asked(query): Asked<AskUpdateDevices>,
 ) -> Result<Json<UpdateDevices>, Refused> {
     let name = format!("devices of {rollout} {:?}", query.state);
-    let ask = PageAsk::new(name, query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let mut from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
     let mut devices = Vec::new();
     loop {
@@ -121,7 +121,12 @@ pub(super) async fn groups(
     Asked(query): Asked<GroupQuery>,
 ) -> Result<Json<DeviceGroups>, Refused> {
     let GroupQuery { group: wanted, devices, .. } = &query;
-    let ask = PageAsk::by_name(format!("groups {wanted:?} {devices:?}"), query.after.as_ref(), query.limit)?;
+    let ask = PageAsk::by_name(
+        &state,
+        format!("groups {wanted:?} {devices:?}"),
+        query.after.as_ref(),
+        query.limit,
+    )?;
     let is_wanted = |name: &str| {
         name >= ask.from.as_str() && wanted.as_ref().is_none_or(|wanted| names::same(name, wanted))
     };

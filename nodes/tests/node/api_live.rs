@@ -3,7 +3,7 @@
 use crate::support::factory::Factory;
 use crate::support::in_time;
 use crate::support::served::{Served, TOKEN, served, served_with};
-use nodes::api::shapes::{DevicePage, ImportReport, Refusal, RefusalCode};
+use nodes::api::shapes::{DevicePage, Done, ImportReport, LiveEvent, PastEventPage, Refusal, RefusalCode};
 use reqwest::{Response, StatusCode};
 use serde_json::json;
 
@@ -42,6 +42,7 @@ async fn a_restriction_is_sent_live_and_again_to_a_client_that_reconnects_with_a
     let served = served().await;
     let mut live = watch(&served, None).await;
     assert_eq!(live.headers()["content-type"], "text/event-stream");
+    assert_eq!(live.headers()["x-accel-buffering"], "no");
     restrict_one(&served).await;
     let told = read_until(&mut live, "\"to\":\"restricted\"").await;
     assert!(told.contains("event: changes") && told.contains("id: "), "{told}");
@@ -49,6 +50,55 @@ async fn a_restriction_is_sent_live_and_again_to_a_client_that_reconnects_with_a
     let mut again = watch(&served, Some("0")).await;
     let told = read_until(&mut again, "\"to\":\"restricted\"").await;
     assert!(told.contains("operation_ordered"), "{told}");
+}
+
+/// The id of the last event in this text.
+fn last_id(text: &str) -> &str {
+    text.lines().rev().find_map(|line| line.strip_prefix("id: ")).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watcher_with_an_id_from_before_a_restore_is_told_reset_also_when_the_log_has_grown_past_it() {
+    let served = served().await;
+    restrict_one(&served).await;
+    let page: DevicePage = served.get("/v1/devices").await;
+    let notify = async || {
+        let order = json!({ "kind": "notify", "by": "kim", "reason": "Åre 🧾" });
+        let _: serde_json::Value =
+            served.done(&format!("/v1/devices/{}/operations", page.devices[0].device), &order).await;
+    };
+    let mut live = watch(&served, None).await;
+    let mut id = last_id(&read_until(&mut live, "\n\n").await).to_owned();
+    for _ in 0..2 {
+        let _: Done = served.done("/v1/restored", &json!({})).await;
+        let told = read_until(&mut live, "event: reset").await;
+        notify().await;
+        let again = read_until(&mut watch(&served, Some(&id)).await, "notified").await;
+        assert!(again.starts_with("event: reset") && again.contains("restored_at"), "{again}");
+        let past: PastEventPage = served.get(&format!("/v1/events/past?after={id}")).await;
+        assert!(past.restored_at.is_some());
+        assert_eq!(matches!(past.events[..], [LiveEvent::Reset { .. }]), id.len() > 12, "{past:?}");
+
+        id = last_id(&told).to_owned();
+        let told = read_until(&mut watch(&served, Some(&id)).await, "notified").await;
+        assert!(!told.contains("reset"), "an id of this history is believed: {told}");
+        assert!(told.is_ascii() && told.contains("\\u00c5re \\ud83e\\uddfe"), "{told}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_that_was_begun_before_a_restore_is_not_continued() {
+    let served = served().await;
+    let manifest = Factory::new().manifest(&served.members.keyring().public(), 1..=2);
+    let _: ImportReport = served.done("/v1/manifests", &manifest).await;
+    let second_page = async || {
+        let first: DevicePage = served.get("/v1/devices?limit=1").await;
+        format!("/v1/devices?limit=1&after={}", first.next.unwrap().0)
+    };
+    let before = second_page().await;
+    let _: Done = served.done("/v1/restored", &json!({})).await;
+    assert_eq!(served.asked(TOKEN, &before).await.0, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(served.asked(TOKEN, &second_page().await).await.0, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]

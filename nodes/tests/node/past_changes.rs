@@ -1,10 +1,11 @@
 //! What changed before: over a restart, and page by page.
 
 use crate::support::device::Device;
+use crate::support::members::{Members, lot_created};
 use crate::support::served::served;
 use crate::support::{PATIENCE, in_time};
 use crate::whole::House;
-use nodes::api::shapes::{LiveEvent, PastEventPage};
+use nodes::api::shapes::{LiveEvent, PastEventPage, RefusalCode};
 use reqwest::StatusCode;
 use serde_json::json;
 
@@ -67,4 +68,29 @@ async fn past_changes_come_in_pages_from_the_log_where_they_are_not_at_hand() {
     assert!(!at_hand.events.is_empty());
     feed.stand_at(feed.applied());
     assert_eq!(served.get::<PastEventPage>(&later).await, at_hand);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_that_a_node_folds_again_at_its_start_is_not_counted_as_traffic() {
+    let mut members = Members::start(1).await;
+    let lots: Vec<_> = (0..500).map(lot_created).collect();
+    let index = members.core(1).proposer().propose_events(&lots).await.unwrap().index;
+    members.kill(1).await;
+    let before = members.measures(1).events.get();
+    members.open(1).await;
+    members.all_applied(index).await;
+    assert!(before >= 500 && members.measures(1).events.get() < before + 500);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_lacks_the_beginning_of_its_log_tests_no_rule() {
+    let served = served().await;
+    let raft = served.members.core(1).raft();
+    raft.trigger().snapshot().await.unwrap();
+    raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some(), "a purge").await.unwrap();
+    std::fs::remove_file(served.members.data(1).join("log/segment-0000000000000001.log")).unwrap();
+    let rules = json!({ "policies": projector::policy::SHIPPED });
+    let (_, refusal) = served.refused("/v1/scenarios/back-test", &rules).await;
+    assert_eq!(refusal.code, RefusalCode::Declined);
+    assert!(refusal.message.starts_with("nothing was tested: entry 0"), "{refusal:?}");
 }

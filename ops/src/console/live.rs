@@ -2,8 +2,8 @@
 
 use super::{Console, Shared};
 use axum::extract::State;
+use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use futures::Stream;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ const COUNTS_MOVE: Duration = Duration::from_secs(5);
 /// The least pause between two reloads, so that many changes cause only one.
 const AT_MOST_EVERY: Duration = Duration::from_secs(1);
 
-pub(super) async fn changes(State(console): Shared) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
+pub(super) async fn changes(State(console): Shared) -> impl IntoResponse {
     let stream = futures::stream::unfold((console, None), |(console, mut feed)| async move {
         tokio::time::sleep(AT_MOST_EVERY).await;
         let _ = tokio::time::timeout(COUNTS_MOVE, next_change(&console, &mut feed)).await;
-        Some((Ok(Event::default().event("changed").data("now")), (console, feed)))
+        Some((Ok::<_, Infallible>(Event::default().event("changed").data("now")), (console, feed)))
     });
-    Sse::new(stream).keep_alive(KeepAlive::default())
+    (nodes::api::UNBUFFERED, Sse::new(stream).keep_alive(KeepAlive::default()))
 }
 
 /// Waits for a change, and opens the stream of events again if it broke.

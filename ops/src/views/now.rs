@@ -37,7 +37,7 @@ pub struct Now {
     pub devices: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub heartbeats: u64,
-    /// Between two readings; of the hour, if there is only one. None if nothing was counted yet.
+    /// Between two readings; of the last minute, if there is only one. None if nothing was counted yet.
     pub heartbeats_per_second: Option<f64>,
     /// Silent devices, by region.
     pub silent: BTreeMap<String, u32>,
@@ -144,7 +144,7 @@ fn now_of(
         devices: counts.burned,
         legitimacy: counts.legitimacy.clone(),
         heartbeats: counts.heartbeats,
-        heartbeats_per_second: heartbeats_per_second.or_else(|| of_the_hour(&charts, newest.stamp)),
+        heartbeats_per_second: heartbeats_per_second.or_else(|| of_one_reading(newest, &charts)),
         silent: charts.silent.clone(),
         flags: counts.flags.clone(),
         undecided,
@@ -212,6 +212,13 @@ fn troubles(
         }
         if let ClockView::Off { by_millis } = status.clock {
             say(format!("the clock of {} is off by {by_millis} ms", status.name), "mend its time service");
+        }
+        if status.archive.as_ref().is_some_and(|archive| archive.mixed.is_some() || archive.failure.is_some())
+        {
+            say(
+                format!("the archive of {} is mixed or not complete", status.name),
+                "`muster cluster status` says why",
+            );
         }
         if !status.lacking_keys.is_empty() {
             say(
@@ -288,6 +295,12 @@ fn held(newest: &Status) -> String {
         1 => "; 1 more step waits".to_owned(),
         steps => format!("; {} more steps wait", thousands(steps.into())),
     }
+}
+
+/// The rate that the node measured; a node of an earlier version has only its charts.
+fn of_one_reading(status: &Status, charts: &Charts) -> Option<f64> {
+    let Some(recent) = status.recent_heartbeats else { return of_the_hour(charts, status.stamp) };
+    (recent.within_millis >= RATE_OVER_MILLIS_MIN).then(|| per_second(recent.count, recent.within_millis))
 }
 
 /// The mean rate of the present hour, or of the last one if this one has just begun.

@@ -3,13 +3,11 @@
 use super::step::Step;
 use crate::effects::Effect;
 use crate::outcome::{Decline, Outcome};
+use crate::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::signal::Noted;
 use crate::view::CheckpointView;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, LevelRaised};
-
-/// For this time after a restore refusals count against nobody (protocol.md rule 7), in milliseconds.
-const QUIET_AFTER_RESTORE_MILLIS: u64 = 600_000;
 
 impl Step<'_> {
     /// The first event of a log; later, with a higher generation, the mark of a restore from a backup.

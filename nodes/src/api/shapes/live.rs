@@ -6,7 +6,8 @@ use projector::Change;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// Data of a message; its `event` is the name of the variant, its `id` the log index.
+/// Data of a message; its `event` is the name of the variant, its `id` the log index, or for 30 days after a restore a
+/// larger number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum LiveEvent {
@@ -14,9 +15,15 @@ pub enum LiveEvent {
     Changes { index: LogIndex, stamp: Timestamp, changes: Vec<Change> },
     /// Who leads, as far as this node knows.
     Leadership { leader: Option<NodeId>, term: u64 },
-    /// Changes after `after` are not all told: they are not kept here any more, came in a snapshot, or `after` is an index of
+    /// Changes after `after` are not all told: they are not kept here any more, came in a snapshot, or `after` may be an index of
     /// the log before a restore. Read the state anew; what follows is complete from `from` on.
-    Reset { after: LogIndex, from: LogIndex },
+    Reset {
+        after: LogIndex,
+        from: LogIndex,
+        /// When the cluster was restored from a backup, if that was within 30 days. Earlier changes may be undone.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        restored_at: Option<Timestamp>,
+    },
     /// This watcher was too slow and is disconnected; it can reconnect with the last id that it saw.
     Cut { missed: u64, what_to_do: String },
 }
@@ -40,4 +47,7 @@ pub struct PastEventPage {
     pub events: Vec<LiveEvent>,
     /// Give this as `after` for the next page.
     pub next: Option<LogIndex>,
+    /// When the cluster was last restored from a backup. An `after` that was got before may be of a lost history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<Timestamp>,
 }

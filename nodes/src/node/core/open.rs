@@ -147,7 +147,7 @@ struct Recovered {
 /// Opens log and snapshots, and folds the state. What this node's disk cannot give comes from peers.
 async fn recover(deps: &CoreDeps) -> Result<(Recovered, Machine), NodeError> {
     let CoreDeps { config, keyring, entropy, disk, transport, measures, roster, .. } = deps;
-    let projector = SharedProjector::measured(Projector::new(), measures.clone());
+    let projector = SharedProjector::measured(Projector::new(), measures.clone(), deps.clock.clone());
     let history = Arc::new(archive(config, keyring, disk.clone())?);
     let (log, machine, shelf, gaps) = open_disk(
         config,
