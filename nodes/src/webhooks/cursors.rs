@@ -19,6 +19,8 @@ pub const CURSORS_FILE: &str = "webhooks.json";
 const KEEP_EVERY: Duration = Duration::from_secs(2);
 /// The most names that are accepted from peers; a cluster has a handful.
 const NAMES_MAX: usize = 256;
+/// The name of a webhook with this ending has no cursor, but the time of the last restore that the receiver was told of.
+const RESTORE: &str = " restore";
 
 pub struct Cursors {
     at: watch::Sender<BTreeMap<String, LogIndex>>,
@@ -40,7 +42,8 @@ impl Cursors {
         }
         let is_lost = kept.is_err();
         let mut at = kept.ok().flatten().unwrap_or_default();
-        at.values_mut().for_each(|cursor| *cursor = last.min(*cursor));
+        let cursors = at.iter_mut().filter(|(name, _)| !name.ends_with(RESTORE));
+        cursors.for_each(|(_, cursor)| *cursor = last.min(*cursor));
         Cursors { at: watch::Sender::new(at), disk, file, is_lost, began_at: last }
     }
 
@@ -66,9 +69,16 @@ impl Cursors {
     }
 
     pub(super) fn delivered(&self, webhook: &str, up_to: LogIndex) {
-        self.at.send_modify(|at| {
-            at.insert(webhook.to_owned(), up_to);
-        });
+        self.at.send_if_modified(|at| at.insert(webhook.to_owned(), up_to) != Some(up_to));
+    }
+
+    /// In milliseconds since 1970, 0 for no restore; none for a new webhook.
+    pub(super) fn restore_told(&self, webhook: &str) -> Option<u64> {
+        self.at.borrow().get(&format!("{webhook}{RESTORE}")).copied()
+    }
+
+    pub(super) fn tell_restore(&self, webhook: &str, millis: u64) {
+        self.delivered(&format!("{webhook}{RESTORE}"), millis);
     }
 
     /// Takes over a peer's cursors; the higher index counts.

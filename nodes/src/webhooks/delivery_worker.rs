@@ -1,23 +1,19 @@
-//! Delivers changes to one receiver, one event after the other.
+//! Reads the changes for one receiver, from the feed or the log, and gives them to its outbox.
 
-use super::counters::{WebhookCounters, count};
-use super::cursors::Cursors;
+use super::counters::count;
 use super::event::{CloudEvent, EventKind};
-use super::receiver::{Answer, Receiver};
-use crate::clock::Clock;
+use super::outbox::{Destination, Outbox};
 use crate::config::WebhookConfig;
-use crate::entropy::Entropy;
-use crate::feed::{ChangeFeed, Changed, Told};
+use crate::feed::{Changed, Told};
 use crate::history::PastChanges;
 use crate::shared_projector::SharedProjector;
-use events::ids::{ClusterId, Generation, LogIndex};
+use events::ids::{Generation, LogIndex};
+use projector::Projector;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::time::Instant;
 
-/// The first pause after a failed attempt; it doubles up to the last.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(300);
 /// After this time without a change the cursor is advanced nevertheless. Otherwise a new leader would report a gap
 /// although nothing changed.
 const QUIET: Duration = Duration::from_secs(10);
@@ -26,190 +22,113 @@ const READ_AT_ONCE: usize = 32_768;
 
 #[derive(Clone)]
 pub(super) struct DeliveryWorker {
-    pub cluster: ClusterId,
     pub hook: Arc<WebhookConfig>,
-    pub receiver: Arc<Receiver>,
+    pub to: Destination,
     pub projector: SharedProjector,
     pub past_changes: PastChanges,
-    pub cursors: Arc<Cursors>,
-    pub clock: Arc<dyn Clock>,
-    pub entropy: Arc<dyn Entropy>,
-    pub counters: Arc<WebhookCounters>,
 }
 
 impl DeliveryWorker {
     /// Delivers until the task is aborted, when this node does not lead any more.
     pub(super) async fn run(self) {
         let applied = self.projector.read(|fold| fold.applied());
-        let mut cursor = self.cursors.begin(&self.hook.name, applied);
-        while let Some(came_to) = self.carry(self.projector.feed(), cursor).await {
-            cursor = came_to;
-        }
+        let mut outbox = Outbox::new(self.to.clone(), self.to.cursors.begin(&self.hook.name, applied));
+        while self.carry(&mut outbox).await {}
     }
 
-    /// Delivers the changes after `cursor` and then live ones. Returns the last delivered index if it fell too
-    /// far behind, or nothing if the receiver answered that it is gone.
-    async fn carry(&self, feed: &ChangeFeed, mut cursor: LogIndex) -> Option<LogIndex> {
-        let subscribed = feed.subscribe(Some(cursor));
+    /// Delivers the kept changes and then live ones, until it fell too far behind. False if the feed ended.
+    async fn carry(&self, outbox: &mut Outbox) -> bool {
+        let feed = self.projector.feed();
+        let subscribed = feed.subscribe(Some(outbox.read()));
+        self.report_restore(outbox).await;
         if let Some(from) = subscribed.gap {
-            cursor = self.deliver_from_log(cursor, from).await?;
-            if cursor < from - 1 {
-                return Some(cursor);
+            self.deliver_from_log(outbox, from).await;
+            if outbox.read() < from - 1 {
+                return true;
             }
         }
         for changed in subscribed.kept {
-            cursor = self.tell(&changed).await?;
+            self.tell(outbox, &changed).await;
         }
         let mut live = subscribed.live;
         loop {
-            let Ok(received) = tokio::time::timeout(QUIET, live.recv()).await else {
+            outbox.retry().await;
+            let quiet = Instant::now() + QUIET;
+            let until = outbox.due().map_or(quiet, |due| due.min(quiet));
+            let Ok(received) = tokio::time::timeout_at(until, live.recv()).await else {
                 // Read first: changes up to this index were published before.
                 let applied = feed.applied();
-                if live.is_empty() && applied > cursor {
-                    cursor = self.came_to(applied);
+                if live.is_empty() && applied > outbox.read() {
+                    outbox.came_to(applied);
                 }
                 continue;
             };
             match received {
-                // The gap is reported like any other.
-                Ok(changed) if changed.told == Told::Replaced => return Some(cursor),
-                Ok(changed) if changed.index > cursor => cursor = self.tell(&changed).await?,
-                // Changes of leadership are not kept, so they cannot be delivered in order.
+                // The gap is reported like any other, and so is a restore.
+                Ok(changed) if matches!(changed.told, Told::Replaced | Told::Restored(_)) => return true,
+                Ok(changed) if changed.index > outbox.read() => self.tell(outbox, &changed).await,
                 Ok(_) => {}
-                Err(RecvError::Lagged(_)) => return Some(cursor),
-                Err(RecvError::Closed) => return None,
+                Err(RecvError::Lagged(_)) => return true,
+                Err(RecvError::Closed) => return false,
             }
         }
     }
 
-    /// Delivers from the log what the feed does not keep any more: what changed above `cursor` and below `from`.
-    /// Returns how far it came. If the log cannot be read, the receiver is told of a gap instead.
-    async fn deliver_from_log(&self, mut cursor: LogIndex, from: LogIndex) -> Option<LogIndex> {
-        let through = from - 1;
-        match self.past_changes.between(cursor, through, READ_AT_ONCE).await {
+    /// Tells the receiver once of each restore from a backup: what it heard after that backup is undone.
+    async fn report_restore(&self, outbox: &mut Outbox) {
+        let restored_at = self.projector.read(Projector::restored_at);
+        let millis = restored_at.map_or(0, |at| at.as_millis());
+        let told = self.to.cursors.restore_told(&self.hook.name);
+        if let Some(at) = restored_at.filter(|_| told.is_some_and(|told| told < millis)) {
+            outbox.send(&CloudEvent::restored(self.to.cluster, self.generation(), outbox.read(), at)).await;
+        }
+        if told < Some(millis) {
+            self.to.cursors.tell_restore(&self.hook.name, millis);
+        }
+    }
+
+    /// Delivers from the log what the feed does not keep any more: what changed below `from`, or a part of it. If the log
+    /// cannot be read, the receiver is told of a gap instead.
+    async fn deliver_from_log(&self, outbox: &mut Outbox, from: LogIndex) {
+        let (after, through) = (outbox.read(), from - 1);
+        match self.past_changes.between(after, through, READ_AT_ONCE).await {
             Ok(past) => {
-                let is_all = past.len() < READ_AT_ONCE;
-                for changed in past {
-                    cursor = self.tell(&changed).await?;
+                for changed in &past {
+                    self.tell(outbox, changed).await;
                 }
-                Some(if is_all { self.came_to(through) } else { cursor })
+                if past.len() == READ_AT_ONCE {
+                    return;
+                }
             }
             Err(why) => {
                 tracing::warn!(
                     webhook = self.hook.name,
-                    after = cursor,
+                    after,
                     from,
                     %why,
                     "changes in between are not kept any more and will not be delivered"
                 );
-                count(&self.counters.gaps);
-                let now = self.clock.now();
-                self.deliver(&CloudEvent::gap(self.cluster, self.generation(), (cursor, from), now)).await?;
-                Some(self.came_to(through))
+                count(&self.to.counters.gaps);
+                let now = self.to.clock.now();
+                outbox.send(&CloudEvent::gap(self.to.cluster, self.generation(), (after, from), now)).await;
             }
         }
+        outbox.came_to(through);
     }
 
-    /// Delivers what one entry changed; returns its index. None once the receiver is gone.
-    async fn tell(&self, changed: &Changed) -> Option<LogIndex> {
-        if let Told::Changes { stamp, changes } = &changed.told {
-            for (ordinal, change) in changes.iter().enumerate() {
-                let kind = EventKind::of(change);
-                if self.hook.wants(kind) {
-                    let event = CloudEvent::of(
-                        self.cluster,
-                        (self.generation(), changed.index, ordinal),
-                        *stamp,
-                        change,
-                    );
-                    self.deliver(&event).await?;
-                }
+    /// Delivers what one entry changed. Changes of leadership are not kept, so they cannot be delivered in order.
+    async fn tell(&self, outbox: &mut Outbox, changed: &Changed) {
+        let Told::Changes { stamp, changes } = &changed.told else { return };
+        for (ordinal, change) in changes.iter().enumerate() {
+            if self.hook.wants(EventKind::of(change)) {
+                let place = (self.generation(), changed.index, ordinal);
+                outbox.send(&CloudEvent::of(self.to.cluster, place, *stamp, change)).await;
             }
-            return Some(self.came_to(changed.index));
         }
-        Some(changed.index)
+        outbox.came_to(changed.index);
     }
 
     fn generation(&self) -> Generation {
         self.projector.read(|fold| fold.generation())
-    }
-
-    fn came_to(&self, index: LogIndex) -> LogIndex {
-        self.cursors.delivered(&self.hook.name, index);
-        index
-    }
-
-    /// Tries until the event is taken or refused for good. None once the receiver is gone.
-    async fn deliver(&self, event: &CloudEvent) -> Option<()> {
-        let body = event.body();
-        let mut pause = RETRY_FIRST;
-        loop {
-            let seconds = self.clock.now().as_millis() / 1000;
-            let mut answer = self.receiver.post(&event.id, seconds, &body).await;
-            if answer == Answer::Doubted && self.is_believed().await {
-                // Its secret may have been corrected since. Only a second refusal concerns the event itself.
-                answer = match self.receiver.post(&event.id, seconds, &body).await {
-                    Answer::Doubted => Answer::Refused(400),
-                    other => other,
-                };
-            }
-            let (why, retry_after) = match answer {
-                Answer::Taken => {
-                    count(&self.counters.delivered);
-                    return Some(());
-                }
-                Answer::Gone => {
-                    count(&self.counters.failed);
-                    tracing::error!(
-                        webhook = self.hook.name,
-                        event = event.id,
-                        "the receiver answered 410, gone: nothing more is sent to it until the leader restarts"
-                    );
-                    return None;
-                }
-                Answer::Doubted => (
-                    String::from(
-                        "it answers 400 to a test event too: see whether it verifies with this secret",
-                    ),
-                    None,
-                ),
-                refused @ Answer::Refused(_) => {
-                    count(&self.counters.refused);
-                    tracing::warn!(
-                        webhook = self.hook.name,
-                        event = event.id,
-                        ?refused,
-                        "the receiver refused an event: it is skipped"
-                    );
-                    return Some(());
-                }
-                Answer::Failed { why, retry_after } => (why, retry_after),
-            };
-            count(&self.counters.failed);
-            let wait = self.jittered(pause).max(retry_after.unwrap_or_default().min(RETRY_MAX));
-            let retry_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            tracing::warn!(
-                webhook = self.hook.name,
-                event = event.id,
-                why,
-                retry_ms,
-                "not delivered: tried again"
-            );
-            tokio::time::sleep(wait).await;
-            pause = (2 * pause).min(RETRY_MAX);
-        }
-    }
-
-    /// Whether it accepts a test event, in which only the signature can be wrong.
-    async fn is_believed(&self) -> bool {
-        let now = self.clock.now();
-        let test = CloudEvent::test(self.cluster, now);
-        self.receiver.post(&test.id, now.as_millis() / 1000, &test.body()).await == Answer::Taken
-    }
-
-    /// Between half of the pause and all of it, so that attempts do not coincide.
-    fn jittered(&self, pause: Duration) -> Duration {
-        let half = u64::try_from(pause.as_millis() / 2).unwrap_or(u64::MAX);
-        Duration::from_millis(half + self.entropy.number() % (half + 1))
     }
 }

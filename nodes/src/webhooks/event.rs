@@ -20,7 +20,7 @@ pub struct CloudEvent {
     pub id: String,
     source: String,
     #[serde(rename = "type")]
-    kind: &'static str,
+    pub kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     subject: Option<String>,
     /// The stamp of the log.
@@ -60,6 +60,15 @@ impl CloudEvent {
         );
         let data = json!({ "after": after, "from": from, "what_to_do": what_to_do });
         event(cluster, format!("{generation}.{after}.gap"), GAP, now, data)
+    }
+
+    /// The cluster was restored from a backup; changes above `after` follow.
+    #[must_use]
+    pub fn restored(cluster: ClusterId, generation: Generation, after: LogIndex, at: Timestamp) -> Self {
+        let what_to_do = "the cluster was restored from a backup, and changes that you heard after that backup are undone: \
+                          read the state anew; what follows is complete";
+        let data = json!({ "after": after, "from": after + 1, "restored_at": at, "what_to_do": what_to_do });
+        event(cluster, format!("{generation}.{}.restored", at.as_millis()), GAP, at, data)
     }
 
     /// A test event, which reports no change.

@@ -1,7 +1,7 @@
 //! Webhooks: send changes to other systems by HTTP, as signed CloudEvents, in the log's order, at least once.
 //!
 //! ```text
-//!   feed (kept, then live) ──▶ delivery_worker, one per webhook, on the leader ──POST──▶ receiver
+//!   feed (kept, then live) ──▶ delivery_worker, one per webhook, on the leader ──▶ outbox ──POST──▶ receiver
 //!   past_changes (the log) ──▶    │
 //!                                 │ delivered up to this log index
 //!                                 ▼
@@ -16,6 +16,7 @@ mod counters;
 mod cursors;
 mod delivery_worker;
 pub mod event;
+mod outbox;
 mod receiver;
 mod receivers_digest;
 mod retry_after;
@@ -38,6 +39,7 @@ use crate::raft::leadership::LeadershipWatch;
 use crate::shared_projector::SharedProjector;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
+use outbox::Destination;
 use sharing::Sharing;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -71,16 +73,19 @@ impl Webhooks {
         let WebhookDeps { cluster, hooks, leadership, projector, past_changes, cursors, .. } = deps;
         let WebhookDeps { transport, roster, clock, entropy, .. } = deps;
         let workers = hooks.into_iter().map(|hook| {
-            Ok(DeliveryWorker {
+            let to = Destination {
                 cluster,
                 receiver: Arc::new(Receiver::open(&hook)?),
                 counters: Arc::new(WebhookCounters::new(&hook.name)),
-                hook: Arc::new(hook),
-                projector: projector.clone(),
-                past_changes: past_changes.clone(),
                 cursors: cursors.clone(),
                 clock: clock.clone(),
                 entropy: entropy.clone(),
+            };
+            Ok(DeliveryWorker {
+                hook: Arc::new(hook),
+                to,
+                projector: projector.clone(),
+                past_changes: past_changes.clone(),
             })
         });
         let workers = workers.collect::<Result<_, ReceiverError>>()?;
@@ -119,7 +124,7 @@ impl Webhooks {
         let (leadership, projector, cursors) =
             (self.leadership.clone(), self.projector.clone(), self.cursors.clone());
         let counters: Vec<_> =
-            self.workers.iter().map(|delivery_worker| delivery_worker.counters.clone()).collect();
+            self.workers.iter().map(|delivery_worker| delivery_worker.to.counters.clone()).collect();
         Arc::new(move || {
             let leads = leadership.is_here();
             let waiting = |name: &str| match cursors.all().get(name) {

@@ -22,7 +22,7 @@ pub enum Answer {
     /// 400: either it refuses this event, or it rejects the signature and will accept nothing until its secret is
     /// corrected.
     Doubted,
-    /// 410: it wants no more events.
+    /// 410: it wants no events now.
     Gone,
     /// Try again, not before the time that it asked for.
     Failed {

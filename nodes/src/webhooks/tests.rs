@@ -1,4 +1,6 @@
-//! Events that are lost everywhere are reported as a gap.
+//! Cursors, and gaps: events that are lost everywhere.
+
+mod refusals;
 
 use super::counters::WebhookCounters;
 use super::delivery_worker::DeliveryWorker;
@@ -58,16 +60,19 @@ fn delivery_worker(
         ca_file: None,
         timeout_ms: 10_000,
     };
-    DeliveryWorker {
+    let to = Destination {
         cluster: ClusterId::from_bytes([7; 16]),
         receiver: Arc::new(Receiver::open(&hook).unwrap()),
-        hook: Arc::new(hook),
-        projector: projector.clone(),
-        past_changes: no_past(dir, projector),
         cursors,
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(OsEntropy),
         counters: Arc::new(WebhookCounters::new("pager")),
+    };
+    DeliveryWorker {
+        hook: Arc::new(hook),
+        to,
+        projector: projector.clone(),
+        past_changes: no_past(dir, projector),
     }
 }
 
@@ -82,7 +87,7 @@ async fn undelivered_events_that_not_even_the_log_has_are_reported_once_as_a_gap
     (1..=last).for_each(|index| projector.feed().tell(index, Timestamp::ZERO, vec![change()]));
     cursors.begin("pager", 0);
     let delivery_worker = delivery_worker(dir.path(), url, &projector, cursors.clone());
-    let counters = delivery_worker.counters.clone();
+    let counters = delivery_worker.to.counters.clone();
     let carrying = tokio::spawn(delivery_worker.run());
     let told = take_one(&listener).await;
     let from = last / 2 + 1;

@@ -169,6 +169,29 @@ async fn what_a_node_does_not_keep_in_memory_any_more_is_delivered_from_its_log(
     assert_eq!((members.core(1).webhook_readings())()[0].gaps, 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_is_told_of_a_restore_once() {
+    let listener = Listener::start(Mood::Takes).await;
+    let mut members = Members::telling(1, vec![listener.webhook("pager", &["device.notified"])]).await;
+    let device = a_terminal(&members).await;
+    notify(&members, device, "before").await;
+    listener.until("the first", |taken| taken.len() == 1).await;
+    let cluster = crate::support::CLUSTER;
+    propose(
+        &members,
+        events::vocabulary::ClusterCreated { cluster, generation: 2, heartbeat_millis: 1_000 }.into(),
+    )
+    .await;
+    let taken = listener.until("the gap", told_of_a_gap).await;
+    assert!(taken[1].event["data"]["restored_at"].is_u64());
+    kept(&members, 1, notify(&members, device, "after").await).await;
+    members.kill(1).await;
+    members.open(1).await;
+    notify(&members, device, "restarted").await;
+    listener.until("the last", |taken| told_reason(taken, "restarted")).await;
+    assert_eq!(listener.types(), ["device.notified", "webhook.gap", "device.notified", "device.notified"]);
+}
+
 fn told_of_a_gap(taken: &[Delivery]) -> bool {
     told(taken, nodes::webhooks::event::GAP)
 }

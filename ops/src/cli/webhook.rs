@@ -117,10 +117,12 @@ async fn attempt(cluster: events::ids::ClusterId, hook: &WebhookConfig) -> Teste
     match receiver.post(&event.id, now.as_millis() / 1000, &event.body()).await {
         Answer::Taken => said(true, "taken".to_owned()),
         Answer::Refused(status) => said(false, format!("refused with {status}; look at the receiver's log")),
-        Answer::Doubted => {
-            said(false, "refused with 400; see whether it verifies with the same secret".to_owned())
-        }
-        Answer::Gone => said(false, "410, gone: the receiver wants no more events".to_owned()),
+        Answer::Doubted => said(
+            false,
+            "refused with 400; it verifies with another secret, or does not know the type `webhook.test`"
+                .to_owned(),
+        ),
+        Answer::Gone => said(false, "410, gone: nodes ask such a receiver once a day".to_owned()),
         Answer::Failed { why, .. } => said(false, why),
     }
 }

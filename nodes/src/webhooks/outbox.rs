@@ -1,0 +1,250 @@
+//! Sends events to one receiver in order, and finds out what its 400 means.
+//!
+//! A receiver may answer 400 to one type of event that it does not know, or to everything, because its secret is wrong.
+//! So an event with that answer waits until the receiver takes something else. Then it is sent once more, and only that
+//! second 400 refuses it.
+//!
+//! | something else is | when it is tried |
+//! |---|---|
+//! | a `webhook.test` | always |
+//! | the event that was taken last, again | if the receiver took this type before, or nothing else helped for minutes |
+//! | the first waiting event of each other type | if the receiver never took this type |
+
+use super::counters::{WebhookCounters, count};
+use super::cursors::Cursors;
+use super::event::CloudEvent;
+use super::receiver::{Answer, Receiver};
+use crate::clock::Clock;
+use crate::entropy::Entropy;
+use events::ids::{ClusterId, LogIndex};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The first pause after a failed attempt; it doubles up to the last.
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(300);
+/// A receiver that answered 410 is asked again after this time.
+const GONE_FOR: Duration = Duration::from_secs(24 * 3600);
+/// Events that wait in memory; later ones wait in the feed or the log.
+const WAITING_MAX: usize = 65_536;
+/// Events of one type that are tried when nothing else helped: the receiver may refuse the first one only.
+const OF_ONE_TYPE_MAX: usize = 8;
+
+/// A receiver, and what is needed to send to it.
+#[derive(Clone)]
+pub(super) struct Destination {
+    pub cluster: ClusterId,
+    pub receiver: Arc<Receiver>,
+    pub cursors: Arc<Cursors>,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+    pub counters: Arc<WebhookCounters>,
+}
+
+struct Outgoing {
+    id: String,
+    kind: &'static str,
+    body: Vec<u8>,
+    /// Where the next leader begins while this event waits.
+    after: LogIndex,
+}
+
+pub(super) struct Outbox {
+    to: Destination,
+    /// All events of the entries up to this one were given to [`Outbox::send`].
+    read: LogIndex,
+    /// The oldest first. The receiver has taken no later event.
+    waiting: VecDeque<Arc<Outgoing>>,
+    /// For each type whether the receiver ever took one; false if it only refused them while it took others.
+    takes: BTreeMap<&'static str, bool>,
+    last_taken: Option<Arc<Outgoing>>,
+    pause: Duration,
+    /// When the waiting events are tried again.
+    due: Instant,
+}
+
+impl Outbox {
+    pub(super) fn new(to: Destination, read: LogIndex) -> Self {
+        let (waiting, takes) = (VecDeque::new(), BTreeMap::new());
+        Outbox { to, read, waiting, takes, last_taken: None, pause: RETRY_FIRST, due: Instant::now() }
+    }
+
+    pub(super) fn read(&self) -> LogIndex {
+        self.read
+    }
+
+    /// Notes that all events up to this entry were given.
+    pub(super) fn came_to(&mut self, index: LogIndex) {
+        self.read = index;
+        self.store_cursor();
+    }
+
+    fn store_cursor(&self) {
+        let cursor = self.waiting.front().map_or(self.read, |event| event.after);
+        self.to.cursors.delivered(self.to.counters.name(), cursor);
+    }
+
+    /// When [`Outbox::retry`] has work; none if nothing waits.
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.waiting.front().map(|_| self.due)
+    }
+
+    /// Returns when the event is taken or refused, or waits after a 400.
+    pub(super) async fn send(&mut self, event: &CloudEvent) {
+        let is_other_type = self.waiting.iter().rev().all(|waiting| waiting.kind != event.kind);
+        self.waiting.push_back(Arc::new(self.outgoing(event)));
+        if is_other_type {
+            self.try_waiting().await;
+        }
+        while self.waiting.len() >= WAITING_MAX {
+            tokio::time::sleep_until(self.due).await;
+            self.retry().await;
+        }
+    }
+
+    /// Tries the waiting events again, if that is due.
+    pub(super) async fn retry(&mut self) {
+        if self.due().is_some_and(|due| due <= Instant::now()) {
+            self.pause = (2 * self.pause).min(RETRY_MAX);
+            self.try_waiting().await;
+        }
+    }
+
+    fn outgoing(&self, event: &CloudEvent) -> Outgoing {
+        Outgoing { id: event.id.clone(), kind: event.kind, body: event.body(), after: self.read }
+    }
+
+    async fn try_waiting(&mut self) {
+        // Events that got a 400 in this pass, by type.
+        let (mut at, mut doubted) = (0, BTreeMap::<&str, usize>::new());
+        while let Some(event) = self.waiting.get(at).cloned() {
+            let is_last_resort = self.pause == RETRY_MAX;
+            let tries = if is_last_resort { OF_ONE_TYPE_MAX } else { 1 };
+            if doubted.get(event.kind).is_some_and(|count| *count >= tries) {
+                at += 1;
+                continue;
+            }
+            let takes = self.takes.get(event.kind).copied();
+            match self.attempt(&event).await {
+                None => {}
+                Some(Answer::Doubted) if takes != Some(false) => {
+                    let repeats = takes == Some(true) || is_last_resort && at == 0;
+                    if (at == 0 || repeats) && self.takes_another(repeats).await {
+                        self.settle_first(at + 1).await;
+                    } else if takes == Some(true) {
+                        // It probably refuses everything. If that ended now, a later event would overtake this one.
+                        break;
+                    } else {
+                        *doubted.entry(event.kind).or_default() += 1;
+                        at += 1;
+                        continue;
+                    }
+                }
+                Some(Answer::Taken) => {
+                    self.settle(at, &Answer::Taken);
+                    for kind in self.settle_first(at).await {
+                        self.takes.entry(kind).or_insert(false);
+                    }
+                }
+                Some(refused) => {
+                    self.settle(at, &refused);
+                    continue;
+                }
+            }
+            at = 0;
+            doubted.clear();
+        }
+        if let Some(first) = self.waiting.front() {
+            count(&self.to.counters.failed);
+            tracing::warn!(
+                webhook = self.to.counters.name(),
+                event = first.id,
+                "type" = first.kind,
+                waiting = self.waiting.len(),
+                "the receiver answers 400, and takes nothing else: the event waits until it does. If it knows this type, see \
+                 whether it verifies with this secret"
+            );
+            self.due = Instant::now() + self.jittered();
+        }
+    }
+
+    /// Whether the receiver takes a test event or, if `repeats`, the event that it took last.
+    async fn takes_another(&self, repeats: bool) -> bool {
+        let test = self.outgoing(&CloudEvent::test(self.to.cluster, self.to.clock.now()));
+        if self.post(&test).await == Answer::Taken {
+            return true;
+        }
+        match self.last_taken.as_ref().filter(|_| repeats) {
+            Some(taken) => self.post(taken).await == Answer::Taken,
+            None => false,
+        }
+    }
+
+    /// The receiver takes events now, so its answers to the first `number` waiting ones are final. Returns the types to
+    /// which it answered 400.
+    async fn settle_first(&mut self, number: usize) -> BTreeSet<&'static str> {
+        let (mut refused, left) = (BTreeSet::new(), self.waiting.len() - number);
+        while let Some(event) = self.waiting.front().filter(|_| self.waiting.len() > left).cloned() {
+            // After a failure the receiver may be another one, with another secret.
+            let Some(answer) = self.attempt(&event).await else { break };
+            if answer == Answer::Doubted {
+                refused.insert(event.kind);
+            }
+            self.settle(0, &answer);
+        }
+        refused
+    }
+
+    /// Counts a waiting event as taken or refused.
+    fn settle(&mut self, at: usize, answer: &Answer) {
+        let Some(event) = self.waiting.remove(at) else { return };
+        self.pause = RETRY_FIRST;
+        self.store_cursor();
+        if *answer == Answer::Taken {
+            count(&self.to.counters.delivered);
+            self.takes.insert(event.kind, true);
+            self.last_taken = Some(event);
+            return;
+        }
+        count(&self.to.counters.refused);
+        let status = if let Answer::Refused(status) = answer { *status } else { 400 };
+        let webhook = self.to.counters.name();
+        tracing::warn!(
+            webhook,
+            event = event.id,
+            "type" = event.kind,
+            status,
+            "the receiver refused an event: it is skipped"
+        );
+    }
+
+    /// The receiver's answer about this event; none, after a pause, if it gave none.
+    async fn attempt(&mut self, event: &Outgoing) -> Option<Answer> {
+        let (why, wait) = match self.post(event).await {
+            Answer::Gone => ("it answered 410, gone, and is asked once a day".to_owned(), GONE_FOR),
+            Answer::Failed { why, retry_after } => {
+                (why, self.jittered().max(retry_after.unwrap_or_default().min(RETRY_MAX)))
+            }
+            answer @ (Answer::Taken | Answer::Refused(_) | Answer::Doubted) => return Some(answer),
+        };
+        count(&self.to.counters.failed);
+        let (webhook, retry_ms) =
+            (self.to.counters.name(), u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
+        tracing::warn!(webhook, event = event.id, why, retry_ms, "not delivered: tried again");
+        tokio::time::sleep(wait).await;
+        self.pause = (2 * self.pause).min(RETRY_MAX);
+        None
+    }
+
+    async fn post(&self, event: &Outgoing) -> Answer {
+        self.to.receiver.post(&event.id, self.to.clock.now().as_millis() / 1000, &event.body).await
+    }
+
+    /// Between half of the pause and all of it, so that attempts do not coincide.
+    fn jittered(&self) -> Duration {
+        let half = u64::try_from(self.pause.as_millis() / 2).unwrap_or(u64::MAX);
+        Duration::from_millis(half + self.to.entropy.number() % (half + 1))
+    }
+}
