@@ -1,11 +1,12 @@
 //! A value that is made from files, such as certificates, which people and programs renew while a node runs.
 
+use crate::text_file::read_bytes;
+use events::limits::FILE_BYTES_MAX;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
 /// The value is made again when the content of one of its files has changed. While the files cannot be used, for
 /// example between the writing of a certificate and of its key, the last value stays.
@@ -54,7 +55,7 @@ impl<T: Clone> Renewed<T> {
 fn digest_of(files: &[PathBuf]) -> [u8; 32] {
     let mut digest = Sha256::new();
     for file in files {
-        digest.update(&*Zeroizing::new(std::fs::read(file).unwrap_or_default()));
+        digest.update(&*read_bytes(file, FILE_BYTES_MAX).unwrap_or_default());
     }
     digest.finalize().into()
 }

@@ -10,6 +10,7 @@ use crate::machine::BootCheck;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
+use crate::shell::bus::BusError;
 use crate::shell::config::Config;
 use crate::shell::connector::{Connector, LoginSent, no_node_decided};
 use crate::shell::gate_login::GateLogin;
@@ -44,6 +45,7 @@ pub async fn examine(
     // A file that cannot be read is not a network problem.
     let connector = match Connector::new(&config.nats, clock, &login) {
         Ok(connector) => connector,
+        Err(error @ BusError::Authorities { .. }) => return report.add(NatsTls, error),
         Err(error) => return report.add(NatsPasswordUnreadable, error),
     };
     let mut outcomes = Vec::new();

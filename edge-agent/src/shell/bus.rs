@@ -38,6 +38,8 @@ const QUEUE_PATIENCE: Duration = Duration::from_secs(2);
 pub enum BusError {
     #[error("cannot read the NATS password `{}`: {source}", file.display())]
     Password { file: PathBuf, source: std::io::Error },
+    #[error("cannot read `ca_file` `{}`: {source}", file.display())]
+    Authorities { file: PathBuf, source: std::io::Error },
     #[error("cannot use the NATS servers {servers}: {why}")]
     Connect { servers: String, why: String },
     #[error("the NATS connection was closed for good")]

@@ -7,7 +7,7 @@ use super::gate_login::GateLogin;
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
-use crate::platform::text_file::read_text;
+use crate::platform::text_file::{read_bytes, read_text};
 use async_nats::{Auth, AuthError, ConnectOptions};
 use events::text::is_blank;
 use rand_core::Rng;
@@ -42,13 +42,19 @@ pub(crate) fn no_node_decided(waited: Option<Duration>) -> bool {
 }
 
 impl Connector {
-    /// Fails if the password cannot be read now.
+    /// Fails if the password cannot be read now, or if the file of the authorities is too large: the client reads it whole.
     pub fn new(
         nats: &NatsConfig,
         clock: &CertificateClock,
         login: &GateLogin,
     ) -> Result<Arc<Self>, BusError> {
         password(nats)?;
+        if let Some(file) = &nats.ca_file
+            && let Err(source) = read_bytes(file)
+            && source.kind() == std::io::ErrorKind::FileTooLarge
+        {
+            return Err(BusError::Authorities { file: file.clone(), source });
+        }
         Ok(Arc::new(Connector { nats: nats.clone(), login: login.clone(), tls: tls_by(clock, nats) }))
     }
 

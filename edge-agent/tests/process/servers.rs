@@ -66,6 +66,10 @@ async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time
     let report = String::from_utf8_lossy(&report.stdout).into_owned();
     assert!(report.contains("NATS_NO_NODE") && !report.contains("NATS_TLS"), "{report}");
 
+    std::fs::File::create(terminal.path("ca.pem")).unwrap().set_len(2 << 30).unwrap();
+    let report = String::from_utf8(terminal.command(&["doctor"]).await.stdout).unwrap();
+    assert!(report.contains("NATS_TLS") && report.contains("than 16 MiB"), "{report}");
+
     let stranger = CertificateParams::new(Vec::new()).unwrap().self_signed(&KeyPair::generate().unwrap());
     terminal.write("ca.pem", &stranger.unwrap().pem());
     let report = terminal.command(&["doctor"]).await;

@@ -150,6 +150,9 @@ fn a_check_reads_every_file_that_the_configuration_names_and_says_which_one_is_m
         let ran = check();
         assert_eq!(ran.code, 2, "{file}: {}", ran.stderr);
         assert!(ran.stderr.contains(file.rsplit('/').next().unwrap()), "{file}: {}", ran.stderr);
+        std::fs::File::create(&there).unwrap().set_len(2 << 30).unwrap();
+        let ran = check();
+        assert!(ran.code == 2 && ran.stderr.contains("than 16 MiB"), "{file}: {}", ran.stderr);
         std::fs::rename(&away, &there).unwrap();
     }
     let collector = "\n[telemetry]\notlp_endpoint = \"https://localhost:4317\"\n";
