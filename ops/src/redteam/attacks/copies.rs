@@ -17,8 +17,8 @@ const LATER: Duration = Duration::from_secs(2 * 3_600);
 const STEPS: usize = 8;
 /// Together they are longer than the time that the shipped policy leaves for an answer.
 const STEP: Duration = Duration::from_secs(5 * 60);
-/// Together they are longer than the day in which the code or people decide.
-const LONG_STEP: Duration = Duration::from_secs(5 * 3_600);
+/// The time in which the code or people decide between terminals that a challenge cannot tell apart.
+const DECIDES_WITHIN: Duration = Duration::from_secs(24 * 3_600);
 
 pub async fn at_once(course: &mut Course<'_>) -> Result<()> {
     let lot = course.ground.lot(1).await?;
@@ -78,14 +78,15 @@ async fn settle(course: &mut Course<'_>, device: DeviceId, mut copy: SimulatedFl
 /// Only the flash is copied, so that the copy has a session and not the keys of the OTP memory. It says that it answers
 /// challenges, as the first terminal does.
 pub async fn of_flash(course: &mut Course<'_>) -> Result<()> {
-    let told = flash_alone(course, SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES), STEP).await?;
+    let told = flash_alone(course, SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES), None).await?;
     course.gains(format!("the license for 15 minutes; then the copy is {told}"));
     Ok(())
 }
 
 /// As [`of_flash`], but the copy says that its software answers no challenges.
 pub async fn of_flash_mute(course: &mut Course<'_>) -> Result<()> {
-    let told = flash_alone(course, SuiteSet::ALL, LONG_STEP).await?;
+    let told = flash_alone(course, SuiteSet::ALL, Some(DECIDES_WITHIN)).await?;
+    ensure!(told == Legitimacy::Restricted, "after a day the copy is still {told}");
     course.gains(format!(
         "the license for a day, unless the code or a person decides; then the copy is {told}"
     ));
@@ -121,8 +122,12 @@ async fn activated(course: &mut Course<'_>, line: &Line) -> Result<HeldTerminal>
     Ok(terminal)
 }
 
-/// Returns the last legitimacy that the copy heard.
-async fn flash_alone(course: &mut Course<'_>, offered: SuiteSet, step: Duration) -> Result<Legitimacy> {
+/// Returns the last legitimacy that the copy heard. Half way the clock moves on by `pause`.
+async fn flash_alone(
+    course: &mut Course<'_>,
+    offered: SuiteSet,
+    pause: Option<Duration>,
+) -> Result<Legitimacy> {
     let (at_home, elsewhere) = (course.ground.later_line().await?, course.ground.later_line().await?);
     let mut first = activated(course, &at_home).await?;
     let mut copy = first.clone();
@@ -135,10 +140,13 @@ async fn flash_alone(course: &mut Course<'_>, offered: SuiteSet, step: Duration)
     copy.speak(&elsewhere).await?;
     course.wait_until_found().await?;
     let mut told = None;
-    for _ in 0..STEPS {
+    for step in 1..=STEPS {
         live(course, &mut first, &at_home).await?;
         told = copy.speak(&elsewhere).await?.map(|verdict| verdict.legitimacy).or(told);
-        course.ground.pass(step).await?;
+        match pause.filter(|_| step == STEPS / 2) {
+            Some(pause) => course.ground.be_down(pause).await?,
+            None => course.ground.pass(STEP).await?,
+        }
     }
     live(course, &mut first, &at_home).await?;
     told.context("the copy was never answered")
