@@ -3,10 +3,11 @@
 //! The fold does not use this to decide. Its tables of letters change with the version of Unicode.
 
 use crate::near::near;
-use events::text::is_blank;
+use events::text::{is_blank, is_dash, is_quote};
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
-/// Whether two texts are one name: capitals, the Unicode form and the number of blanks do not matter.
+/// Whether two texts are one name: capitals, the Unicode form, the number of blanks and the shape of dashes and quotation
+/// marks do not matter.
 #[must_use]
 pub fn same(one: &str, other: &str) -> bool {
     one == other || key(one) == key(other)
@@ -15,8 +16,13 @@ pub fn same(one: &str, other: &str) -> bool {
 /// The one spelling of all texts that are the [`same`].
 #[must_use]
 pub fn key(text: &str) -> String {
-    let words: Vec<_> = text.split(is_blank).filter(|word| !word.is_empty()).collect();
-    let text = words.join(" ");
+    let plain = |letter: char| match letter {
+        _ if is_dash(letter) => Some('-'),
+        _ if is_quote(letter) => Some('\''),
+        _ => Some(letter).filter(|letter| letter.is_whitespace() || !is_blank(*letter)),
+    };
+    let text: String = text.chars().filter_map(plain).collect();
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if text.is_ascii() { text.to_ascii_lowercase() } else { composed(&text).collect() }
 }
 
@@ -77,6 +83,7 @@ mod tests {
         for (one, other) in [
             ("Büro Süd", "Bu\u{308}ro Su\u{308}d"),
             ("Büro Süd", " BÜRO\u{a0} SÜD\u{200b}"),
+            ("O'Brien-Media", "O\u{2019}Brien\u{2013}Me\u{ad}dia"),
             ("Hauptstraße", "HAUPTSTRASSE"),
             ("İzmir Kapı", "izmir KAPI"),
             ("Οδός", "ΟΔΌΣ"),
