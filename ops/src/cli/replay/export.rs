@@ -72,6 +72,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
         progress.show(fold);
         interrupt.check()
     };
+    let devices = arguments.device.clone();
     let export = Export {
         table: arguments.table,
         format,
@@ -91,6 +92,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
             Err(error) if is_broken_pipe(&error) => Ok(()),
             other => other.map(|_| {
                 warn_of(&fold.troubles());
+                warn_of_unknown(&fold, &devices);
                 // stdout gets only the rows.
                 if let Some(words) = skipped_in_words(fold.skipped()) {
                     say(&format!("muster: warning: skipped {words}"));
@@ -101,6 +103,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     let rows = export.to_file(&mut fold, &file)?;
     progress.end();
     warn_of(&fold.troubles());
+    warn_of_unknown(&fold, &devices);
     let bytes = std::fs::metadata(&file)?.len();
     let (applied, skipped) = (fold.state().applied(), fold.skipped().clone());
     let said = Exported { file, rows, applied, bytes, skipped };
@@ -125,6 +128,13 @@ fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<Strin
         matches!(until, Some(Moment::Time(time)) if time.as_millis() % DAY_MILLIS == DAY_MILLIS - 1);
     let hint = if is_whole_day { "; --until includes its whole day" } else { "" };
     Some(format!("exporting from {from} through {through}{hint}"))
+}
+
+/// A device that the log does not have gives no rows, like one to which nothing happened.
+fn warn_of_unknown(fold: &Fold, devices: &[DeviceId]) {
+    for device in devices.iter().filter(|device| fold.state().slot_of(device).is_none()) {
+        say(&format!("muster: warning: the log has no device {device} up to index {}", fold.state().applied()));
+    }
 }
 
 fn format_of(arguments: &ExportArguments) -> Result<FileFormat> {
