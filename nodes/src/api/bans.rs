@@ -5,7 +5,7 @@ use super::cursor::PageAsk;
 use super::extract::{Asked, Id, Write};
 use super::people::refuse_unless_known;
 use super::refusal::Refused;
-use super::shapes::{BanDone, BanPage, BanQuery, BanSource, Done, Refusal, UnbanSource};
+use super::shapes::{BanPage, BanQuery, BanSource, Done, Refusal, UnbanSource};
 use super::unknown_names::{self, of_empty_page};
 use super::write::{commit, signed};
 use axum::Json;
@@ -29,7 +29,7 @@ pub(super) async fn ban(
     State(state): State<ApiState>,
     Id(source): Id<SourceId>,
     Write { body: ban, caller, key, .. }: Write<BanSource>,
-) -> Result<Json<BanDone>, Refused> {
+) -> Result<Json<Done>, Refused> {
     refuse_unless_known(
         &state,
         LEVEL_THAT_KNOWS_BANS,
@@ -42,8 +42,8 @@ pub(super) async fn ban(
     });
     let warning = state.deps.projector.read(|fold| doubt(&state, fold, &source));
     let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };
-    let Json(Done { index, duplicate }) = commit(&state, key, banned.into()).await?;
-    Ok(Json(BanDone { index, duplicate, warning }))
+    let Json(done) = commit(&state, key, banned.into()).await?;
+    Ok(Json(Done { warning, ..done }))
 }
 
 /// Why a ban may stop nobody. It is stored all the same, since a source may be banned before its first message.
@@ -74,7 +74,7 @@ pub(super) async fn unban(
     State(state): State<ApiState>,
     Id(source): Id<SourceId>,
     Write { body: unban, caller, key, .. }: Write<UnbanSource>,
-) -> Result<Json<BanDone>, Refused> {
+) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_BANS, "nobody is banned yet")?;
     check(&state, &source)?;
     let (by, reason) = signed(&caller, Some(unban.by), unban.reason)?;
@@ -83,9 +83,8 @@ pub(super) async fn unban(
         names::unknown("banned source", source.as_str(), banned)
             .filter(|_| fold.unknown_source(&source).is_some())
     });
-    let Json(Done { index, duplicate }) =
-        commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
-    Ok(Json(BanDone { index, duplicate, warning: warning.filter(|_| duplicate) }))
+    let Json(done) = commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
+    Ok(Json(Done { warning: warning.filter(|_| done.duplicate), ..done }))
 }
 
 /// The sources that are banned.

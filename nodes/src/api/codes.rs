@@ -72,7 +72,7 @@ pub(super) async fn issue(
         let called = (!reference.is_empty()).then(|| called().into());
         let key = key_of(key.as_ref(), part);
         let (outcomes, outcome) = propose_with(&state, key, event.into(), called).await?;
-        let Done { index, duplicate } = done(outcomes.index, &outcome)?;
+        let Done { index, duplicate, .. } = done(outcomes.index, &outcome)?;
         (all.index, all.duplicate) = (index, all.duplicate && duplicate);
     }
     Ok(Json(all))

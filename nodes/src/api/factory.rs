@@ -50,7 +50,7 @@ pub(super) async fn certify_station(
     let certificate = StationCertificate::parse(&certify.certificate.0).map_err(|e| malformed(&e))?;
     let station = certificate.verify(&factory).map_err(|e| malformed(&e))?;
     let (outcomes, outcome) = propose_one(&state, key, station_certified(&station).into()).await?;
-    let Done { index, duplicate } = done(outcomes.index, &outcome)?;
+    let Done { index, duplicate, .. } = done(outcomes.index, &outcome)?;
     Ok(Json(Certified { station: station.station(), lot: station.lot(), index, duplicate }))
 }
 

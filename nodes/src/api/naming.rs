@@ -107,12 +107,14 @@ async fn commit_known(
     event: Option<Event>,
     unknown: Vec<usize>,
 ) -> Result<Response, Refused> {
-    let Done { index, duplicate } = match event {
+    let Done { index, duplicate, .. } = match event {
         Some(event) => commit(state, key, event).await?.0,
-        None => Done { index: state.deps.projector.read(|fold| fold.applied()), duplicate: true },
+        None => {
+            Done { index: state.deps.projector.read(|fold| fold.applied()), duplicate: true, warning: None }
+        }
     };
     Ok(match unknown.is_empty() {
-        true => Json(Done { index, duplicate }).into_response(),
+        true => Json(Done { index, duplicate, warning: None }).into_response(),
         false => (StatusCode::MULTI_STATUS, Json(NamedInPart { index, duplicate, unknown })).into_response(),
     })
 }

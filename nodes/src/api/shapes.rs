@@ -283,12 +283,15 @@ pub struct Story {
 }
 
 /// Something was posted and is committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Done {
     /// The entry of the log that holds this request; of one that came before with the same `Idempotency-Key`, the first one.
     pub index: LogIndex,
     /// It was so already: nothing was changed.
     pub duplicate: bool,
+    /// Why this may not do what was meant, such as the ban of an unknown source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -107,8 +107,8 @@ pub(super) fn all_know(state: &ApiState, level: u16) -> bool {
 /// Turns an outcome into the answer to the write.
 pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
     match outcome {
-        Outcome::Duplicate => Ok(Done { index, duplicate: true }),
-        Outcome::Repeated { first } => Ok(Done { index: *first, duplicate: true }),
+        Outcome::Duplicate => Ok(Done { index, duplicate: true, warning: None }),
+        Outcome::Repeated { first } => Ok(Done { index: *first, duplicate: true, warning: None }),
         Outcome::Declined(decline) => Err(Refused::declined(*decline)),
         Outcome::Refused(reason) => Err(Refused::malformed(format!("the log refused it: {reason}"))),
         Outcome::Accepted
@@ -117,7 +117,7 @@ pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
         | Outcome::Observed(_)
         | Outcome::Imported { .. }
         | Outcome::Ordered { .. }
-        | Outcome::Raced { .. } => Ok(Done { index, duplicate: false }),
+        | Outcome::Raced { .. } => Ok(Done { index, duplicate: false, warning: None }),
     }
 }
 

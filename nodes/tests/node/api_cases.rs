@@ -80,7 +80,7 @@ async fn a_restriction_has_a_number_that_support_looks_up_and_a_decision_gives_t
 
     let decision = json!({ "cases": [case.case], "decision": "reversed", "by": "kim", "reason": "receipt" });
     let decided: DecidedCases = served.done("/v1/cases/decide", &decision).await;
-    assert!(decided.cases[0].done.is_some_and(|done| !done.duplicate), "{decided:?}");
+    assert!(decided.cases[0].done.as_ref().is_some_and(|done| !done.duplicate), "{decided:?}");
     let detail: DeviceDetail = served.get(&format!("/v1/devices/{device}")).await;
     assert_eq!((detail.summary.legitimacy, detail.summary.flags.len()), (Legitimacy::Legitimate, 0));
 

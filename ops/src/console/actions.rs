@@ -310,8 +310,7 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
     if !form.get("lasts").is_empty() {
         body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("how long the ban lasts")?);
     }
-    let done: nodes::api::shapes::BanDone =
-        console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
+    let done: Done = console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
     Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" But {warning}.")))
 }
 

@@ -147,6 +147,10 @@ fn filters_let_through_what_was_asked_for_and_nothing_else() {
         ["legitimate"; 2]
     );
     let [data, folder, keyring, file] = &fleet.author.flags();
+    assert_eq!(export(&fleet, &["--kind", "sessionresumed", "--device", &cloned[4..]]), resumed[2..]);
+    let nobody = events::ids::DeviceId::from_bytes([7; 16]).to_string();
+    let empty = muster(&["replay", "export", data, folder, keyring, file, "--device", &nobody]);
+    assert!(empty.code == 0 && empty.stderr.contains("the log has no device"), "{}", empty.stderr);
     let wrong = muster(&["replay", "export", data, folder, keyring, file, "--kind", "SessionResume"]);
     assert_eq!(wrong.code, 2);
     assert!(

@@ -2,7 +2,7 @@
 
 use super::Cursor;
 use super::pages::page_query;
-use events::ids::{LogIndex, SourceId};
+use events::ids::SourceId;
 use projector::view::BanView;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -27,18 +27,6 @@ pub struct UnbanSource {
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
-}
-
-/// A ban or its end is committed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct BanDone {
-    /// As in `Done`.
-    pub index: LogIndex,
-    /// It was so already: nothing was changed.
-    pub duplicate: bool,
-    /// Why this may not do what was meant.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
 }
 
 page_query! {

@@ -133,7 +133,10 @@ fn period_in_words(since: Option<Moment>, until: Option<Moment>) -> Option<Strin
 /// A device that the log does not have gives no rows, like one to which nothing happened.
 fn warn_of_unknown(fold: &Fold, devices: &[DeviceId]) {
     for device in devices.iter().filter(|device| fold.state().slot_of(device).is_none()) {
-        say(&format!("muster: warning: the log has no device {device} up to index {}", fold.state().applied()));
+        say(&format!(
+            "muster: warning: the log has no device {device} up to index {}",
+            fold.state().applied()
+        ));
     }
 }
 

@@ -77,7 +77,7 @@ pub(super) async fn adopt(
         let Some(said) = show_and_adopt(global, &api, &in_force, &set, how).await? else { continue };
         return global.format().print(&said, |said| match said.adopted {
             None => "nothing was adopted".to_owned(),
-            Some(Done { index, duplicate: true }) => {
+            Some(Done { index, duplicate: true, .. }) => {
                 format!("these are in force already (log index {index})")
             }
             Some(Done { index, .. }) => {

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::Args;
 use events::ids::SourceId;
 use events::time::Timestamp;
-use nodes::api::shapes::{BanDone, BanPage, BanSource, UnbanSource};
+use nodes::api::shapes::{BanPage, BanSource, Done, UnbanSource};
 use projector::view::BanView;
 
 /// Refuse a source everywhere and end its connections. From now on the messages of its terminals are refused; they
@@ -50,7 +50,7 @@ pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> 
         return Err(coded(USAGE, "--for: expected at least one second"));
     }
     let ban = BanSource { by, reason, for_seconds: lasts.map(|lasts| lasts.as_secs()) };
-    let done: BanDone = global.api()?.post(&format!("/v1/sources/{source}/ban"), &ban).await?;
+    let done: Done = global.api()?.post(&format!("/v1/sources/{source}/ban"), &ban).await?;
     pages::warn(done.warning.as_deref());
     let lasts = ban
         .for_seconds
@@ -66,7 +66,7 @@ pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> 
 
 pub(super) async fn unban(global: &Global, arguments: UnbanArguments) -> Result<()> {
     let UnbanArguments { source, said: Said { reason, by } } = arguments;
-    let done: BanDone =
+    let done: Done =
         global.api()?.post(&format!("/v1/sources/{source}/unban"), &UnbanSource { by, reason }).await?;
     pages::warn(done.warning.as_deref());
     global.format().print(&done, |done| match done.duplicate {
