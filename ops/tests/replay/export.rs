@@ -147,7 +147,8 @@ fn filters_let_through_what_was_asked_for_and_nothing_else() {
         ["legitimate"; 2]
     );
     let [data, folder, keyring, file] = &fleet.author.flags();
-    assert_eq!(export(&fleet, &["--kind", "sessionresumed", "--device", &cloned[4..]]), resumed[2..]);
+    let without_prefix = &resumed[2]["device"].as_str().unwrap()[4..];
+    assert_eq!(export(&fleet, &["--kind", "sessionresumed", "--device", without_prefix]), resumed[2..]);
     let nobody = events::ids::DeviceId::from_bytes([7; 16]).to_string();
     let empty = muster(&["replay", "export", data, folder, keyring, file, "--device", &nobody]);
     assert!(empty.code == 0 && empty.stderr.contains("the log has no device"), "{}", empty.stderr);

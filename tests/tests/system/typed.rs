@@ -1,6 +1,7 @@
 //! What people type is read as they mean it, or refused, and what was understood is printed back.
 
 use crate::support::{Ran, muster, muster_json};
+use crate::update::until;
 use serde_json::Value;
 use std::path::Path;
 
@@ -44,7 +45,8 @@ fn text(value: &Value) -> &str {
 async fn what_people_type_is_read_as_meant_or_refused() {
     let staged = tests::staged(4).await;
     let person = Person(staged.dir.path());
-    let devices = person.gets("device list");
+    let are_heard = |devices: &Value| devices.as_array().unwrap().iter().all(|one| one["source"].is_string());
+    let devices = until("a heartbeat of each", || Some(person.gets("device list")).filter(are_heard)).await;
     let (device, other) = (text(&devices[0]["device"]), text(&devices[1]["device"]));
     let license = person.gets(&format!("license show --device {device}"));
     let lot = staged.stage.burned.lot.to_string();
