@@ -133,6 +133,13 @@ fn what_does_not_follow_or_is_of_another_term_is_not_taken() {
     assert_eq!(filling.missing_from(gap(10, 19)), Some(10), "nothing of it was kept");
 }
 
+#[test]
+fn a_gap_is_filled_although_another_leader_came_soon_after_it() {
+    let disk = MemDisk::default();
+    backfill(&disk).take(gap(0, 9), [entries(0..12), vec![entry(2, 12)]].concat()).unwrap();
+    assert_eq!(held(&disk), entries(0..10));
+}
+
 fn backfill_segment(number: u64) -> PathBuf {
     PathBuf::from(BACKFILL_DIR).join(segment(number).file_name().unwrap())
 }

@@ -177,7 +177,9 @@ impl Backfill {
             if entry.at.index != expected || last.is_some_and(|last| entry.at.term < last.term) {
                 return Err(refused("it does not follow the entry before it"));
             }
-            if entry.at.term > gap.term || (entry.at.index == gap.through && entry.at.term != gap.term) {
+            // Entries beyond the gap may be of any later term.
+            let is_too_late = entry.at.index < gap.through && entry.at.term > gap.term;
+            if is_too_late || (entry.at.index == gap.through && entry.at.term != gap.term) {
                 return Err(refused("it is of another term than this node's log says"));
             }
             last = Some(entry.at);
