@@ -12,6 +12,8 @@ use super::shapes::{
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
 use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::http::header::USER_AGENT;
 use events::ids::{DeviceId, LotId, Slot};
 use events::time::Timestamp;
 use projector::names::same;
@@ -135,8 +137,13 @@ pub(super) async fn story(State(state): State<ApiState>, Id(id): Id<DeviceId>) -
 /// Flags with their evidence, the latest first.
 #[utoipa::path(get, path = "/v1/flags", tag = "flags", params(FlagQuery),
     responses((status = 200, body = FlagPage), (status = "default", body = Refusal)))]
-pub(super) async fn flags(State(state): State<ApiState>, Asked(query): Asked<FlagQuery>) -> Answer<FlagPage> {
+pub(super) async fn flags(
+    State(state): State<ApiState>,
+    heads: HeaderMap,
+    Asked(query): Asked<FlagQuery>,
+) -> Answer<FlagPage> {
     let FlagQuery { open, kind, device, source, scenario, since_index, since, .. } = &query;
+    let open = open_as_meant(*open, &heads);
     let name =
         format!("flags {open:?} {kind:?} {device:?} {source:?} {scenario:?} {since_index:?} {since:?}");
     let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
@@ -174,14 +181,22 @@ pub(super) async fn flags(State(state): State<ApiState>, Asked(query): Asked<Fla
     Ok(Json(FlagPage { warning, ..page }))
 }
 
+/// The command line of release `be4b88a` sends `open=false` for "all", and no `User-Agent`. That of `8917827` sends none
+/// either, but never `open=false`.
+fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
+    open.filter(|open| *open || heads.contains_key(USER_AGENT))
+}
+
 /// Orders and how they ended, the latest first.
 #[utoipa::path(get, path = "/v1/operations", tag = "operations", params(OperationQuery),
     responses((status = 200, body = OperationPage), (status = "default", body = Refusal)))]
 pub(super) async fn operations(
     State(state): State<ApiState>,
+    heads: HeaderMap,
     Asked(query): Asked<OperationQuery>,
 ) -> Answer<OperationPage> {
     let OperationQuery { open, kind, device, .. } = &query;
+    let open = open_as_meant(*open, &heads);
     let name = format!("operations {open:?} {kind:?} {device:?}");
     let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |operation: &OperationView| {

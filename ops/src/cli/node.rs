@@ -179,6 +179,7 @@ async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
         .tls_info(true)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
+        .user_agent(nodes::USER_AGENT)
         .timeout(HEALTH_WITHIN)
         .build()?;
     let response = http.get(format!("https://{}/health/{path}", reachable(config.api.listen))).send().await?;

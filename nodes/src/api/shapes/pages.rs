@@ -76,7 +76,8 @@ pub struct DevicePage {
 page_query! {
     /// Which flags. The latest first.
     FlagQuery {
-        /// `true`: only flags that nobody closed; `false`: only closed ones; all if left out.
+        /// `true`: only flags that nobody closed; `false`: only closed ones, but all for a client without `User-Agent`;
+        /// all if left out.
         open: bool,
         kind: FlagKind,
         /// Flags on this device.
@@ -138,7 +139,8 @@ pub struct LicensePage {
 page_query! {
     /// Which orders. The latest first.
     OperationQuery {
-        /// `true`: only orders that are not settled; `false`: only settled ones; all if left out.
+        /// `true`: only orders that are not settled; `false`: only settled ones, but all for a client without
+        /// `User-Agent`; all if left out.
         open: bool,
         kind: OperationKind,
         /// Orders for this device.
