@@ -10,20 +10,22 @@
 //! All copies of a write have one idempotency key, so that it is done once. A read sees every change that was confirmed before
 //! the command began: an answer from old state counts only if no node has a better one, and the person is told so.
 
+mod answer;
 mod freshness;
 mod silent;
 
 pub use freshness::OldState;
 
 use crate::context::{ClientCertificate, Context};
-use crate::exit::{REFUSED, UNREACHABLE, USAGE, coded, refusal_of, refused};
-use crate::output::{name_of, say};
+use crate::exit::{UNREACHABLE, USAGE, coded, refusal_of, refused};
+use crate::output::say;
+use answer::Answer;
 use anyhow::{Context as _, Result, anyhow};
 use events::ids::LogIndex;
 use freshness::Freshness;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use nodes::api::shapes::{READ_HEADER, Refusal, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
-use reqwest::{Identity, Method, StatusCode};
+use nodes::api::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
+use reqwest::{Identity, Method};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use silent::Silent;
@@ -393,7 +395,7 @@ impl Api {
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
         let answer = if status.is_success() {
             let value =
-                serde_json::from_slice(&bytes).with_context(|| format!("{path} answered another shape"))?;
+                crate::newer::read_known(&bytes).with_context(|| format!("{path} answered another shape"))?;
             Answer::Value(value)
         } else {
             Answer::of_failure(status, &bytes)
@@ -439,49 +441,6 @@ impl<B: ?Sized> Question<'_, B> {
     /// Whether two nodes may get it, without a second effect.
     fn may_come_twice(&self) -> bool {
         self.kind != Kind::WriteOnce
-    }
-}
-
-enum Answer<T> {
-    Value(T),
-    /// A value or a refusal from a state of this age, which may lack changes.
-    Old(Duration, Box<Answer<T>>),
-    /// There was no connection, so the node did not get the request.
-    Unreached(String),
-    /// This node cannot answer now, but another may.
-    Unavailable(String, Option<RefusalCode>),
-    /// Every node would give the same answer.
-    Refused(String, Option<RefusalCode>),
-}
-
-impl<T> Answer<T> {
-    /// What a node, or a proxy in front of it, answered with another status than 2xx.
-    fn of_failure(status: StatusCode, bytes: &[u8]) -> Self {
-        let (why, code) = match serde_json::from_slice::<Refusal>(bytes) {
-            Ok(Refusal { code, message, what_to_do }) => {
-                (format!("{}: {message}; {what_to_do}", name_of(&code)), Some(code))
-            }
-            // A proxy answers for a node that it cannot reach, mostly with a page of HTML.
-            Err(_) if status.is_server_error() => (format!("a proxy in front of it answered {status}"), None),
-            Err(_) => (format!("{status}: {}", String::from_utf8_lossy(bytes)), None),
-        };
-        match status {
-            // The proxy passed the request on, and gave up waiting.
-            StatusCode::GATEWAY_TIMEOUT => Answer::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
-            _ if status.is_server_error() => Answer::Unavailable(why, code),
-            _ => Answer::Refused(why, code),
-        }
-    }
-
-    fn into_result(self) -> Result<T> {
-        match self {
-            Answer::Value(value) => Ok(value),
-            Answer::Old(_, answer) => answer.into_result(),
-            Answer::Unreached(why) => Err(anyhow!(why)),
-            Answer::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
-            Answer::Refused(why, code) => Err(refused(REFUSED, code, format!("the cluster refused: {why}"))),
-        }
     }
 }
 

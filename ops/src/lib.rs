@@ -28,6 +28,7 @@ pub mod fleet;
 pub mod listing;
 pub mod made;
 pub mod nats;
+pub mod newer;
 pub mod ocsf;
 pub mod offline;
 pub mod output;

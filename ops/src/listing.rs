@@ -1,13 +1,17 @@
 //! Prints a list page by page, so that only one page is in memory.
 
 pub mod pages;
+pub mod whole;
 
 use crate::api::{Api, Query};
+use crate::newer::MaybeKnown;
 use crate::output::{Format, Table, line, part};
 use crate::views::counted::counted;
 use anyhow::{Context, Result};
 use pages::Page;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
+use whole::Whole;
 
 /// One column of a table: its header and its values.
 pub struct Column<T> {
@@ -29,7 +33,7 @@ pub struct Listing<T: 'static> {
     open: bool,
 }
 
-impl<T: Serialize> Listing<T> {
+impl<T: Serialize + DeserializeOwned> Listing<T> {
     #[must_use]
     pub fn new(format: Format, columns: &'static [Column<T>]) -> Self {
         Listing { format, columns, widths: Vec::new(), said: 0, begun: false, open: false }
@@ -44,8 +48,8 @@ impl<T: Serialize> Listing<T> {
         limit: usize,
         noun: &str,
     ) -> Result<()> {
-        let more =
-            pages::read::<P>(api, path, query, limit, |items| self.page(&items).map(|()| true)).await?;
+        let more = pages::read::<Whole<P>>(api, path, query, limit, |items| self.page(&items).map(|()| true))
+            .await?;
         self.end(noun, more)
     }
 
@@ -60,8 +64,9 @@ impl<T: Serialize> Listing<T> {
         is_wanted: impl Fn(&T) -> bool,
     ) -> Result<()> {
         let mut more = false;
-        pages::read::<P>(api, path, query, usize::MAX, |items| {
-            let mut wanted: Vec<T> = items.into_iter().filter(&is_wanted).collect();
+        pages::read::<Whole<P>>(api, path, query, usize::MAX, |items| {
+            let may_be_wanted = |item: &MaybeKnown<T>| item.known.as_ref().is_none_or(&is_wanted);
+            let mut wanted: Vec<_> = items.into_iter().filter(may_be_wanted).collect();
             let left = limit.saturating_sub(self.said);
             more = wanted.len() > left;
             wanted.truncate(left);
@@ -73,7 +78,7 @@ impl<T: Serialize> Listing<T> {
     }
 
     /// Prints the items of a page.
-    fn page(&mut self, items: &[T]) -> Result<()> {
+    fn page(&mut self, items: &[MaybeKnown<T>]) -> Result<()> {
         let text = match self.format {
             Format::Json => self.array(items)?,
             Format::Human => self.table(items),
@@ -98,7 +103,7 @@ impl<T: Serialize> Listing<T> {
         }
     }
 
-    fn array(&self, items: &[T]) -> Result<String> {
+    fn array(&self, items: &[MaybeKnown<T>]) -> Result<String> {
         let mut text = String::new();
         for (n, item) in items.iter().enumerate() {
             text.push(if self.said == 0 && n == 0 { '[' } else { ',' });
@@ -107,17 +112,17 @@ impl<T: Serialize> Listing<T> {
         Ok(text)
     }
 
-    fn table(&mut self, items: &[T]) -> String {
+    fn table(&mut self, items: &[MaybeKnown<T>]) -> String {
         let mut table = match self.begun {
             false => Table::with_head(&self.columns.iter().map(|column| column.head).collect::<Vec<_>>()),
             true => Table::default(),
         };
         self.begun = true;
-        for item in items {
+        for item in items.iter().filter_map(|item| item.known.as_ref()) {
             table.row(self.columns.iter().map(|column| (column.cell)(item)));
         }
         self.widths = table.widths(&self.widths);
-        table.text(&self.widths)
+        table.text(&self.widths) + &items.iter().map(MaybeKnown::unknown_lines).collect::<String>()
     }
 }
 
@@ -142,6 +147,7 @@ mod tests {
     fn texts(format: Format, pages: &[&[u32]]) -> Vec<String> {
         let mut listing = Listing::new(format, COLUMNS);
         let text = |listing: &mut Listing<u32>, page: &[u32]| {
+            let page: &[_] = &serde_json::from_value::<Vec<MaybeKnown<u32>>>(page.into()).unwrap();
             let text = match format {
                 Format::Json => listing.array(page).unwrap(),
                 Format::Human => listing.table(page),

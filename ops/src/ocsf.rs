@@ -53,6 +53,32 @@ pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<boo
     told
 }
 
+/// As [`detection_findings`], for a flag of a kind that this version does not know, whatever `flag.kind` is.
+#[must_use]
+pub fn findings_of_unknown_kind(
+    cluster: ClusterId,
+    flag: &FlagView,
+    right: Option<bool>,
+    kind: &str,
+) -> Vec<Told> {
+    let mut all = detection_findings(cluster, flag, right);
+    for Told { finding, .. } in &mut all {
+        let title = json!(format!("{kind} on {}", flag.subject));
+        if !flag.reports_only() {
+            (finding["severity_id"], finding["severity"]) = (json!(0), json!("Unknown"));
+        }
+        if flag.says().is_none() {
+            (finding["message"], finding["finding_info"]["desc"]) = (title.clone(), title.clone());
+        }
+        let info = &mut finding["finding_info"];
+        (info["title"], info["types"]) = (title, json!([kind]));
+        if flag.found.is_none() {
+            (info["analytic"]["name"], info["analytic"]["uid"]) = (json!(kind), json!(kind));
+        }
+    }
+    all
+}
+
 fn finding(
     (cluster, flag, right): (ClusterId, &FlagView, Option<bool>),
     activity: Activity,

@@ -1,5 +1,6 @@
 //! A command's output: one JSON document with `--json`, otherwise text for people.
 
+use crate::newer::MaybeKnown;
 use anyhow::{Context, Result};
 use serde::Serialize;
 use std::io::{IsTerminal as _, Write as _};
@@ -19,6 +20,11 @@ impl Format {
             Format::Human => human(value),
         };
         line(text.trim_end())
+    }
+
+    /// As [`Format::print`], for an answer of a node, which may be newer than this program.
+    pub fn show<T: Serialize>(self, answer: &MaybeKnown<T>, human: impl FnOnce(&T) -> String) -> Result<()> {
+        self.print(answer, |answer| answer.text(human))
     }
 }
 

@@ -1,6 +1,7 @@
 use super::*;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::{Json, Router};
+use nodes::api::shapes::Refusal;
 use std::net::TcpListener;
 use std::sync::Arc;
 use tokio::net::TcpSocket;

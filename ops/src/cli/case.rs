@@ -114,8 +114,8 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
     match command {
         CaseCommand::List(arguments) => list(global, &arguments).await,
         CaseCommand::Show { case } => {
-            let detail: CaseDetail = global.api()?.get(&format!("/v1/cases/{case}")).await?;
-            global.format().print(&detail, |detail| human_detail(detail, super::now()))
+            let detail = global.api()?.get(&format!("/v1/cases/{case}")).await?;
+            global.format().show(&detail, |detail| human_detail(detail, super::now()))
         }
         CaseCommand::Decide(arguments) => decide(global, arguments).await,
     }

@@ -103,12 +103,11 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
     match command {
         DeviceCommand::List(arguments) => list(global, &arguments).await,
         DeviceCommand::Show { device } => {
-            let detail: DeviceDetail = global.api()?.get(&format!("/v1/devices/{device}")).await?;
-            global.format().print(&detail, human_detail)
+            global.format().show(&global.api()?.get(&format!("/v1/devices/{device}")).await?, human_detail)
         }
         DeviceCommand::Explain(arguments) if arguments.data.is_empty() => {
-            let story = ask_story(&global.api()?, arguments.device, arguments.whole).await?;
-            global.format().print(&story, human_story)
+            let story = story_as(&global.api()?, arguments.device, arguments.whole).await?;
+            global.format().show(&story, human_story)
         }
         DeviceCommand::Explain(arguments) => explain_from_files(global, arguments),
         DeviceCommand::Restrict(arguments) => orders::timed(global, OperationKind::Restrict, arguments).await,
@@ -126,6 +125,10 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
 }
 
 pub(super) async fn ask_story(api: &Api, device: DeviceId, whole: bool) -> Result<Story> {
+    story_as(api, device, whole).await
+}
+
+async fn story_as<T: serde::de::DeserializeOwned>(api: &Api, device: DeviceId, whole: bool) -> Result<T> {
     let path = format!("/v1/devices/{device}/story");
     if whole { api.patient().get(&format!("{path}/whole")).await } else { api.get(&path).await }
 }

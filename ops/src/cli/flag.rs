@@ -7,7 +7,9 @@ mod report;
 use super::Global;
 use super::device::{human_flag, when};
 use crate::api::Api;
-use crate::listing::pages;
+use crate::listing::pages::{self, Page};
+use crate::listing::whole::Whole;
+use crate::newer::MaybeKnown;
 use crate::output::Table;
 use crate::views::counted::counted;
 use anyhow::Result;
@@ -90,14 +92,13 @@ pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
     let api = global.api()?;
     match command {
         FlagCommand::List(TableArguments { which, limit }) => {
-            let flags = flags(&api, &which, limit).await?;
+            let flags = flags::<Whole<FlagPage>>(&api, &which, limit).await?;
             global.format().print(&flags, |flags| human_list(flags))
         }
         FlagCommand::Export(arguments) => export::run(global, &api, arguments).await,
         FlagCommand::Report(arguments) => report::run(global, &api, &arguments).await,
         FlagCommand::Show { flag } => {
-            let detail: FlagDetail = api.get(&format!("/v1/flags/{flag}")).await?;
-            global.format().print(&detail, human_detail)
+            global.format().show(&api.get(&format!("/v1/flags/{flag}")).await?, human_detail)
         }
         FlagCommand::Confirm(JudgeArguments { flag, withdraw, reason, by }) => {
             let how = if withdraw { WITHDRAW } else { CONFIRM };
@@ -142,7 +143,7 @@ async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
 
 /// All open flags, or all flags, in the order in which they were raised.
 pub(crate) async fn all_flags(api: &Api, open: bool) -> Result<Vec<FlagView>> {
-    flags(api, &ListArguments { all: !open, ..ListArguments::default() }, usize::MAX).await
+    flags::<FlagPage>(api, &ListArguments { all: !open, ..ListArguments::default() }, usize::MAX).await
 }
 
 impl ListArguments {
@@ -166,9 +167,9 @@ impl WhichArguments {
 }
 
 /// The latest flags, up to `limit`, in the order in which they were raised.
-async fn flags(api: &Api, which: &ListArguments, limit: usize) -> Result<Vec<FlagView>> {
+async fn flags<P: Page>(api: &Api, which: &ListArguments, limit: usize) -> Result<Vec<P::Item>> {
     let mut flags = Vec::new();
-    pages::read::<FlagPage>(api, "/v1/flags", &which.query(), limit, |some| {
+    pages::read::<P>(api, "/v1/flags", &which.query(), limit, |some| {
         flags.extend(some);
         Ok(true)
     })
@@ -177,12 +178,13 @@ async fn flags(api: &Api, which: &ListArguments, limit: usize) -> Result<Vec<Fla
     Ok(flags)
 }
 
-fn human_list(flags: &[FlagView]) -> String {
-    if flags.is_empty() {
+fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
+    if all.is_empty() {
         return "no flags".to_owned();
     }
+    let flags = all.iter().filter_map(|flag| flag.known.as_ref());
     let mut table = Table::with_head(&["flag", "kind", "subject", "raised", "shown", "evidence", "finding"]);
-    for flag in flags {
+    for flag in flags.clone() {
         table.row([
             flag.id.to_string(),
             flag.kind.to_string(),
@@ -193,8 +195,9 @@ fn human_list(flags: &[FlagView]) -> String {
             flag.says().unwrap_or_default(),
         ]);
     }
-    let cleared: Vec<_> = flags.iter().filter(|flag| flag.cleared.is_some()).map(human_flag).collect();
-    format!("{table}{}", cleared.join("\n"))
+    let cleared: Vec<_> = flags.filter(|flag| flag.cleared.is_some()).map(human_flag).collect();
+    let unknown: String = all.iter().map(MaybeKnown::unknown_lines).collect();
+    format!("{table}{unknown}{}", cleared.join("\n"))
 }
 
 /// `812,815,830 +13`: a column of a table has no room for all.

@@ -161,7 +161,7 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
                 (None, Some(device)) => license_of(&api, device).await?,
                 (None, None) => return Err(coded(USAGE, "give a license or --device")),
             };
-            global.format().print(&show(&api, id).await?, human_license)
+            global.format().show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
         }
         LicenseCommand::Transfer(arguments) => transfer(global, &api, arguments).await,
         LicenseCommand::Renew(arguments) => renew(global, &api, arguments).await,

@@ -269,7 +269,13 @@ struct Failure {
     exit_code: i32,
     /// The API's error code, if a node refused.
     #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<nodes::api::shapes::RefusalCode>,
+    code: Option<String>,
+}
+
+/// All commands with their flags.
+#[must_use]
+pub fn command() -> clap::Command {
+    Cli::command()
 }
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
@@ -285,6 +291,9 @@ pub fn run() -> ExitCode {
             runtime.shutdown_timeout(ABANDONED_WITHIN);
             done
         });
+    for part in crate::newer::left_out().values() {
+        say(&format!("muster: {part}. What has this kind was left out; upgrade this program"));
+    }
     let Err(error) = done else { return ExitCode::SUCCESS };
     let code = exit::code_of(&error);
     if !json {
@@ -294,7 +303,9 @@ pub fn run() -> ExitCode {
             ok: false,
             error: exit::in_words(&error),
             exit_code: code,
-            code: exit::refusal_of(&error),
+            code: exit::refusal_of(&error)
+                .map(|known| crate::output::name_of(&known))
+                .or_else(|| Some(error.downcast_ref::<crate::newer::AnyRefusal>()?.code.clone())),
         };
         let _ = Format::Json.print(&document, |_| String::new());
     }
@@ -332,6 +343,6 @@ async fn dispatch(cli: Cli) -> Result<()> {
         Command::Redteam(command) => redteam::run(&global, command).await,
         Command::Simulate(arguments) => simulate::run(&global, &arguments).await,
         Command::Link(arguments) => link::run(&global, arguments).await,
-        Command::Manual(arguments) => manual::run(&global, &arguments, Cli::command()),
+        Command::Manual(arguments) => manual::run(&global, &arguments, command()),
     }
 }

@@ -58,10 +58,7 @@ pub(crate) enum PolicyCommand {
 
 pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<()> {
     match command {
-        PolicyCommand::List => {
-            let policies: Policies = global.api()?.get("/v1/policies").await?;
-            global.format().print(&policies, human_list)
-        }
+        PolicyCommand::List => global.format().show(&global.api()?.get("/v1/policies").await?, human_list),
         PolicyCommand::Show { name, shipped } => show(global, name.as_deref(), shipped).await,
         PolicyCommand::Check { file, data, keyring, .. } if !data.is_empty() => {
             try_out(global, &file, &Files::of(data, keyring))

@@ -238,14 +238,8 @@ async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Resu
 async fn status(global: &Global, rollout: Option<RolloutId>) -> Result<()> {
     let api = global.api()?;
     match rollout {
-        Some(rollout) => {
-            let view: RolloutView = api.get(&format!("/v1/updates/{rollout}")).await?;
-            global.format().print(&view, human)
-        }
-        None => {
-            let list: UpdateList = api.get("/v1/updates").await?;
-            global.format().print(&list, human_list)
-        }
+        Some(rollout) => global.format().show(&api.get(&format!("/v1/updates/{rollout}")).await?, human),
+        None => global.format().show(&api.get("/v1/updates").await?, human_list),
     }
 }
 

@@ -16,7 +16,9 @@ const ITEMS: usize = 1_000;
 
 /// One answer of a list.
 pub trait Page: DeserializeOwned {
-    type Item;
+    type Item: DeserializeOwned;
+    /// The field that holds the items.
+    const ITEMS: &str;
     fn into_parts(self) -> (Vec<Self::Item>, Option<Cursor>);
     /// What the node says about the conditions.
     fn warning(&self) -> Option<&str> {
@@ -28,6 +30,7 @@ macro_rules! pages {
     ($($page:ident { $items:ident: $item:ident $(, $warning:ident)? })*) => {$(
         impl Page for $page {
             type Item = $item;
+            const ITEMS: &str = stringify!($items);
             fn into_parts(self) -> (Vec<$item>, Option<Cursor>) {
                 (self.$items, self.next)
             }

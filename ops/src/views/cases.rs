@@ -2,13 +2,13 @@
 
 use crate::api::{Api, Query};
 use crate::exit::{REFUSED, code_of};
+use crate::listing::pages::Page;
 use anyhow::Result;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::shared::OperationKind;
 use nodes::api::shapes::{CasePage, Cursor, FlagPage, Story};
 use projector::view::{FlagView, StoryLine};
 use projector::{CaseStanding, CaseView};
-use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -111,26 +111,6 @@ async fn cases_where(api: &Api, query: Query<'_>) -> Result<Vec<CaseView>> {
     match pages::<CasePage>(api, "/v1/cases", query).await {
         Err(error) if code_of(&error) == REFUSED => Ok(Vec::new()),
         cases => cases,
-    }
-}
-
-/// One answer of a list that comes in pages.
-trait Page: DeserializeOwned {
-    type Item;
-    fn into_parts(self) -> (Vec<Self::Item>, Option<Cursor>);
-}
-
-impl Page for CasePage {
-    type Item = CaseView;
-    fn into_parts(self) -> (Vec<CaseView>, Option<Cursor>) {
-        (self.cases, self.next)
-    }
-}
-
-impl Page for FlagPage {
-    type Item = FlagView;
-    fn into_parts(self) -> (Vec<FlagView>, Option<Cursor>) {
-        (self.flags, self.next)
     }
 }
 

@@ -196,6 +196,9 @@ fn troubles(
         let address = url.trim_start_matches("https://");
         say(format!("node {address} does not answer: {why}"), "check that machine and the node's log");
     }
+    for part in crate::newer::left_out().into_values() {
+        say(part, "upgrade this program, which leaves out what has this kind");
+    }
     for status in answered {
         if let Some(why) = &status.automation.why {
             say(

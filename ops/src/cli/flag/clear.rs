@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::Args;
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
-use nodes::api::shapes::{ClearFlag, Done, RefusedHeld};
+use nodes::api::shapes::{ClearFlag, Done, FlagPage, RefusedHeld};
 use serde::Serialize;
 
 /// Requests that are under way at one time. A node accepts 16 of one caller, unless it is configured otherwise.
@@ -58,7 +58,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -
             return Err(coded(USAGE, why));
         }
         (true, false) => {
-            let open = flags(api, &ListArguments { all: false, which }, usize::MAX).await?;
+            let open = flags::<FlagPage>(api, &ListArguments { all: false, which }, usize::MAX).await?;
             let question = format!("Close {}?", counted(open.len() as u64, "flag"));
             if !open.is_empty() && !yes && !agrees(&question)? {
                 return global.format().print(&Cleared::default(), |_| "nothing was changed".to_owned());

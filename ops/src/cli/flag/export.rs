@@ -4,13 +4,17 @@ use super::ListArguments;
 use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::replay::moment;
-use crate::ocsf::{Told, detection_findings};
+use crate::newer::read_known;
+use crate::ocsf::{Told, detection_findings, findings_of_unknown_kind};
 use crate::offline::Moment;
 use crate::output::line;
 use anyhow::Result;
 use clap::Args;
 use events::ids::{ClusterId, LogIndex};
+use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Cursor, FlagPage};
+use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Flags of one page.
 const FLAGS_AT_ONCE: usize = 1_000;
@@ -56,10 +60,16 @@ async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result
         let mut query = query.to_vec();
         query.push(("limit", FLAGS_AT_ONCE.to_string()));
         query.extend(after.map(|Cursor(after)| ("after", after)));
-        let page: FlagPage = api.get_where("/v1/flags", &query).await?;
+        let mut page: Value = api.get_where("/v1/flags", &query).await?;
+        let unknown = take_unknown_kinds(&mut page);
+        let page: FlagPage = read_known(page.to_string().as_bytes())?;
         through = page.through.map_or(through, |index| index.min(through));
         for flag in &page.flags {
-            told.extend(detection_findings(cluster, flag, page.right.get(&flag.id).copied()));
+            let right = page.right.get(&flag.id).copied();
+            told.extend(match unknown.get(&flag.id.to_string()) {
+                None => detection_findings(cluster, flag, right),
+                Some(kind) => findings_of_unknown_kind(cluster, flag, right, kind),
+            });
         }
         after = page.next;
         crate::listing::pages::warn(page.warning.as_deref());
@@ -71,4 +81,15 @@ async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result
     told.retain(|told| told.index <= through);
     told.sort_by_key(|told| told.index);
     Ok(told)
+}
+
+/// The kinds that this version does not know, by the ids of their flags; a known kind takes their place in the page. The next
+/// run goes on behind these flags, so they must not be left out.
+fn take_unknown_kinds(page: &mut Value) -> BTreeMap<String, String> {
+    let take = |flag: &mut Value| {
+        let kind = flag["kind"].as_str().filter(|kind| kind.parse::<FlagKind>().is_err())?.to_owned();
+        flag["kind"] = FlagKind::Silence.as_str().into();
+        Some((flag["id"].as_str()?.to_owned(), kind))
+    };
+    page.get_mut("flags").and_then(Value::as_array_mut).into_iter().flatten().filter_map(take).collect()
 }

@@ -97,6 +97,9 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
                     " did not answer in time. This page comes from another node."
                 }
             }
+            @for kind in crate::newer::left_out().keys() {
+                p.said.warn { "The cluster is newer than this console, which leaves out all of the kind " strong { (kind) } "." }
+            }
         }
     }
 }

@@ -1,0 +1,56 @@
+//! What one node answered to one request.
+
+use crate::exit::{REFUSED, UNREACHABLE, refused};
+use crate::newer::AnyRefusal;
+use anyhow::{Result, anyhow};
+use nodes::api::shapes::RefusalCode;
+use reqwest::StatusCode;
+use std::time::Duration;
+
+pub(super) enum Answer<T> {
+    Value(T),
+    /// A value or a refusal from a state of this age, which may lack changes.
+    Old(Duration, Box<Answer<T>>),
+    /// There was no connection, so the node did not get the request.
+    Unreached(String),
+    /// This node cannot answer now, but another may.
+    Unavailable(String, Option<RefusalCode>),
+    /// Every node would give the same answer.
+    Refused(String, Option<RefusalCode>),
+    /// The same, with a code that this version does not know.
+    RefusedAnew(AnyRefusal),
+}
+
+impl<T> Answer<T> {
+    /// What a node, or a proxy in front of it, answered with another status than 2xx.
+    pub(super) fn of_failure(status: StatusCode, bytes: &[u8]) -> Self {
+        let refusal = serde_json::from_slice::<AnyRefusal>(bytes);
+        let (why, code) = match &refusal {
+            Ok(refusal) => (refusal.to_string(), refusal.known_code()),
+            // A proxy answers for a node that it cannot reach, mostly with a page of HTML.
+            Err(_) if status.is_server_error() => (format!("a proxy in front of it answered {status}"), None),
+            Err(_) => (format!("{status}: {}", String::from_utf8_lossy(bytes)), None),
+        };
+        match status {
+            // The proxy passed the request on, and gave up waiting.
+            StatusCode::GATEWAY_TIMEOUT => Answer::Unavailable(why, code.or(Some(RefusalCode::Unknown))),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
+            _ if status.is_server_error() => Answer::Unavailable(why, code),
+            _ => match refusal {
+                Ok(refusal) if code.is_none() => Answer::RefusedAnew(refusal),
+                _ => Answer::Refused(why, code),
+            },
+        }
+    }
+
+    pub(super) fn into_result(self) -> Result<T> {
+        match self {
+            Answer::Value(value) => Ok(value),
+            Answer::Old(_, answer) => answer.into_result(),
+            Answer::Unreached(why) => Err(anyhow!(why)),
+            Answer::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
+            Answer::Refused(why, code) => Err(refused(REFUSED, code, format!("the cluster refused: {why}"))),
+            Answer::RefusedAnew(refusal) => Err(refusal.into_error()),
+        }
+    }
+}
