@@ -60,6 +60,14 @@ pub fn programs() -> Programs {
 /// # Panics
 /// If the stage is not ready within half a minute.
 pub async fn staged(devices: u32) -> Staged {
+    staged_with(&programs(), devices).await
+}
+
+/// As [`staged`], with these programs.
+///
+/// # Panics
+/// As [`staged`].
+pub async fn staged_with(programs: &Programs, devices: u32) -> Staged {
     let dir = tempfile::tempdir().unwrap_or_else(|error| panic!("making a directory: {error}"));
     let plan = DevPlan {
         devices,
@@ -72,7 +80,7 @@ pub async fn staged(devices: u32) -> Staged {
     };
     let silent = |_: &str| {};
     let stand = async {
-        let mut stage = set_up(&programs(), &plan, dir.path(), &silent).await?;
+        let mut stage = set_up(programs, &plan, dir.path(), &silent).await?;
         stage.wait_until_all_legitimate(Duration::from_secs(60)).await?;
         Ok::<_, ops::Error>(stage)
     };

@@ -201,6 +201,11 @@ impl DevCluster {
         Ok(())
     }
 
+    /// Nodes that are started from now on run this `muster` program.
+    pub fn use_program(&mut self, muster: &Path) {
+        muster.clone_into(&mut self.muster);
+    }
+
     /// Adds a node that `muster cluster extend` created later.
     pub fn adopt(&mut self, node: NodeId, config: &Path) -> Result<()> {
         let log = config.with_file_name("node.log");

@@ -2,7 +2,7 @@
 
 use super::cluster::DevCluster;
 use super::tap::HeartbeatName;
-use crate::offline::{Fold, open_log, read_keyring};
+use crate::offline::{Fold, open_logs, read_keyring};
 use anyhow::{Context as _, Result};
 use events::batch::access;
 use events::ids::{Epoch, LogIndex, NodeId};
@@ -12,6 +12,9 @@ use projector::{HeartbeatStatus, Outcome, Projector, StateDigest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+/// If a node has an `archive_directory` of this name beside its data, that is read too.
+pub const ARCHIVE: &str = "archive";
 
 /// One node's log, folded again from its files.
 pub struct LogEvidence {
@@ -138,7 +141,9 @@ fn read_log(
     end: LogIndex,
 ) -> Result<LogEvidence> {
     let keyring = read_keyring(keyring)?;
-    let mut fold = Fold::new(open_log(data, &keyring)?);
+    let archive = data.with_file_name(ARCHIVE).join(format!("node-{node}"));
+    let folders: Vec<_> = [data.to_owned(), archive].into_iter().filter(|folder| folder.exists()).collect();
+    let mut fold = Fold::new(open_logs(&folders, &keyring)?);
     let (mut heartbeats, mut orders) = (Heartbeats::default(), BTreeSet::new());
     let mut digest_at_fixed = None;
     let mut terms = BTreeMap::new();

@@ -1,7 +1,7 @@
-//! What the released version made of its log: what became of each event, which flags it raised, what was ordered, how
-//! devices stood. A log without adopted policies or scenarios is judged the same for ever.
+//! What a released version made of its log: what became of each event, which flags it raised, what was ordered, how
+//! devices stood. A log is judged the same for ever.
 //!
-//! The tables below `golden/0.1-level-9/judged/` were exported by that version. Later ones may say more, and nothing else.
+//! The tables in each folder `judged` were exported by the version that wrote the log. Later ones may say more, and nothing else.
 
 use crate::{muster, path};
 use serde_json::Value;
@@ -14,23 +14,40 @@ fn rows(text: &str) -> Vec<Value> {
 #[test]
 fn a_log_without_adopted_policies_is_judged_as_the_released_version_did() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/replay/golden/0.1-level-9");
-    let (data, keyring) = (dir.join("data"), dir.join("keyring.json"));
-    for table in ["events", "devices", "flags", "operations"] {
-        let pinned = std::fs::read_to_string(dir.join(format!("judged/{table}.jsonl"))).unwrap();
-        let (data, keyring) = (path(&data), path(&keyring));
+    is_judged_so(&dir.join("data"), &dir.join("keyring.json"), &dir.join("judged"), as_released);
+}
+
+#[test]
+fn the_attacks_on_each_recorded_release_are_judged_as_it_did() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released");
+    let releases = releases.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let releases: Vec<_> = releases.filter(|dir| dir.join("judged").exists()).collect();
+    assert!(!releases.is_empty());
+    for dir in releases {
+        let cluster = dir.join("files/cluster");
+        let (data, keyring) = (cluster.join("nodes/1/data"), cluster.join("keyring.json"));
+        is_judged_so(&data, &keyring, &dir.join("judged"), Value::clone);
+    }
+}
+
+/// Exports each table that `judged` holds.
+fn is_judged_so(data: &Path, keyring: &Path, judged: &Path, as_then: fn(&Value) -> Value) {
+    for file in judged.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
+        let table = file.file_stem().unwrap().to_str().unwrap();
+        let (data, keyring) = (path(data), path(keyring));
         let ran = muster(&["replay", "export", "--data", data, "--keyring", keyring, "--table", table]);
         assert_eq!(ran.code, 0, "{}", ran.stderr);
-        let (pinned, said) = (rows(&pinned), rows(&ran.stdout));
+        let (pinned, said) = (rows(&std::fs::read_to_string(&file).unwrap()), rows(&ran.stdout));
         assert!(!pinned.is_empty() && pinned.len() == said.len(), "{table}: {} rows", said.len());
         for (pinned, said) in pinned.iter().zip(&said) {
             for (field, value) in pinned.as_object().unwrap() {
-                assert_eq!(as_released(&said[field]), *value, "{table}, `{field}` of {said}");
+                assert_eq!(as_then(&said[field]), *value, "{table}, `{field}` of {said}");
             }
         }
     }
 }
 
-/// A field's value as the released version wrote it. There two names in the data of events had two types.
+/// A field's value as release `be4b88a` wrote it. There two names in the data of events had two types.
 fn as_released(value: &Value) -> Value {
     let mut value = value.clone();
     for (now, then) in [("from_device", "from"), ("mismatched_bits", "mismatched")] {

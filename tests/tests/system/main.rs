@@ -22,6 +22,7 @@ mod nats_tls;
 mod node_start;
 mod operators;
 mod other_cluster;
+mod released;
 mod restarts;
 mod sales;
 mod support;

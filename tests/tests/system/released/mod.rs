@@ -1,0 +1,38 @@
+//! What was released goes on. `tests/released` holds what each release stored, sent and answered, and docs/upgrading.md
+//! says how it is recorded.
+
+mod names;
+mod newer;
+mod openapi;
+mod programs;
+mod recorded;
+mod stored;
+
+use serde::de::DeserializeOwned;
+use std::path::PathBuf;
+
+/// The folders of the releases that have this file or folder.
+fn releases_with(name: &str) -> Vec<PathBuf> {
+    let all = tests::root().join("tests/released").read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let mut found: Vec<_> = all.filter(|release| release.join(name).exists()).collect();
+    assert!(!found.is_empty(), "no release has {name}");
+    found.sort();
+    found
+}
+
+fn text_of(file: PathBuf) -> String {
+    std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+fn lines_of<T: DeserializeOwned>(file: PathBuf) -> Vec<T> {
+    text_of(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Fails with all differences to a release, but for those that its `changed.txt` names.
+#[track_caller]
+fn assert_kept(release: &std::path::Path, mut differences: Vec<String>) {
+    let changed = std::fs::read_to_string(release.join("changed.txt")).unwrap_or_default();
+    let changed: Vec<_> = changed.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    differences.retain(|difference| !changed.iter().any(|line| difference.starts_with(line)));
+    assert!(differences.is_empty(), "this breaks {}:\n{}", release.display(), differences.join("\n"));
+}

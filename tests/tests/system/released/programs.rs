@@ -1,0 +1,367 @@
+//! The programs of a release beside today's. `MUSTER_RELEASED` names their folder; without it these tests do nothing.
+
+use super::{recorded, releases_with, text_of};
+use crate::support::{muster_json, ran};
+use crate::update::until;
+use events::ids::{GATE, NodeId};
+use nodes::api::shapes::Status;
+use ops::api::Api;
+use ops::context::Context;
+use ops::dev::agents::{AgentHome, AgentPlan, Said};
+use ops::dev::evidence::{self, ARCHIVE};
+use ops::dev::programs::Programs;
+use ops::dev::red_team::RedTeam;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use tests::Staged;
+
+/// A member that missed a snapshot needs it, and what is a day old is removed.
+const SHORT_HISTORY: &str =
+    "\n[raft]\nkeep_entries = 5\n\n[retention]\nage_days_max = 1\ncheck_seconds = 1\n";
+
+fn released() -> Option<Programs> {
+    let folder = PathBuf::from(std::env::var_os("MUSTER_RELEASED")?);
+    Some(Programs::of(folder.join("muster"), tests::nats_server()).unwrap())
+}
+
+/// Three nodes with terminals that send heartbeats all the time.
+struct Cluster {
+    staged: Staged,
+    /// The reasons of the orders that were confirmed.
+    ordered: Vec<String>,
+}
+
+impl Cluster {
+    async fn start(programs: &Programs) -> Self {
+        Cluster { staged: tests::staged_with(programs, 16).await, ordered: Vec::new() }
+    }
+
+    fn data(&self, node: NodeId) -> PathBuf {
+        self.staged.stage.cluster.data_directory(node).unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    #[track_caller]
+    fn run(&self, muster: &Path, line: &str) -> String {
+        let mut command = Command::new(muster);
+        command.args(line.split(' ')).current_dir(self.staged.dir.path());
+        let ran = ran(command.env("MUSTER_CONTEXT", "context.json").output().unwrap());
+        assert_eq!(ran.code, 0, "{} {line}\n{}{}", muster.display(), ran.stdout, ran.stderr);
+        ran.stdout
+    }
+
+    /// Waits until the statuses of the nodes that answer fit.
+    async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(90);
+        loop {
+            self.staged.stage.cluster.still_running().unwrap();
+            let statuses = self.staged.stage.cluster.statuses().await;
+            if fit(&statuses) {
+                return;
+            }
+            let seen: Vec<_> =
+                statuses.iter().map(|it| (it.node, it.role, it.applied, it.snapshot)).collect();
+            assert!(Instant::now() < deadline, "waited in vain until {what}: {seen:?}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    async fn applied(&self) -> u64 {
+        self.staged.stage.cluster.statuses().await.iter().map(|status| status.applied).max().unwrap()
+    }
+
+    /// Terminals are answered, and the command lines of both versions write.
+    async fn serves(&mut self) {
+        let heard = || self.staged.stage.crowd.counters().heartbeats_acknowledged;
+        let wanted = heard() + 20;
+        until("more heartbeats", || (heard() >= wanted).then_some(())).await;
+        let device = self.staged.stage.devices().last().unwrap();
+        for muster in [released().unwrap().muster, tests::muster()] {
+            let reason = format!("order-{}.", self.ordered.len());
+            self.run(&muster, &format!("device notify {device} --reason {reason}"));
+            self.ordered.push(reason);
+        }
+    }
+
+    async fn stop(&mut self, node: NodeId) {
+        self.staged.stage.cluster.stop(node).await.unwrap();
+    }
+
+    async fn start_as(&mut self, node: NodeId, programs: &Programs) {
+        self.staged.stage.cluster.use_program(&programs.muster);
+        self.staged.stage.cluster.start(node).unwrap();
+        self.until("it answers", |all| all.iter().any(|status| status.node == node)).await;
+    }
+
+    /// One step of docs/upgrading.md.
+    async fn restart_as(&mut self, node: NodeId, programs: &Programs) {
+        self.stop(node).await;
+        self.start_as(node, programs).await;
+        self.staged.stage.cluster.wait_until_ready().await.unwrap();
+        self.staged.stage.cluster.settle().await.unwrap();
+        self.serves().await;
+    }
+
+    async fn lead(&mut self, node: NodeId) {
+        if self.staged.stage.cluster.leader().await != Some(node) {
+            self.run(&tests::muster(), &format!("cluster transfer-leader --to {node}"));
+        }
+        self.until("it leads", |all| all.iter().all(|status| status.leader == Some(node))).await;
+        self.serves().await;
+    }
+
+    async fn shorten_history(&mut self, released: &Programs) {
+        for node in 1..=3 {
+            let config = self.data(node).with_file_name("node.toml");
+            let text =
+                format!("{}{SHORT_HISTORY}archive_directory = \"{ARCHIVE}\"\n", text_of(config.clone()));
+            std::fs::write(config, text).unwrap();
+            self.restart_as(node, released).await;
+        }
+    }
+
+    /// The nodes that run make snapshots, and purge all that they have now. They purge in the background, so they make several.
+    async fn purge(&mut self) {
+        for _ in 0..3 {
+            let now = self.applied().await + 10;
+            self.until("the log grows", |all| all.iter().all(|status| status.applied > now)).await;
+            let context = &self.staged.stage.cluster.context;
+            for url in &context.apis {
+                let node = Api::of(&Context { apis: vec![url.clone()], ..context.clone() }).unwrap();
+                let _unless_it_is_stopped = node.post::<_, Value>("/v1/snapshot", &()).await;
+            }
+            self.until("snapshots", |all| all.iter().all(|status| status.snapshot > Some(now))).await;
+            self.serves().await;
+        }
+    }
+
+    /// Has the released node remove its archived segments: their lines in the manifest are made two days older.
+    async fn remove_old_segments(&mut self, node: NodeId, released: &Programs) {
+        // A start begins a segment, whose header says which earlier ones raft no longer needs.
+        self.restart_as(node, released).await;
+        let manifest = self.data(node).with_file_name(ARCHIVE).join(format!("node-{node}/manifest.jsonl"));
+        until("an archived segment", || manifest.metadata().ok().filter(|file| file.len() > 0)).await;
+        self.stop(node).await;
+        let older = |line: &str| {
+            let mut line: Value = serde_json::from_str(line).unwrap();
+            line.as_object_mut().unwrap().remove("check");
+            line["last_stamp"] = (line["last_stamp"].as_u64().unwrap() - 2 * 86_400_000).into();
+            let text = line.to_string();
+            let open = text.strip_suffix('}').unwrap();
+            format!("{open},\"check\":\"{}\"}}\n", data_encoding::HEXLOWER.encode(&Sha256::digest(open)))
+        };
+        std::fs::write(&manifest, text_of(manifest.clone()).lines().map(older).collect::<String>()).unwrap();
+        self.start_as(node, released).await;
+        let first = self.data(node).join("log/segment-0000000000000001.log");
+        until("the first segment to be removed", || (!first.exists()).then_some(())).await;
+        self.staged.stage.cluster.settle().await.unwrap();
+    }
+
+    fn is_raised(&self, node: NodeId) -> bool {
+        let data = self.data(node).display().to_string();
+        let arguments = ["log", "stat", "--data", &data, "--context", "context.json"];
+        muster_json(self.staged.dir.path(), &arguments)["events"].get("LevelRaised").is_some()
+    }
+
+    /// Both versions read the same from the log of a mixed cluster.
+    async fn judge_alike(&self, node: NodeId, released: &Programs) {
+        let (data, until) = (self.data(node), self.applied().await - 10);
+        let archive = data.with_file_name(ARCHIVE).join(format!("node-{node}"));
+        for table in ["events", "devices", "flags", "operations", "licenses"] {
+            let (data, archive) = (data.display(), archive.display());
+            let line = format!("replay export --table {table} --until {until} --data {data} {archive}");
+            let [was, is] = [&released.muster, &tests::muster()].map(|muster| self.run(muster, &line));
+            assert!(!was.is_empty() && was.lines().count() == is.lines().count(), "{table}");
+            for (was, is) in was.lines().zip(is.lines()) {
+                let [was, is] = [was, is].map(|row| serde_json::from_str::<Value>(row).unwrap());
+                for (field, value) in was.as_object().unwrap().iter().filter(|(field, _)| *field != "data") {
+                    assert_eq!(is[field], *value, "{table}, `{field}` of {is}");
+                }
+            }
+        }
+    }
+
+    /// All nodes run this version: the level rises, their states are equal, and all that was confirmed is in each log.
+    async fn ends_whole(mut self) {
+        for node in 1..=3 {
+            until("the level to rise", || self.is_raised(node).then_some(())).await;
+        }
+        self.serves().await;
+        let now = self.applied().await;
+        let is_later = |status: &Status| status.digest.is_some_and(|at| at.index > now);
+        self.until("all have a digest", |all| all.len() == 3 && all.iter().all(is_later)).await;
+        let operations = self.run(&tests::muster(), "operation list --json");
+        assert!(self.ordered.iter().all(|reason| operations.matches(reason).count() == 1), "{operations}");
+        for node in 1..=3 {
+            let gaps = self.data(node).join("backfill/gaps.json");
+            let is_whole = || std::fs::read_to_string(&gaps).map_or(true, |gaps| !gaps.contains("through"));
+            until("gaps to be filled", || is_whole().then_some(())).await;
+        }
+        let stage = &mut self.staged.stage;
+        let mut heard: BTreeSet<_> = stage.crowd.stop().await.unwrap().iter().map(|it| it.name).collect();
+        for (home, agent) in &mut stage.agents {
+            agent.stop().await.unwrap();
+            heard.extend(agent.acknowledged(home.device).unwrap());
+        }
+        let evidence = evidence::gather(&stage.cluster).await.unwrap();
+        assert_eq!(evidence.found_in_every_log(&heard), heard.len());
+        assert!(evidence.digests_equal());
+        assert!(evidence.statuses.iter().all(|status| status.automation.running));
+    }
+}
+
+#[tokio::test]
+async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_until_its_last_node() {
+    let Some(released) = released() else { return };
+    let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
+    cluster.shorten_history(&released).await;
+    cluster.purge().await;
+    for node in 1..=3 {
+        cluster.remove_old_segments(node, &released).await;
+    }
+    cluster.lead(3).await;
+    cluster.restart_as(1, &today).await;
+    cluster.lead(1).await;
+
+    let stage = &cluster.staged.stage;
+    let red_team = RedTeam {
+        cast: &stage.cast,
+        dir: &stage.dir,
+        region: &stage.region,
+        burned: &stage.burned,
+        public: &stage.public,
+        users: &stage.users,
+        agents: &stage.agents,
+        agent_plan: &stage.agent_plan,
+        tap: &stage.tap,
+        api: stage.cluster.api.clone(),
+    };
+    drop(red_team.attack(Instant::now(), Duration::from_secs(10), &|_| {}).await.unwrap());
+    cluster.purge().await;
+    cluster.restart_as(1, &released).await;
+
+    for node in [1, 2] {
+        cluster.restart_as(node, &today).await;
+    }
+    for leader in [3, 2] {
+        cluster.lead(leader).await;
+    }
+    cluster.judge_alike(1, &released).await;
+    assert!(!cluster.is_raised(2));
+    cluster.restart_as(3, &today).await;
+    cluster.ends_whole().await;
+}
+
+#[tokio::test]
+async fn a_released_member_that_was_away_holds_the_level_back_and_catches_up_once_it_is_upgraded() {
+    let Some(released) = released() else { return };
+    let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
+    cluster.shorten_history(&released).await;
+    for node in [1, 2] {
+        cluster.restart_as(node, &today).await;
+    }
+    cluster.lead(1).await;
+    cluster.stop(3).await;
+    cluster.purge().await;
+    cluster.start_as(3, &released).await;
+    let log = cluster.staged.dir.path().join("cluster/node-3.log");
+    until("a refused snapshot", || text_of(log.clone()).contains("of another level").then_some(())).await;
+    cluster.serves().await;
+    assert!(!cluster.is_raised(1));
+    cluster.restart_as(3, &today).await;
+    cluster.ends_whole().await;
+}
+
+#[tokio::test]
+async fn an_upgraded_member_that_was_away_catches_up_once_an_upgraded_one_leads() {
+    let Some(released) = released() else { return };
+    let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
+    cluster.shorten_history(&released).await;
+    cluster.lead(3).await;
+    cluster.stop(1).await;
+    cluster.purge().await;
+    cluster.start_as(1, &today).await;
+    let log = cluster.staged.dir.path().join("cluster/node-1.log");
+    until("a refused snapshot", || text_of(log.clone()).contains("of another level").then_some(())).await;
+    cluster.serves().await;
+    cluster.stop(2).await;
+    cluster.start_as(2, &today).await;
+    let now = cluster.applied().await;
+    cluster.until("it follows", |all| all.iter().any(|it| it.node == 2 && it.applied > now)).await;
+    cluster.lead(2).await;
+    cluster.staged.stage.cluster.settle().await.unwrap();
+    assert!(!cluster.is_raised(2));
+    cluster.restart_as(3, &today).await;
+    cluster.ends_whole().await;
+}
+
+/// Commands for people, whose output the recorded session does not read, and writes that a command computes from a read.
+const COMMANDS: &str = "cluster status; member list; lot list; device list; device show DEVICE; device explain DEVICE --whole; \
+    find DEVICE; flag list --all; flag report; case list --all; operation list; policy list; scenario list; source bans; \
+    update status; code issue --count 2 --plan basic --out more.csv; code show; license list; \
+    license renew LICENSE --days 30 --reason paid; license suspend LICENSE --reason dispute; \
+    license resume LICENSE --reason settled; license reissue LICENSE --out new.csv --reason lost; \
+    device label DEVICE BOX-1; update group lab --add DEVICE; source ban home.shop-1 --for 1h --reason noise; \
+    source unban home.shop-1 --reason quiet; policy adopt policies.toml --yes --reason same; \
+    scenario remove replay --yes --reason unwanted; operation trip-breaker --reason doubts; \
+    operation reset-breaker --reason looked; log checkpoint";
+
+/// The command line and the agents of `clients` work with a cluster of `nodes`. Then the agents are replaced by the other
+/// version, which goes on with their state.
+async fn clients_are_served(nodes: &Programs, clients: &Programs) {
+    let mut cluster = Cluster::start(&Programs { agent: clients.agent.clone(), ..nodes.clone() }).await;
+    let device = cluster.staged.stage.agents[0].0.device.to_string();
+    let license = || -> Value {
+        serde_json::from_str(&cluster.run(&clients.muster, &format!("license show --device {device} --json")))
+            .unwrap()
+    };
+    let before = license();
+    let policies = cluster.run(&released().unwrap().muster, "policy show --shipped");
+    std::fs::write(cluster.staged.dir.path().join("policies.toml"), policies + "\n# again\n").unwrap();
+    for line in COMMANDS.split("; ") {
+        let line = line.replace("DEVICE", &device).replace("LICENSE", before["license"].as_str().unwrap());
+        cluster.run(&clients.muster, &line);
+    }
+    assert_eq!(license()["expires"], before["expires"].as_u64().unwrap() + 30 * 86_400_000);
+
+    for agent in [&nodes.agent, &clients.agent] {
+        let stage = &mut cluster.staged.stage;
+        let (home, running) = &mut stage.agents[0];
+        running.stop().await.unwrap();
+        let said = running.said().unwrap().len();
+        let plan = AgentPlan { binary: agent.clone(), ..stage.agent_plan.clone() };
+        *home = AgentHome::set_up(&plan, &stage.burned.terminals[0], &stage.users[GATE]).unwrap();
+        *running = home.run().unwrap();
+        let is_heard = |said: &Said| matches!(said, Said::Acknowledged { .. });
+        until("a verdict", || running.said().unwrap()[said..].iter().any(is_heard).then_some(())).await;
+        for order in ["restrict", "reinstate", "challenge", "rekey"] {
+            cluster.run(&clients.muster, &format!("device {order} {device} --reason test"));
+            let list = format!("operation list --device {device} --limit 1 --json");
+            until(order, || cluster.run(&clients.muster, &list).contains("obeyed").then_some(())).await;
+        }
+    }
+    assert_eq!(cluster.run(&clients.muster, "flag list --json").trim(), "[]", "nobody took it for a copy");
+}
+
+#[tokio::test]
+async fn released_clients_work_with_todays_cluster() {
+    let Some(released) = released() else { return };
+    clients_are_served(&tests::programs(), &released).await;
+}
+
+#[tokio::test]
+async fn todays_clients_work_with_a_released_cluster() {
+    let Some(released) = released() else { return };
+    clients_are_served(&released, &tests::programs()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_released_command_line_gets_its_recorded_answers_from_todays_node() {
+    let Some(released) = released() else { return };
+    let newest = releases_with("session.jsonl").into_iter().max_by_key(|it| text_of(it.join("time.txt")));
+    recorded::play_session(&newest.unwrap(), released.muster.parent().unwrap()).await;
+}

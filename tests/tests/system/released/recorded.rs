@@ -1,0 +1,163 @@
+//! What people and programs did with a release is done again, on its files: the results hold all that they held.
+
+use super::stored::Stored;
+use super::{assert_kept, lines_of, releases_with, text_of};
+use axum::http::HeaderMap;
+use axum::{Json, Router};
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::path::Path;
+use std::time::Duration;
+
+#[derive(Deserialize)]
+struct RecordedCommand {
+    words: Vec<String>,
+    stdin: String,
+    exit_code: i32,
+    answer: Value,
+}
+
+#[derive(Deserialize)]
+struct RecordedRequest {
+    method: String,
+    path: String,
+    heads: BTreeMap<String, String>,
+    body: String,
+    status: u16,
+    answer: Value,
+}
+
+/// One JSON document, or a list of those on the lines; any other text stays one.
+fn parsed(text: &str) -> Value {
+    let lines = || text.lines().map(serde_json::from_str::<Value>).collect();
+    serde_json::from_str(text).or_else(|_| lines()).unwrap_or_else(|_| text.into())
+}
+
+/// `is` may have more fields. In `was`, `"*"` stands for any text, `"**"` for any value, and a number for any number.
+fn differences(at: &str, was: &Value, is: &Value) -> Vec<String> {
+    match (was, is) {
+        (Value::Object(fields), Value::Object(today)) => {
+            let of_field = |(name, was)| match today.get(name) {
+                Some(is) => differences(&format!("{at}.{name}"), was, is),
+                None => vec![format!("{at}.{name} is gone")],
+            };
+            // A node has digests of its state only after it folded its log again.
+            fields
+                .iter()
+                .filter(|(name, _)| !["digest", "digests"].contains(&name.as_str()))
+                .flat_map(of_field)
+                .collect()
+        }
+        (Value::Array(were), Value::Array(are)) if were.len() == are.len() => {
+            were.iter().zip(are).flat_map(|(was, is)| differences(&format!("{at}[]"), was, is)).collect()
+        }
+        (Value::Array(were), Value::Array(are)) => {
+            vec![format!("{at} had {} items, has {}", were.len(), are.len())]
+        }
+        _ if was == is || was == "**" => Vec::new(),
+        _ if (was == "*" || was.is_number()) && discriminant(was) == discriminant(is) => Vec::new(),
+        _ => vec![format!("{at} was {was}, is {is}")],
+    }
+}
+
+/// Runs the recorded commands with the programs in this folder, against today's node.
+pub(super) async fn play_session(release: &Path, programs: &Path) {
+    let (stored, mut found) = (Stored::start(release).await, Vec::new());
+    for was in lines_of::<RecordedCommand>(release.join("session.jsonl")) {
+        let (at, arguments) = (was.words.join(" "), [&was.words[1..], &["--json".to_owned()]].concat());
+        let ran = stored.run(&programs.join(&was.words[0]), &arguments, &was.stdin);
+        match ran.code == was.exit_code {
+            true => found.extend(differences(&format!("{at}: "), &was.answer, &parsed(&ran.stdout))),
+            false => found.push(format!("{at}: ended with {}: {}{}", ran.code, ran.stdout, ran.stderr)),
+        }
+    }
+    stored.stop().await;
+    assert_kept(release, found);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_of_a_release_get_the_same_exit_codes_and_answers_from_its_files() {
+    for release in releases_with("session.jsonl") {
+        play_session(&release, tests::muster().parent().unwrap()).await;
+    }
+}
+
+/// Each type line, and each series with the names of its labels.
+fn metric_names(text: &str) -> BTreeSet<String> {
+    let name = |line: &str| match line.starts_with('#') {
+        true => line.to_owned(),
+        false => line.split('"').step_by(2).collect::<String>().replace('=', "").split(' ').take(1).collect(),
+    };
+    text.lines().map(name).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
+    for release in releases_with("requests.jsonl") {
+        let (stored, mut found) = (Stored::start(&release).await, Vec::new());
+        let (tell, mut delivered) = tokio::sync::mpsc::unbounded_channel();
+        let receive = move |heads: HeaderMap, Json(event): Json<Value>| {
+            let _ = tell.send((heads, event));
+            std::future::ready(())
+        };
+        let listener = tokio::net::TcpListener::bind(stored.receiver).await.unwrap();
+        tokio::spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
+
+        for was in lines_of::<RecordedRequest>(release.join("requests.jsonl")) {
+            let request = stored.request(&was.method, &was.path).body(was.body);
+            let request =
+                was.heads.iter().fold(request, |request, (name, value)| request.header(name, value));
+            let (at, answer) = (format!("{} {}: ", was.method, was.path), request.send().await.unwrap());
+            match (answer.status(), answer.text().await.unwrap()) {
+                (status, text) if status == was.status => {
+                    found.extend(differences(&at, &was.answer, &parsed(&text)))
+                }
+                (status, text) => found.push(format!("{at}answered {status}: {text}")),
+            }
+        }
+
+        let mut awaited: Vec<Value> = lines_of(release.join("webhooks.jsonl"));
+        while !awaited.is_empty()
+            && let Ok(Some((heads, event))) =
+                tokio::time::timeout(Duration::from_secs(30), delivered.recv()).await
+        {
+            assert_eq!(heads["user-agent"], nodes::USER_AGENT);
+            for was in awaited.extract_if(.., |was| was["type"] == event["type"]) {
+                found.extend(differences(&format!("webhook {}: ", was["type"]), &was, &event));
+            }
+        }
+        found.extend(awaited.iter().map(|was| format!("webhook {} did not come", was["type"])));
+
+        let today =
+            metric_names(&stored.request("GET", "/metrics").send().await.unwrap().text().await.unwrap());
+        let metrics = text_of(release.join("metrics.txt"));
+        found.extend(
+            metrics.lines().filter(|name| !today.contains(*name)).map(|name| format!("{name} is gone")),
+        );
+        stored.stop().await;
+        assert_kept(&release, found);
+    }
+}
+
+/// The requests are those of `operation list` and `flag list --all` in the source of that release.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_line_of_be4b88a_gets_all_flags_and_operations_and_other_clients_the_closed_ones() {
+    let stored = Stored::start(&releases_with("files")[0]).await;
+    let items = async |list: &str, request: reqwest::RequestBuilder| {
+        request.send().await.unwrap().json::<Value>().await.unwrap()[list].as_array().unwrap().len()
+    };
+    for (list, limit) in [("operations", 500), ("flags", 1000)] {
+        let get = |query: &str| stored.request("GET", &format!("/v1/{list}?limit={limit}{query}"));
+        let (all, open) = (items(list, get("")).await, items(list, get("&open=true")).await);
+        assert!(0 < open && open < all, "{list}: {open} of {all}");
+        assert_eq!(items(list, get("&open=false")).await, all, "{list}");
+        assert_eq!(
+            items(list, get("&open=false").header("user-agent", "curl/8")).await,
+            all - open,
+            "{list}"
+        );
+    }
+    stored.stop().await;
+}

@@ -1,0 +1,117 @@
+//! Today's node on the files that a release stored, at the time when they were recorded.
+
+use super::text_of;
+use crate::support::Ran;
+use events::time::Timestamp;
+use nodes::clock::{Clock, SystemClock};
+use nodes::config::NodeConfig;
+use nodes::node::{Node, NodeDeps};
+use ops::cluster::certificates::Authority;
+use std::fs::{self, Permissions};
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+
+/// The ports in the stored files: of NATS, which does not run, of peers, of the API and of webhooks.
+const PORTS: [u16; 4] = [4222, 7400, 7500, 7600];
+const CONFIG: &str = "cluster/nodes/1/node.toml";
+
+/// The wall clock stands still, so that no license, case or ban of the release ends.
+struct Recorded(Timestamp, SystemClock);
+
+impl Clock for Recorded {
+    fn now(&self) -> Timestamp {
+        self.0
+    }
+
+    fn monotonic_millis(&self) -> u64 {
+        self.1.monotonic_millis()
+    }
+}
+
+pub(super) struct Stored {
+    pub(super) dir: TempDir,
+    pub(super) api: SocketAddr,
+    /// Where the node sends its webhooks.
+    pub(super) receiver: SocketAddr,
+    /// It sends no `User-Agent`.
+    http: reqwest::Client,
+    node: Node,
+}
+
+/// Git keeps no modes, and secrets that others can read are refused.
+fn close(path: &Path) {
+    fs::set_permissions(path, Permissions::from_mode(if path.is_dir() { 0o700 } else { 0o600 })).unwrap();
+    path.read_dir().into_iter().flatten().for_each(|entry| close(&entry.unwrap().path()));
+}
+
+impl Stored {
+    /// Returns once the node has raised the level of the state, and has a snapshot as the release had.
+    pub(super) async fn start(release: &Path) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str| dir.path().join(name);
+        ops::files::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
+        let free = ops::dev::ports::free(PORTS.len()).unwrap();
+        for name in [CONFIG, "cluster/context.json", "terminal/agent.toml"] {
+            let put = |text: String, (old, new): (&u16, &SocketAddr)| {
+                text.replace(&format!("127.0.0.1:{old}"), &new.to_string())
+            };
+            fs::write(file(name), PORTS.iter().zip(&free).fold(text_of(file(name)), put)).unwrap();
+        }
+        close(dir.path());
+        let cluster = ops::offline::read_keyring(&file("cluster/keyring.json")).unwrap().cluster;
+        let year = SystemClock::new().now().to_string()[..4].parse().unwrap();
+        let authority = Authority::generate(cluster, year).unwrap();
+        let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
+        for (name, certified) in [("cluster/ca", authority.own()), ("cluster/nodes/1/node", &node)] {
+            ops::files::write_secret(&file(&format!("{name}.pem")), certified.certificate.as_bytes())
+                .unwrap();
+            ops::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes()).unwrap();
+        }
+
+        ops::tls::install_provider();
+        let root = reqwest::Certificate::from_pem(authority.own().certificate.as_bytes()).unwrap();
+        let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
+        let config = NodeConfig::load(&file(CONFIG)).unwrap();
+        let time = Timestamp::from_millis(text_of(release.join("time.txt")).trim().parse().unwrap());
+        let clock = Arc::new(Recorded(time, SystemClock::new()));
+        let deps = NodeDeps { clock, ..NodeDeps::system(&config).await.unwrap() };
+        let node = Node::start(config, deps).await.unwrap();
+        let is_raised = || node.core().projector().read(|fold| fold.has_level(projector::SNAPSHOT_VERSION));
+        crate::update::until("the level of this version", || is_raised().then_some(())).await;
+        let raft = node.core().raft();
+        raft.trigger().snapshot().await.unwrap();
+        raft.wait(Some(Duration::from_secs(60)))
+            .metrics(|it| it.snapshot.is_some(), "a snapshot")
+            .await
+            .unwrap();
+        Stored { api: free[2], receiver: free[3], http: http.build().unwrap(), dir, node }
+    }
+
+    /// A request with the operator's token.
+    pub(super) fn request(&self, method: &str, path: &str) -> reqwest::RequestBuilder {
+        let token = text_of(self.dir.path().join("cluster/operator.token"));
+        let url = format!("https://{}{path}", self.api);
+        self.http.request(method.parse().unwrap(), url).bearer_auth(token.trim())
+    }
+
+    /// Runs a program among the files, as the recorder did.
+    pub(super) fn run(&self, program: &Path, arguments: &[impl AsRef<str>], stdin: &str) -> Ran {
+        let mut command = Command::new(program);
+        command.args(arguments.iter().map(AsRef::as_ref)).current_dir(self.dir.path()).env_clear();
+        command.envs([("MUSTER_CONTEXT", "cluster/context.json"), ("USER", "kim")]);
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        child.stdin.take().unwrap().write_all(stdin.as_bytes()).unwrap();
+        crate::support::ran(child.wait_with_output().unwrap())
+    }
+
+    pub(super) async fn stop(self) {
+        self.node.stop().await.unwrap();
+    }
+}
