@@ -97,12 +97,6 @@ fn server_text(regions: &Regions, server: &NatsHost, number: usize, beside: &[&N
          listen: \"0.0.0.0:{port}\"\n",
         file_name(number, beside.len()),
     );
-    if regions.nats_regions().count() > 1 {
-        // The block `gateway` has no such settings; those of the whole server count for gateways too.
-        text.push_str(
-            "# A gateway or a terminal that is silent for 10 to 15 s is disconnected.\nping_interval: \"5s\"\nping_max: 2\n",
-        );
-    }
     if beside.len() > 1 {
         let others = beside.iter().filter(|other| **other != server);
         let routes =

@@ -137,7 +137,7 @@ async fn a_node_with_an_authority_sends_no_password_to_a_server_without_encrypti
     assert_eq!(between.await.unwrap(), TLS_HANDSHAKE, "and no CONNECT in the clear");
 }
 
-/// By the server's own default it would take 30 s or more.
+/// With the file that docs/regions.md gives. Without it, it takes 30 s or more.
 #[tokio::test]
 async fn a_server_gives_up_a_silent_gateway_to_another_region_soon() {
     let dir = tempfile::tempdir().unwrap();
@@ -152,8 +152,9 @@ async fn a_server_gives_up_a_silent_gateway_to_another_region_soon() {
             text = text.replace(&format!("127.0.0.1:{written}\""), &format!("{free}\""));
         }
         std::fs::write(folder.join("server.conf"), text).unwrap();
+        std::fs::write(folder.join("own.conf"), "include \"server.conf\"\nping_interval: \"5s\"\n").unwrap();
         let mut command = Command::new(tests::nats_server());
-        command.args(["--config", "server.conf"]).current_dir(&folder);
+        command.args(["--config", "own.conf"]).current_dir(&folder);
         children::spawn(region, command, &folder.join("log")).unwrap()
     });
     let logs = |words: &str| std::fs::read_to_string(eu.log()).unwrap().contains(words).then_some(());
