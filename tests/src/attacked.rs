@@ -66,7 +66,8 @@ fn lay_out(dir: &Path, devices: u32, copied: u32) -> Result<()> {
         [node.join("node.toml"), dir.join("cluster/context.json"), dir.join("cluster/cluster.public.json")]
     {
         let text = fs::read_to_string(&file)?;
-        fs::write(&file, text.replace(&old, &new))?;
+        // The made agents answer no challenges. Without policies they are restricted at once, and nobody is asked.
+        fs::write(&file, text.replace(&old, &new).replace("adopt_shipped = true", "adopt_shipped = false"))?;
     }
     fs::copy(dir.join("made.keyring.json"), dir.join("cluster/keyring.json"))?;
     fs::remove_dir_all(node.join("data"))?;
