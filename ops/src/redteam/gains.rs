@@ -87,7 +87,7 @@ mod tests {
         let said = |name: &str| in_words(set.get(name).unwrap());
         assert_eq!(
             said("code-guessing-slow"),
-            "one source had 108 codes refused on the first day, then 48 a day: no license, since there are 2^100 codes"
+            "one source tried 108 codes that do not exist on the first day, then 48 a day: no license, since there are 2^100 codes"
         );
         assert_eq!(
             said("lot-leaks"),

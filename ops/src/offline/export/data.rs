@@ -4,8 +4,8 @@
 //! name and different types, the kind with more rows keeps the name.
 
 use anyhow::{Context as _, Result};
-use events::vocabulary::Event;
 use events::vocabulary::shared::ComponentKind;
+use events::vocabulary::{Event, WriteConditioned, WriteSubject};
 use serde_json::{Value, json};
 
 /// The event's own fields, without its name.
@@ -23,6 +23,10 @@ pub(super) fn data_of(event: &Event) -> Result<Value> {
         Event::TamperReported(event) => {
             fields.insert("mismatched".to_owned(), json!(components(event.mismatched)));
             fields.insert("mismatched_bits".to_owned(), json!(event.mismatched));
+        }
+        // `subject` is a text in `SubjectAllowed`.
+        Event::WriteConditioned(WriteConditioned { subject: WriteSubject::License(license), .. }) => {
+            fields.insert("subject".to_owned(), json!(format!("license {license}")));
         }
         _ => {}
     }
