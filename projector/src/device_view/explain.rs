@@ -22,6 +22,12 @@ impl DeviceView<'_> {
             Some(ban) => self.cut_off(ban),
             None => self.standing(),
         };
+        let sentence = match self.state.next_code_at(self.slot) {
+            Some(at) => {
+                format!("{sentence}; too many of its codes were refused, so the next one waits until {at}")
+            }
+            None => sentence,
+        };
         let mut refusals: Vec<_> = self
             .record
             .incidents

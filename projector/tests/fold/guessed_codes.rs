@@ -111,6 +111,8 @@ fn a_device_that_guesses_waits_for_its_next_try_and_its_neighbour_does_not() {
             "the answer tells nothing of a code"
         );
     }
+    let explained = world.fold.device(guesser.slot).unwrap().explain().sentence;
+    assert!(explained.contains("the next one waits until"), "{explained}");
     assert_eq!(judge(&world, &neighbour, Some(code(2))), Ok(()));
     world.wait(2 * MINUTE);
     assert_eq!(judge(&world, &guesser, Some(code(1))), Ok(()));
