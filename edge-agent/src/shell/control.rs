@@ -41,7 +41,8 @@ pub enum ControlError {
     #[error("cannot use the control socket `{}`: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "the running agent has no answer of the cluster yet; it keeps trying while it runs, see `muster-agent status`"
+        "the running agent has no answer of the cluster yet; it keeps trying while it runs, see `muster-agent status`. \
+         After many refused codes the next one waits for some minutes"
     )]
     NoAnswer,
 }
