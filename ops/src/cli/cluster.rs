@@ -45,9 +45,9 @@ pub(crate) enum ClusterCommand {
     /// Show the state of every node: leader, lag, digests, counts
     ///
     /// Exit code 0: a majority agrees on one leader, the states are equal and automation runs. 3: no node answers, all
-    /// refuse the credentials, or there is no agreed leader. 5: digests differ, automation has stopped, or a whole region
-    /// does not answer. A single node that does not answer, or webhooks that differ, are reported and do not change the
-    /// code.
+    /// refuse the credentials, or there is no agreed leader. 5: digests differ, automation has stopped, a node lacks keys,
+    /// an archive is mixed, or a whole region does not answer. A single node that does not answer, webhooks that differ, and
+    /// harmful rules are reported and do not change the code.
     Status,
     /// Make another node the leader: before maintenance of a region
     TransferLeader(transfer::TransferArguments),

@@ -139,7 +139,7 @@ fn begin(browser: &mut Browser, origin: &str, offer: &Path, key: &Path) -> Strin
 fn press(browser: &mut Browser, act: &str, why: &str) {
     browser.type_into("form[action='/act/update'] input[name=reason]", why);
     browser.click(&format!("button[value={act}]"));
-    let said = browser.ask("document.querySelector('.said[role]').className");
+    let said = browser.ask("document.querySelector('.said[role]:not([hidden])').className");
     assert_eq!(said, "said", "{act}: {}", browser.text());
 }
 
