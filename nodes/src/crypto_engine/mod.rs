@@ -1,5 +1,5 @@
 //! The P-384 arithmetic of nodes. Terminals run the pure Rust of `events`; a node links aws-lc, which does the same
-//! in a fraction of the time (figures: docs/benchmark.md). `tests/p384_engines.rs` checks that both give the same
+//! in a fraction of the time (figures: docs/benchmark.md). `tests/node/p384_engines.rs` checks that both give the same
 //! answers.
 
 mod aws_lc;

@@ -32,16 +32,13 @@ mod key_rotation;
 mod levels;
 mod lines;
 mod majority;
-#[allow(
-    dead_code,
-    unreachable_pub,
-    reason = "shared with the storage tests, each of which uses its own part"
-)]
-#[path = "../storage_support/mem_disk.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with the storage tests, which use more of it")]
+#[path = "../storage/support/mem_disk.rs"]
 mod mem_disk;
 mod membership;
 mod mended_history;
 mod mixed_versions;
+mod p384_engines;
 mod past_changes;
 mod poison;
 mod processes;

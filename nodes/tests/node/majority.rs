@@ -119,7 +119,7 @@ impl World {
     }
 
     /// Damages what one member's disk was known to hold: in a file that another follows, or below what a later frame knew
-    /// durable. (Of the end of the last file nobody can tell: see storage_damage.rs.)
+    /// durable. (Of the end of the last file nobody can tell: see storage/damage.rs.)
     fn damage(&mut self, node: NodeId, chance: &mut Chance) -> String {
         let (disk, log) = (&self.disks[&node], self.members.data(node).join("log"));
         let is_segment = |path: &PathBuf| {

@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
 #![allow(unreachable_pub, dead_code, reason = "the model is shared with the agent's test programs")]
 
-#[path = "../../../edge-agent/tests/process/bus.rs"]
+#[path = "../../../edge-agent/tests/agent/process/bus.rs"]
 mod bus;
-#[path = "../../../edge-agent/tests/machine/support/mod.rs"]
+#[path = "../../../edge-agent/tests/agent/support/mod.rs"]
 mod support;
 
 use bus::Bus;

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
 
 mod activation;
+mod adopted_texts;
 mod attribution;
 mod back_test;
 mod bans;

@@ -1,0 +1,14 @@
+//! The protocol machine against a model cluster: stories of honest terminals in trouble, and of thieves.
+
+mod activation;
+mod challenges;
+mod clock;
+mod clones;
+mod directives;
+mod license;
+mod network;
+mod power_cuts;
+mod restarts;
+mod restricted;
+mod spool;
+mod unread;

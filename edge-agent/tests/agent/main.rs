@@ -1,0 +1,13 @@
+//! The agent from outside: its protocol machine, its process, its updates and the files that come with it.
+
+#![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
+
+mod config_document;
+mod failing_flash;
+mod https;
+mod machine;
+mod process;
+mod purity;
+mod support;
+mod systemd;
+mod update;

@@ -1,0 +1,18 @@
+//! The real `muster-agent` process over a real nats-server, in front of the model cluster of the machine's tests.
+
+mod agent;
+mod bus;
+mod doctor;
+mod hooks;
+mod license;
+mod other_region;
+mod outage;
+mod power_cuts;
+mod refusals;
+mod renewed;
+mod servers;
+mod spool;
+mod story;
+mod supervisor;
+mod unread;
+mod update;

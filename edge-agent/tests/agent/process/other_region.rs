@@ -1,0 +1,62 @@
+//! A terminal whose own NATS server reaches no node.
+
+use super::agent::Terminal;
+use super::bus::{Bus, StrictServer};
+use events::identity::nkey::{NkeyKind, public_text};
+use futures::StreamExt;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A server that asks the nodes about every login, as `muster source gate` sets it up.
+async fn server_with_gate() -> StrictServer {
+    let issuer = public_text(NkeyKind::Account, &[7; 32]);
+    let config = format!(
+        "authorization {{ timeout: 2, users: [{{ user: node, password: node }}]\n\
+         auth_callout {{ issuer: {issuer}, auth_users: [node] }} }}"
+    );
+    StrictServer::start(&config).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminal_that_no_node_lets_in_uses_the_next_server_and_does_not_blame_its_manifest() {
+    let bus = Bus::start(82).await;
+    let terminal = Terminal::new(&bus, 82);
+    terminal.activate(&bus).await;
+    let home = server_with_gate().await;
+    terminal.with_nats(&format!("url = [\"{}\", \"{}\"]", home.url, bus.url));
+    let mut running = terminal.run_logging(&[]);
+    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
+    let log = terminal.logged("reaches no node").await;
+    assert!(!log.contains("manifest"), "{log}");
+    running.terminate().await;
+    let report = String::from_utf8(terminal.command(&["doctor"]).await.stdout).unwrap();
+    assert!(report.contains("NATS_NO_NODE") && !report.contains("NATS_REFUSED"), "{report}");
+
+    // A node that refuses the terminal is told apart from that.
+    let node = async_nats::ConnectOptions::with_user_and_password("node".into(), "node".into());
+    let node = node.connect(&home.url).await.unwrap();
+    let mut logins = node.subscribe("$SYS.REQ.USER.AUTH").await.unwrap();
+    node.flush().await.unwrap();
+    tokio::spawn(async move {
+        while let Some(login) = logins.next().await {
+            node.publish(login.reply.unwrap(), "".into()).await.unwrap();
+        }
+    });
+    terminal.with_nats(&format!("url = \"{}\"", home.url));
+    let _running = terminal.run_logging(&[]);
+    terminal.logged("was its manifest imported").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connected_terminal_that_no_node_hears_moves_only_to_a_server_where_one_does() {
+    let bus = Bus::start(83).await;
+    let terminal = Terminal::new(&bus, 83);
+    terminal.activate(&bus).await;
+    let (home, no_better) = (StrictServer::start("").await, StrictServer::start("").await);
+    terminal.with_nats(&format!("url = [\"{}\", \"{}\", \"{}\"]", home.url, no_better.url, bus.url));
+    let mut running = terminal.run_logging(&[]);
+    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
+    let log = terminal.logged("no node listens behind this NATS server").await;
+    assert!(log.contains(&bus.url) && !log.contains(&no_better.url), "{log}");
+    running.terminate().await;
+}

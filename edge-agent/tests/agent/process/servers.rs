@@ -1,0 +1,158 @@
+//! NATS servers as they really behave: behind TLS, in a cluster, and with nobody who listens.
+
+use super::agent::Terminal;
+use super::bus::{Bus, StrictServer};
+use edge_agent::platform::certificate_clock::CertificateClock;
+use edge_agent::shell::bus::{Address, Bus as AgentBus};
+use edge_agent::shell::config::Config;
+use edge_agent::shell::gate_login::GateLogin;
+use events::ids::LotId;
+use events::time::Timestamp;
+use futures::StreamExt;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+const YEAR_2041: Timestamp = Timestamp::from_millis(2_240_611_200_000);
+
+/// Whether the agent's own connection comes to be within this time.
+async fn connects(config: &Config, address: Address, clock: &CertificateClock, within: Duration) -> bool {
+    let agent = AgentBus::open(config, address, clock, &GateLogin::default()).await.unwrap();
+    let connected = async {
+        while !agent.ask_update(1, vec![0; 64]).await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(within, connected).await.is_ok()
+}
+
+/// The clock of this machine stands to a certificate of 2040 as one that lost its battery stands to one of today.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminal_whose_clock_lost_its_battery_reaches_nats_by_the_sealed_time_on_its_flash() {
+    let mut params = CertificateParams::new(Vec::new()).unwrap();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+    params.not_before = rcgen::date_time_ymd(2040, 1, 1);
+    let certificate = params.signed_by(&key, &authority).unwrap();
+
+    let mut bus = Bus::start(61).await;
+    // What the cluster says first is on flash from then on.
+    bus.cluster.lock().unwrap().stamp = YEAR_2041;
+    let terminal = Terminal::new(&bus, 61);
+    terminal.activate(&bus).await;
+    bus.stop_server();
+    terminal.write("tls.pem", &certificate.pem());
+    terminal.write("tls.key", &key.serialize_pem());
+    terminal.write("ca.pem", &authority.pem());
+    let files = (terminal.path("tls.pem"), terminal.path("tls.key"));
+    let tls = format!("tls {{ cert_file: {:?}, key_file: {:?} }}", files.0, files.1);
+    let server = StrictServer::start(&tls).await;
+    terminal.with_nats(&format!("url = \"{}\"\nca_file = \"ca.pem\"", server.url));
+
+    let config = Config::load(&terminal.path("agent.toml")).unwrap();
+    let address = Address { device: Some(terminal.device), lot: LotId::from_bytes([1; 4]) };
+    let never_heard = CertificateClock::knowing(Timestamp::ZERO);
+    assert!(
+        !connects(&config, address, &never_heard, Duration::from_secs(1)).await,
+        "the test proves nothing"
+    );
+    assert!(connects(&config, address, &CertificateClock::knowing(YEAR_2041), Duration::from_secs(20)).await);
+    // The whole agent: it connects, and nobody listens behind that server.
+    let report = terminal.command(&["doctor"]).await;
+    let report = String::from_utf8_lossy(&report.stdout).into_owned();
+    assert!(report.contains("NATS_NO_NODE") && !report.contains("NATS_TLS"), "{report}");
+
+    std::fs::File::create(terminal.path("ca.pem")).unwrap().set_len(2 << 30).unwrap();
+    let report = String::from_utf8(terminal.command(&["doctor"]).await.stdout).unwrap();
+    assert!(report.contains("NATS_TLS") && report.contains("than 16 MiB"), "{report}");
+
+    let stranger = CertificateParams::new(Vec::new()).unwrap().self_signed(&KeyPair::generate().unwrap());
+    terminal.write("ca.pem", &stranger.unwrap().pem());
+    let report = terminal.command(&["doctor"]).await;
+    let report = String::from_utf8_lossy(&report.stdout).into_owned();
+    assert!(report.contains("NATS_TLS") && report.contains("certificate"), "{report}");
+}
+
+/// A server of a cluster names every address of its hosts, also those that no terminal reaches.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn addresses_that_a_cluster_names_are_not_dialled() {
+    let bus = Bus::start(62).await;
+    let terminal = Terminal::new(&bus, 62);
+    let (server, named) =
+        (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    terminal.with_nats(&format!("url = \"nats://{}\"", server.local_addr().unwrap()));
+    let greeting = format!(
+        "INFO {{\"server_id\":\"A\",\"version\":\"2.15.1\",\"max_payload\":8192,\"headers\":true,\"connect_urls\":[\"{}\"]}}\r\n",
+        named.local_addr().unwrap()
+    );
+    let running = terminal.run();
+    let serving = async {
+        for _ in 0..5 {
+            let (stream, _) = server.accept().await.unwrap();
+            let mut stream = BufReader::new(stream);
+            stream.write_all(greeting.as_bytes()).await.unwrap();
+            let mut line = String::new();
+            while !line.starts_with("PING") {
+                line.clear();
+                if stream.read_line(&mut line).await.unwrap_or(0) == 0 {
+                    break;
+                }
+            }
+            // It takes the agent in, and goes.
+            let _gone = stream.write_all(b"PONG\r\n").await;
+        }
+    };
+    tokio::select! {
+        () = serving => {}
+        _ = named.accept() => panic!("the agent dialled an address that nobody configured"),
+        () = tokio::time::sleep(Duration::from_secs(60)) => panic!("the agent does not come again"),
+    }
+    running.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_code_that_is_handed_over_while_the_agent_starts_is_redeemed() {
+    let bus = Bus::start(63).await;
+    for (seed, delay) in [(64, 0), (65, 5), (66, 10), (67, 20), (68, 40), (69, 80)] {
+        let terminal = Terminal::new(&bus, seed);
+        let running = terminal.run();
+        tokio::time::sleep(Duration::from_millis(delay)).await;
+        terminal.activate(&bus).await;
+        // If the command was first, the agent found its lock taken and ended.
+        drop(running);
+    }
+}
+
+/// What nobody heard is no silence: a rollout may have been aborted while no node was there.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_behind_which_no_node_listens_does_not_consent_to_an_installation() {
+    let bus = Bus::start(70).await;
+    let terminal = super::update::terminal(&bus, 70, "exit 0", "ask_interval_ms = 200");
+    let server = StrictServer::start("").await;
+    terminal.with_nats(&format!("url = \"{}\"", server.url));
+    let client = async_nats::connect(&server.url).await.unwrap();
+    let mut asked = client.subscribe("muster.v1.eu.up.shop-1.*.update").await.unwrap();
+    client.flush().await.unwrap();
+    let mut running = terminal.run();
+    let answer = async |asked: &mut async_nats::Subscriber, offer: Vec<u8>| {
+        let request = asked.next().await.unwrap();
+        let answer = events::update::UpdateAnswer { ask_after_millis: 0, offer, plan: None }.encode();
+        client.publish(request.reply.unwrap(), answer.into()).await.unwrap();
+        client.flush().await.unwrap();
+    };
+    answer(&mut asked, super::update::signed(1, 8)).await;
+    asked.unsubscribe().await.unwrap();
+    client.flush().await.unwrap();
+    assert_eq!(running.until("update").await["step"], "taken");
+    assert_eq!(running.until("update").await["step"], "verified");
+    // Three questions are enough where they meet silence.
+    let more = timeout(Duration::from_secs(2), running.until("update")).await;
+    assert!(more.is_err(), "{more:?}");
+    let mut asked = client.subscribe("muster.v1.eu.up.shop-1.*.update").await.unwrap();
+    answer(&mut asked, Vec::new()).await;
+    assert_eq!(running.until("update").await["step"], "held");
+}

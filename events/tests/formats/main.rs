@@ -1,0 +1,12 @@
+//! The formats and the cryptography against golden bytes, published vectors and the documents.
+
+#![allow(clippy::unwrap_used, reason = "a test: a panic is the failure")]
+
+mod activation;
+mod envelope_vectors;
+mod factory_vectors;
+mod golden;
+mod hpke_cross;
+mod protocol_document;
+mod update_vectors;
+mod wycheproof;

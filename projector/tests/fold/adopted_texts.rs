@@ -1,0 +1,151 @@
+//! Scenarios and policies that a log may hold. Nodes read them again at every start, so each later version must read
+//! them, and the same from them.
+//!
+//! `adopted/*/NAME.toml` is a text as people write it, and `NAME.json` says what it means. A log holds scenarios in their
+//! canonical form, `NAME.logged.toml`. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p projector adopted` writes the files that are
+//! missing and never touches one that is there.
+
+#![allow(clippy::disallowed_methods, reason = "a test that keeps texts; the library touches no file")]
+
+use events::vocabulary::shared::FlagKind;
+use projector::policy::{self, Policy, Rung};
+use projector::scenario::{Conditions, Scenario, ScenarioSet};
+use projector::signal::{self, Field};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+
+/// The texts that people wrote, with their paths.
+fn written(what: &str) -> Vec<(PathBuf, String)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/adopted").join(what);
+    let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let is_written = |path: &PathBuf| {
+        let name = path.to_string_lossy();
+        name.ends_with(".toml") && !name.ends_with(".logged.toml")
+    };
+    let texts: Vec<_> =
+        paths.filter(is_written).map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect();
+    assert!(!texts.is_empty(), "{what}");
+    texts
+}
+
+/// The text of a file. If it is missing and writing was asked for, it is written first.
+fn kept(path: &Path, today: impl Fn() -> String) -> String {
+    if !path.exists() && std::env::var_os("MUSTER_WRITE_GOLDEN").is_some() {
+        std::fs::write(path, today()).unwrap();
+    }
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn assert_meaning(path: &Path, now: &Value) {
+    let path = path.with_extension("json");
+    let meant: Value = serde_json::from_str(&kept(&path, || format!("{now:#}\n"))).unwrap();
+    assert!(meant == *now, "{} says\n{meant:#}\nand this version reads\n{now:#}", path.display());
+}
+
+fn of_conditions(conditions: &Conditions) -> Value {
+    let condition = |(field, values): &(Field, Vec<signal::Value>)| {
+        (field.to_string(), values.iter().map(ToString::to_string).collect())
+    };
+    Value::Object(conditions.iter().map(condition).collect())
+}
+
+fn of_scenario(scenario: &Scenario) -> Value {
+    let mut meaning = json!({
+        "name": scenario.name,
+        "version": scenario.version,
+        "status": scenario.status.as_str(),
+        "says": scenario.says,
+        "on": scenario.on.as_str(),
+        "where": of_conditions(&scenario.conditions),
+        "except": of_conditions(&scenario.except),
+        "group_by": scenario.group_by.as_str(),
+        "distinct": scenario.distinct.map(|field| field.as_str()),
+        "capacity": scenario.capacity,
+        "leak_every_millis": scenario.leak_every_millis,
+        "raises": scenario.raises.as_str(),
+        "honest": scenario.honest,
+    });
+    if !scenario.tell_customer.is_empty() {
+        meaning["tell_customer"] = json!(scenario.tell_customer);
+    }
+    meaning
+}
+
+fn of_policy(policy: &Policy) -> Value {
+    let step = |rung: &Rung| {
+        json!({
+            "kind": rung.kind.as_str(),
+            "lasts_ms": rung.lasts_ms,
+            "doubles": rung.doubles,
+            "most_ms": rung.most_ms,
+            "approvals": rung.approvals,
+            "factors": rung.factors,
+            "interval_ms": rung.interval_ms,
+        })
+    };
+    // `all` means those of later versions too.
+    let flags = match policy.flags == FlagKind::ALL {
+        true => json!("all"),
+        false => policy.flags.iter().map(|kind| kind.as_str()).collect(),
+    };
+    json!({
+        "name": policy.name,
+        "flags": flags,
+        "scenarios": policy.scenarios,
+        "lots": policy.lots,
+        "ladder": policy.ladder.iter().map(step).collect::<Vec<_>>(),
+        "quiet_ms": policy.quiet_ms,
+        "simulate": policy.simulate,
+    })
+}
+
+fn read_scenarios(path: &Path, text: &str) -> ScenarioSet {
+    ScenarioSet::read_adopted(text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+#[test]
+fn every_version_reads_the_same_scenarios_from_an_adopted_text() {
+    for (path, text) in written("scenarios") {
+        let logged = kept(&path.with_extension("logged.toml"), || read_scenarios(&path, &text).text());
+        for text in [&text, &text.replace('\n', "\r\n"), &logged] {
+            let scenarios = read_scenarios(&path, text);
+            assert_meaning(&path, &scenarios.iter().map(of_scenario).collect());
+        }
+    }
+}
+
+#[test]
+fn every_version_reads_the_same_policies_from_an_adopted_text() {
+    for (path, text) in written("policies") {
+        for text in [&text, &text.replace('\n', "\r\n")] {
+            let policies =
+                policy::read_adopted(text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+            assert_meaning(&path, &policies.iter().map(of_policy).collect());
+        }
+    }
+}
+
+/// The numbers are not the limits' names, so that nobody lowers a limit.
+#[test]
+fn every_version_reads_as_many_rules_and_as_long_texts_as_the_first_one() {
+    let one = |at: usize, filler: usize| {
+        format!(
+            "[scenario.s{at:02}]\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 1\nleak_every = \"1h\"\n\
+             raises = \"replay\"\nhonest = [\"{0}\", \"{0}\", \"{1}\", \"{2}\"]\n",
+            "x".repeat(200),
+            "x".repeat(100),
+            "x".repeat(filler)
+        )
+    };
+    // An empty line stands between two scenarios.
+    let filler = 49_152 / 64 - 1 - ScenarioSet::read_adopted(&one(0, 0)).unwrap().text().len();
+    let scenarios: String = (0..64).map(|at| one(at, filler + usize::from(at == 0))).collect();
+    let scenarios = ScenarioSet::read_adopted(&scenarios).unwrap();
+    assert_eq!((scenarios.len(), scenarios.text().len()), (64, 49_152));
+
+    let one =
+        |at| format!("[policy.p{at}]\nwhen = {{ scenario = \"s{at}\" }}\nladder = [{{ notify = true }}]\n");
+    let policies: String = (0..64).map(one).collect();
+    let comment = "#".repeat(65_536 - policies.len());
+    assert_eq!(policy::read_adopted(&(policies + &comment)).unwrap().len(), 64);
+}
