@@ -41,7 +41,7 @@ pub struct World {
     pub crowd: SimulatedFleet,
     pub agents: Vec<Agent>,
     pub nodes: Vec<Node>,
-    pub nats: Running,
+    pub nats: NamedContainer,
     pub peers: Network,
     _terminals: Network,
     _bus: Network,
@@ -53,20 +53,20 @@ pub struct World {
 }
 
 /// A container under the name by which `docker` knows it.
-pub struct Running {
+pub struct NamedContainer {
     pub name: String,
     _container: ContainerAsync<GenericImage>,
 }
 
 pub struct Node {
     pub id: NodeId,
-    pub running: Running,
+    pub running: NamedContainer,
     data: PathBuf,
 }
 
 pub struct Agent {
     pub device: DeviceId,
-    pub running: Running,
+    pub running: NamedContainer,
 }
 
 impl World {
@@ -107,7 +107,7 @@ impl World {
         let nats = GenericImage::new("muster-nats", &tag())
             .with_wait_for(WaitFor::message_on_stderr("Server is ready"))
             .with_cmd(["--config".to_owned(), config.display().to_string()]);
-        let nats = Running::start(nats, &nats_name, &bus, dir.path()).await;
+        let nats = NamedContainer::start(nats, &nats_name, &bus, dir.path()).await;
         terminals.connect(&nats.name, 2);
 
         let mut nodes = Vec::new();
@@ -283,7 +283,7 @@ impl World {
     }
 }
 
-impl Running {
+impl NamedContainer {
     async fn start(
         request: impl Into<testcontainers::ContainerRequest<GenericImage>>,
         name: &str,
@@ -303,7 +303,7 @@ impl Running {
             .start()
             .await;
         let container = container.unwrap_or_else(|error| panic!("{name} does not start: {error}"));
-        Running { name: name.to_owned(), _container: container }
+        NamedContainer { name: name.to_owned(), _container: container }
     }
 }
 
@@ -313,7 +313,7 @@ impl Node {
         let image = GenericImage::new("muster", &tag())
             .with_cmd(["node"])
             .with_env_var("MUSTER_NODE_CONFIG", config.display().to_string());
-        let running = Running::start(image, &format!("{run}-node-{id}"), bus, dir).await;
+        let running = NamedContainer::start(image, &format!("{run}-node-{id}"), bus, dir).await;
         peers.connect(&running.name, host_number(id));
         let data = config.parent().unwrap().join("data");
         Node { id, running, data }
@@ -335,7 +335,7 @@ impl Agent {
             .with_cmd(["--json".to_owned(), "run".to_owned()])
             .with_env_var("MUSTER_AGENT_CONFIG", config);
         let name = format!("{run}-agent-{number}");
-        let running = Running::start(image, &name, terminals, dir).await;
+        let running = NamedContainer::start(image, &name, terminals, dir).await;
         let agent = Agent { device: home.device, running };
         let deadline = Instant::now() + PATIENCE;
         while !agent.said().contains(&Said::CodeNeeded) {

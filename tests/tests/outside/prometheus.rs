@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 
-struct Running(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -65,7 +65,7 @@ async fn prometheus_scrapes_every_node_and_knows_each_name_of_the_alerts_and_the
     let file = dir.path().join("prometheus.yml");
     promtool(&["check", "config", file.to_str().unwrap()]);
     let server = ports::free(1).unwrap()[0].to_string();
-    let _running = Running(
+    let _running = KillOnDrop(
         Command::new("prometheus")
             .arg(format!("--config.file={}", file.display()))
             .arg(format!("--storage.tsdb.path={}", dir.path().join("data").display()))

@@ -18,12 +18,12 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::{mpsc, watch};
 
-type Asked = BTreeMap<String, String>;
+type QueryParameters = BTreeMap<String, String>;
 
 /// A node that answers two pages of one license each, the second once it may.
 struct Node {
     dir: TempDir,
-    asked: mpsc::UnboundedReceiver<Asked>,
+    asked: mpsc::UnboundedReceiver<QueryParameters>,
     goes_on: watch::Sender<bool>,
 }
 
@@ -44,8 +44,8 @@ fn license(number: u8) -> Value {
 }
 
 async fn licenses(
-    State((asked, goes_on)): State<(mpsc::UnboundedSender<Asked>, watch::Receiver<bool>)>,
-    Query(query): Query<Asked>,
+    State((asked, goes_on)): State<(mpsc::UnboundedSender<QueryParameters>, watch::Receiver<bool>)>,
+    Query(query): Query<QueryParameters>,
 ) -> Result<Json<Value>, (StatusCode, Json<Value>)> {
     let is_second = query.contains_key("after");
     if query.get("reseller").is_some_and(|name| name == "refused") {
@@ -72,7 +72,7 @@ async fn lost() -> (StatusCode, Json<Value>) {
     (StatusCode::GATEWAY_TIMEOUT, Json(refusal))
 }
 
-async fn issues(Query(query): Query<Asked>) -> Json<Value> {
+async fn issues(Query(query): Query<QueryParameters>) -> Json<Value> {
     let number = if query.contains_key("after") { 2 } else { 1 };
     let issue = json!({
         "batch": CodeBatchId::from_bytes([number; 8]),

@@ -1,6 +1,6 @@
 //! Lists that people give to a running cluster: the right devices, a question before harm, and no log entry for what is unknown.
 
-use crate::support::{Ran, muster, muster_json};
+use crate::support::{CommandOutput, muster, muster_json};
 use events::ids::DeviceId;
 use serde_json::Value;
 use std::fs::File;
@@ -31,7 +31,7 @@ async fn a_list_changes_the_devices_that_it_is_about_and_unknown_ones_leave_noth
     let (stage, dir) = (&staged.stage, staged.dir.path());
     let context = stage.context_file.display().to_string();
     let context = ["--context", context.as_str()];
-    let run = |arguments: &[&str]| -> Ran { muster(dir, &[&context[..], arguments].concat()) };
+    let run = |arguments: &[&str]| -> CommandOutput { muster(dir, &[&context[..], arguments].concat()) };
     let save =
         |text: &str| provisioning::files::replace_secret(&dir.join("list.csv"), text.as_bytes()).unwrap();
     let ids: Vec<String> = stage.devices().map(|device| device.to_string()).collect();

@@ -27,7 +27,7 @@ mod restarts;
 mod sales;
 mod support;
 mod trace;
-mod typed;
+mod typed_input;
 mod undo;
 mod update;
 mod update_abort;

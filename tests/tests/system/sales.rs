@@ -1,19 +1,19 @@
 //! The sales desk at a running cluster: codes that are told late are told as they were sold, and licenses after they were
 //! redeemed.
 
-use crate::support::{Ran, muster, muster_json};
+use crate::support::{CommandOutput, muster, muster_json};
 use ops::dev::factory::burn_lot;
 use ops::dev::stage::import;
 use serde_json::Value;
 use std::path::Path;
 
 /// The command line at this cluster.
-struct Desk<'a> {
+struct CommandLine<'a> {
     dir: &'a Path,
     context: String,
 }
 
-impl Desk<'_> {
+impl CommandLine<'_> {
     fn with_context<'b>(&'b self, arguments: &[&'b str]) -> Vec<&'b str> {
         [arguments, &["--context", &self.context]].concat()
     }
@@ -22,7 +22,7 @@ impl Desk<'_> {
         muster_json(self.dir, &self.with_context(arguments))
     }
 
-    fn ran(&self, arguments: &[&str]) -> Ran {
+    fn ran(&self, arguments: &[&str]) -> CommandOutput {
         muster(self.dir, &self.with_context(arguments))
     }
 
@@ -51,10 +51,10 @@ fn unreachable(context: &Path) -> String {
 async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be_changed() {
     let staged = tests::staged(10).await;
     let stage = &staged.stage;
-    let desk = Desk { dir: staged.dir.path(), context: stage.context_file.display().to_string() };
+    let desk = CommandLine { dir: staged.dir.path(), context: stage.context_file.display().to_string() };
 
     // The cluster cannot be reached while codes are issued.
-    let late = Desk { dir: desk.dir, context: unreachable(&stage.context_file) };
+    let late = CommandLine { dir: desk.dir, context: unreachable(&stage.context_file) };
     let issue =
         ["code", "issue", "--count", "2", "--out", "late.csv", "--plan", "gold", "--entitlement", "uhd,dvr"];
     let terms = ["--term-days", "30", "--lease-hours", "6", "--reseller", "kiosk"];

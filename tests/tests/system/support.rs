@@ -4,14 +4,14 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 /// What a command did.
-pub struct Ran {
+pub struct CommandOutput {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
 /// Runs `muster` with these arguments in `dir`, without anything of the caller's environment that it reads.
-pub fn muster(dir: &Path, arguments: &[&str]) -> Ran {
+pub fn muster(dir: &Path, arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(tests::muster());
     command.args(arguments).current_dir(dir).env_remove("MUSTER_CONTEXT").env_remove("MUSTER_NODE_CONFIG");
     ran(command.output().unwrap())
@@ -26,8 +26,8 @@ pub fn muster_json(dir: &Path, arguments: &[&str]) -> serde_json::Value {
     serde_json::from_str(&ran.stdout).unwrap_or_else(|error| panic!("{arguments:?}: {error}\n{}", ran.stdout))
 }
 
-pub fn ran(output: Output) -> Ran {
-    Ran {
+pub fn ran(output: Output) -> CommandOutput {
+    CommandOutput {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),

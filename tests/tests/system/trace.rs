@@ -60,14 +60,14 @@ fn one_heartbeat_is_one_trace_from_the_agent_to_its_verdict() {
 
 /// A span and who told it.
 #[derive(Clone)]
-struct Told {
+struct ServiceSpan {
     service: String,
     span: Span,
 }
 
 /// Spans of every trace, as they came.
 #[derive(Default)]
-struct Traces(BTreeMap<Vec<u8>, Vec<Told>>);
+struct Traces(BTreeMap<Vec<u8>, Vec<ServiceSpan>>);
 
 impl Traces {
     fn take(&mut self, spans: Vec<ResourceSpans>) {
@@ -78,10 +78,10 @@ impl Traces {
 
     /// The first way that is whole, from an agent's own span on: a heartbeat that was sent or proposed twice has spans of
     /// both times in one trace.
-    fn whole(&self, agents: &[Told]) -> Option<BTreeMap<String, Told>> {
+    fn whole(&self, agents: &[ServiceSpan]) -> Option<BTreeMap<String, ServiceSpan>> {
         agents.iter().filter(|told| told.span.name == "heartbeat").find_map(|told| {
             let trace = self.0.get(&told.span.trace_id)?;
-            let is_its = |of: &&Told| of.span.parent_span_id == told.span.span_id;
+            let is_its = |of: &&ServiceSpan| of.span.parent_span_id == told.span.span_id;
             let messages = trace.iter().filter(|of| of.span.name == "message").filter(is_its);
             messages.cloned().find_map(|message| whole_way(trace, told, message))
         })
@@ -93,7 +93,11 @@ impl Traces {
 }
 
 /// The way of one message, if each step of it is there below the one that it belongs to.
-fn whole_way(trace: &[Told], heartbeat: &Told, message: Told) -> Option<BTreeMap<String, Told>> {
+fn whole_way(
+    trace: &[ServiceSpan],
+    heartbeat: &ServiceSpan,
+    message: ServiceSpan,
+) -> Option<BTreeMap<String, ServiceSpan>> {
     let mut way =
         BTreeMap::from([("heartbeat".to_owned(), heartbeat.clone()), ("message".to_owned(), message)]);
     for (name, parent) in &WHOLE_WAY[2..] {
@@ -105,13 +109,13 @@ fn whole_way(trace: &[Told], heartbeat: &Told, message: Told) -> Option<BTreeMap
     Some(way)
 }
 
-fn told(spans: Vec<ResourceSpans>) -> impl Iterator<Item = Told> {
+fn told(spans: Vec<ResourceSpans>) -> impl Iterator<Item = ServiceSpan> {
     spans.into_iter().flat_map(|of| {
         let service = of.resource.iter().flat_map(|resource| &resource.attributes);
         let service = service.filter(|attribute| attribute.key == "service.name");
         let service: String = service.map(|attribute| text(attribute.value.as_ref())).collect();
         let spans = of.scope_spans.into_iter().flat_map(|scope| scope.spans);
-        spans.map(move |span| Told { service: service.clone(), span })
+        spans.map(move |span| ServiceSpan { service: service.clone(), span })
     })
 }
 
@@ -124,7 +128,7 @@ fn text(value: Option<&opentelemetry_proto::tonic::common::v1::AnyValue>) -> Str
 }
 
 /// What the agents told in their files, read as the standard's own types; the last line may be half written.
-fn spans_of_agents(dir: &Path) -> Vec<Told> {
+fn spans_of_agents(dir: &Path) -> Vec<ServiceSpan> {
     let terminals = std::fs::read_dir(dir.join("run/terminals")).unwrap();
     let files = terminals.map(|terminal| terminal.unwrap().path().join("spans.jsonl"));
     let texts = files.filter_map(|file| std::fs::read_to_string(file).ok());
@@ -135,7 +139,7 @@ fn spans_of_agents(dir: &Path) -> Vec<Told> {
 }
 
 /// As people draw a trace.
-fn picture(trace: &BTreeMap<String, Told>) -> String {
+fn picture(trace: &BTreeMap<String, ServiceSpan>) -> String {
     let began = trace["heartbeat"].span.start_time_unix_nano;
     let millis = |nanos: u64| nanos.saturating_sub(began) as f64 / 1e6;
     let depth = |mut name: &str| {
@@ -147,7 +151,7 @@ fn picture(trace: &BTreeMap<String, Told>) -> String {
     };
     let mut lines = vec![format!("trace {}", hex(&trace["heartbeat"].span.trace_id))];
     for (name, _) in WHOLE_WAY {
-        let Told { service, span } = &trace[name];
+        let ServiceSpan { service, span } = &trace[name];
         let name = format!("{:indent$}{name}", "", indent = 2 * depth(name));
         let (from, to) = (millis(span.start_time_unix_nano), millis(span.end_time_unix_nano));
         lines.push(format!("{name:<16} {service:<14} {from:>8.2} to {to:>8.2} ms"));
@@ -166,10 +170,10 @@ struct Collector {
     _runtime: tokio::runtime::Runtime,
 }
 
-struct Receive(mpsc::Sender<Vec<ResourceSpans>>);
+struct TraceReceiver(mpsc::Sender<Vec<ResourceSpans>>);
 
 #[tonic::async_trait]
-impl TraceService for Receive {
+impl TraceService for TraceReceiver {
     async fn export(
         &self,
         request: Request<ExportTraceServiceRequest>,
@@ -187,7 +191,7 @@ impl Collector {
         let (sender, received) = mpsc::channel();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let service = TraceServiceServer::new(Receive(sender));
+        let service = TraceServiceServer::new(TraceReceiver(sender));
         let server = tonic::transport::Server::builder().add_service(service);
         runtime.spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         Collector { endpoint, received, _runtime: runtime }

@@ -1,6 +1,6 @@
 //! An operator gives many terminals their rights back with one command, and restricts those of a list.
 
-use crate::support::{Ran, muster};
+use crate::support::{CommandOutput, muster};
 use serde_json::Value;
 use tests::attacked::Attacked;
 
@@ -9,8 +9,9 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let dir = tempfile::tempdir().unwrap();
     let cluster = Attacked::start(dir.path(), 60, 30).await.unwrap();
     let context = cluster.context_file.display().to_string();
-    let run =
-        |arguments: &[&str]| -> Ran { muster(dir.path(), &[&["--context", &context], arguments].concat()) };
+    let run = |arguments: &[&str]| -> CommandOutput {
+        muster(dir.path(), &[&["--context", &context], arguments].concat())
+    };
     let count = |arguments: &[&str]| -> usize {
         let ran = run(&[arguments, &["--json"]].concat());
         serde_json::from_str::<Vec<Value>>(&ran.stdout).unwrap().len()

@@ -99,12 +99,12 @@ pub(crate) fn prepare_terminal(config: &Path, public_key: &str) {
     fs::write(config, text).unwrap();
 }
 
-pub(crate) struct Desk<'a> {
+pub(crate) struct RolloutCommands<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) lot: String,
 }
 
-impl Desk<'_> {
+impl RolloutCommands<'_> {
     /// Signs an offer of `artifact` and starts its rollout to everybody; returns its id. The first failure ends it.
     pub(crate) fn offer(&self, firmware: u32, artifact: &[u8], url: &str) -> String {
         self.offer_with(firmware, artifact, url, &["--failure", "0"])
@@ -150,7 +150,7 @@ async fn a_signed_update_reaches_a_terminal_through_a_cut_connection_and_a_bad_o
 
     let artifact: Vec<u8> = (0..250_000_u32).flat_map(u32::to_le_bytes).collect();
     let server = serve(artifact.clone());
-    let desk = Desk { dir: &dir, lot: staged.stage.burned.lot.to_string() };
+    let desk = RolloutCommands { dir: &dir, lot: staged.stage.burned.lot.to_string() };
     let rollout = desk.offer(2, &artifact, &server.url);
     until("the hook", || step("installed")).await;
     let asked = server.asked.lock().unwrap().clone();
@@ -221,7 +221,7 @@ async fn a_restricted_terminal_without_a_key_gets_the_update_of_its_lot() {
 
     let artifact = vec![7; 10_000];
     let server = serve(artifact.clone());
-    let desk = Desk { dir: &dir, lot: staged.stage.burned.lot.to_string() };
+    let desk = RolloutCommands { dir: &dir, lot: staged.stage.burned.lot.to_string() };
     desk.offer(2, &artifact, &server.url);
     let _running = home.run().unwrap();
     let said = || fs::read_to_string(home.config().with_file_name("events.jsonl")).unwrap_or_default();

@@ -2,7 +2,7 @@
 //! flash is not installed, and the terminals stay as they were, and ready for the next one.
 
 use crate::support::muster_json;
-use crate::update::{Desk, prepare_terminal, until};
+use crate::update::{RolloutCommands, prepare_terminal, until};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -19,7 +19,7 @@ struct GatedServer {
 }
 
 /// What the first connection gets: the end of it once so many others wait, so that all of them know the rollout.
-struct Bad {
+struct CorruptDownload {
     bytes: Vec<u8>,
     once_others_wait: usize,
 }
@@ -39,7 +39,7 @@ struct Inner {
 
 impl GatedServer {
     /// With `bad`, the first connection gets those bytes.
-    fn serve(bytes: Vec<u8>, bad: Option<Bad>) -> GatedServer {
+    fn serve(bytes: Vec<u8>, bad: Option<CorruptDownload>) -> GatedServer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/box.raucb", listener.local_addr().unwrap());
         let state = Arc::<State>::default();
@@ -158,7 +158,7 @@ async fn a_rollout_that_ends_in_the_middle_of_its_downloads_is_installed_nowhere
         *running = home.run().unwrap();
         terminals.push(Terminal { dir: home.config().parent().unwrap().to_owned() });
     }
-    let desk = Desk { dir: &dir, lot: staged.stage.burned.lot.to_string() };
+    let desk = RolloutCommands { dir: &dir, lot: staged.stage.burned.lot.to_string() };
     let artifact: Vec<u8> = (0..250_000_u32).flat_map(u32::to_le_bytes).collect();
     let count = terminals.len();
     let all = |step: &'static str, rollout: &str| {
@@ -184,8 +184,10 @@ async fn a_rollout_that_ends_in_the_middle_of_its_downloads_is_installed_nowhere
     // One terminal gets what was not signed: that ends it for the others, in the middle.
     let mut altered = artifact.clone();
     altered[BEFORE_GATE] ^= 1;
-    let server =
-        GatedServer::serve(artifact.clone(), Some(Bad { bytes: altered, once_others_wait: count - 1 }));
+    let server = GatedServer::serve(
+        artifact.clone(),
+        Some(CorruptDownload { bytes: altered, once_others_wait: count - 1 }),
+    );
     let rollout = desk.offer(3, &artifact, &server.url);
     until("the others to be in the middle", || (server.waiting() >= count - 1).then_some(())).await;
     until("the abort", || Some(desk.status(&rollout)).filter(|view| view["standing"]["ended"] == "aborted"))

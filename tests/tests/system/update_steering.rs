@@ -2,7 +2,7 @@
 //! goes, and it goes on without a new signature.
 
 use crate::support::{muster, muster_json};
-use crate::update::{Desk, prepare_terminal, serve_unless, until};
+use crate::update::{RolloutCommands, prepare_terminal, serve_unless, until};
 use ops::dev::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
@@ -62,7 +62,7 @@ async fn a_rollout_begins_with_a_group_shows_failures_with_reasons_and_continues
     let artifact = vec![7; 10_000];
     let is_missing = Arc::new(AtomicBool::new(true));
     let server = serve_unless(is_missing.clone(), artifact.clone());
-    let desk = Desk { dir: &dir, lot: staged.stage.burned.lot.to_string() };
+    let desk = RolloutCommands { dir: &dir, lot: staged.stage.burned.lot.to_string() };
     let plan = ["--first-group", "lab", "--first-for", "1s", "--failure", "1000", "--window", "00:00-24:00"];
     let rollout = desk.offer_with(2, &artifact, &server.url, &plan);
 

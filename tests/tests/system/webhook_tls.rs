@@ -1,6 +1,6 @@
 //! `muster webhook test` against a receiver over HTTPS, as a person tries it before trusting a pager to it.
 
-use crate::support::{Ran, muster};
+use crate::support::{CommandOutput, muster};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -76,7 +76,7 @@ impl Pager {
     }
 
     /// `muster webhook test`, while the receiver serves on this runtime.
-    async fn test(&self) -> Ran {
+    async fn test(&self) -> CommandOutput {
         let dir: PathBuf = self.dir.path().to_owned();
         let config = self.config();
         let run = move |dir: &Path| {

@@ -74,22 +74,28 @@ async fn the_log_tells_from_which_network_a_terminal_activated_and_resumed() {
             match event.unwrap() {
                 Event::ConnectionSeen(ConnectionSeen { device, network, .. }) => {
                     assert_eq!(device, world.terminal(0).device);
-                    told.push(Told::Network(network));
+                    told.push(LoggedFact::Network(network));
                 }
-                Event::DeviceActivated(_) => told.push(Told::Activation),
-                Event::SessionResumed(_) => told.push(Told::Resume),
+                Event::DeviceActivated(_) => told.push(LoggedFact::Activation),
+                Event::SessionResumed(_) => told.push(LoggedFact::Resume),
                 _ => {}
             }
         }
     }
-    let [Told::Network(home), Told::Activation, Told::Network(elsewhere), Told::Resume] = told[..] else {
+    let [
+        LoggedFact::Network(home),
+        LoggedFact::Activation,
+        LoggedFact::Network(elsewhere),
+        LoggedFact::Resume,
+    ] = told[..]
+    else {
         panic!("{told:?}");
     };
     assert_ne!(home, elsewhere);
 }
 
 #[derive(Debug)]
-enum Told {
+enum LoggedFact {
     Network([u8; 8]),
     Activation,
     Resume,

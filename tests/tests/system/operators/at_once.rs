@@ -1,6 +1,6 @@
 //! Operators who work at the same time, or at a node that is cut off, lose nothing and are told what they need to know.
 
-use super::{DAY_MILLIS, OPERATORS, Office, Operator, console, interrupted, text, wait_until};
+use super::{CuttableCluster, DAY_MILLIS, OPERATORS, Operator, console, interrupted, text, wait_until};
 use crate::support::{muster, muster_json};
 use std::fs::File;
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_lose_no_change_and_take_no_old_state_for_new() {
-    let mut office = Office::open().await;
+    let mut office = CuttableCluster::open().await;
     let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
     renewals_add_up(&kim, &lee);
     a_preview_is_shown_again(&kim, &lee);

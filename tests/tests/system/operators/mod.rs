@@ -6,7 +6,7 @@ mod interrupted;
 mod link;
 mod seeded;
 
-use crate::support::{Ran, muster};
+use crate::support::{CommandOutput, muster};
 use link::Link;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -21,14 +21,14 @@ const NODES: [u64; 3] = [1, 2, 3];
 const OPERATORS: u64 = 0;
 
 /// A cluster with licensed terminals, whose connections can be cut.
-struct Office {
+struct CuttableCluster {
     staged: Staged,
     /// By the node that calls, and the one that is called.
     links: BTreeMap<(u64, u64), Link>,
 }
 
-impl Office {
-    async fn open() -> Office {
+impl CuttableCluster {
+    async fn open() -> CuttableCluster {
         let mut staged = tests::staged(10).await;
         staged.stage.crowd.stop().await.unwrap();
         let (cluster, mut links) = (&mut staged.stage.cluster, BTreeMap::new());
@@ -45,7 +45,7 @@ impl Office {
             cluster.kill(node).unwrap();
         }
         cluster.launch().await.unwrap();
-        Office { staged, links }
+        CuttableCluster { staged, links }
     }
 
     /// An operator whose context has these nodes, in this order.
@@ -79,7 +79,7 @@ struct Operator {
 
 impl Operator {
     /// Runs a command whose words have no blanks in them.
-    fn run(&self, line: &str) -> Ran {
+    fn run(&self, line: &str) -> CommandOutput {
         muster(&self.dir, &line.split(' ').chain(["--context", &self.context]).collect::<Vec<_>>())
     }
 

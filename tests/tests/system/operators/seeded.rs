@@ -4,7 +4,7 @@
 //! The seed decides the commands and the faults, but not how they fall together in time. `MUSTER_OPERATORS_SEED` chooses
 //! another one, and `MUSTER_OPERATORS_SECONDS` a longer run.
 
-use super::{DAY_MILLIS, NODES, OPERATORS, Office, Operator, text, wait_until};
+use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text, wait_until};
 use ops::dev::chance::Chance;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -19,13 +19,13 @@ const SHARED: usize = 2;
 struct Change {
     /// Its reason, which no other command has. It is also the name of the rule that it adopts.
     name: String,
-    what: What,
+    what: ChangeKind,
     /// The answer, if the change was confirmed.
     done: Option<Value>,
 }
 
 #[derive(Debug, PartialEq)]
-enum What {
+enum ChangeKind {
     Renewal {
         license: String,
         days: u64,
@@ -47,7 +47,7 @@ fn setting(name: &str, usual: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_killed() {
     let seed = setting("MUSTER_OPERATORS_SEED", 1);
-    let mut office = Office::open().await;
+    let mut office = CuttableCluster::open().await;
     let auditor = office.operator("auditor", &NODES);
     let licenses = auditor.json("license list").as_array().unwrap()[..2 * SHARED].to_vec();
     let (mut chance, time) =
@@ -81,7 +81,7 @@ async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_k
 }
 
 /// One fault, and its end. Most last longer than a command waits before it asks the next node.
-async fn fault(office: &mut Office, chance: &mut Chance) -> String {
+async fn fault(office: &mut CuttableCluster, chance: &mut Chance) -> String {
     tokio::time::sleep(Duration::from_millis(300 + chance.below(1_500) as u64)).await;
     let (any, takes_leader) = (NODES[chance.below(NODES.len())], chance.below(2) == 0);
     let node = office.staged.stage.cluster.leader().await.filter(|_| takes_leader).unwrap_or(any);
@@ -117,15 +117,23 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
         let (line, what) = match chance.below(10) {
             0..4 => {
                 let days = [7, 30, 30][chance.below(3)];
-                (format!("license renew {license} --days {days}"), What::Renewal { license, days })
+                (format!("license renew {license} --days {days}"), ChangeKind::Renewal { license, days })
             }
-            4 => (format!("license {} {license}", ["suspend", "resume"][chance.below(2)]), What::Switch),
-            5 | 6 => (format!("device {} {device}", ["restrict", "reinstate"][chance.below(2)]), What::Order),
+            4 => {
+                (format!("license {} {license}", ["suspend", "resume"][chance.below(2)]), ChangeKind::Switch)
+            }
+            5 | 6 => {
+                (format!("device {} {device}", ["restrict", "reinstate"][chance.below(2)]), ChangeKind::Order)
+            }
             7 | 8 => match own_scenario.take() {
-                Some(name) => (format!("scenario remove {name} --blind"), What::ScenarioRemoved { name }),
-                None => (format!("scenario add {} --blind", who.scenario_file(&name)), What::ScenarioAdded),
+                Some(name) => {
+                    (format!("scenario remove {name} --blind"), ChangeKind::ScenarioRemoved { name })
+                }
+                None => {
+                    (format!("scenario add {} --blind", who.scenario_file(&name)), ChangeKind::ScenarioAdded)
+                }
             },
-            _ => (format!("policy adopt {}", who.policy_file(&name)), What::Policies),
+            _ => (format!("policy adopt {}", who.policy_file(&name)), ChangeKind::Policies),
         };
         let ran = who.run(&format!("{line} --reason {name} --json"));
         assert!(
@@ -134,7 +142,7 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
             ran.stdout
         );
         let done = (ran.code == 0).then(|| serde_json::from_str(&ran.stdout).unwrap());
-        if let (Some(_), What::Renewal { license, .. }) = (&done, &what) {
+        if let (Some(_), ChangeKind::Renewal { license, .. }) = (&done, &what) {
             let read = who.run(&format!("license show {license}"));
             let is_told = read.code != 0 || read.stderr.contains("may lack changes");
             assert!(
@@ -144,8 +152,8 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
             );
         }
         // The first one stays to the end, and must survive all that the others do.
-        let is_first = !changes.iter().any(|change: &Change| change.what == What::ScenarioAdded);
-        if done.is_some() && what == What::ScenarioAdded && !is_first {
+        let is_first = !changes.iter().any(|change: &Change| change.what == ChangeKind::ScenarioAdded);
+        if done.is_some() && what == ChangeKind::ScenarioAdded && !is_first {
             own_scenario = Some(name.clone());
         }
         changes.push(Change { name, what, done });
@@ -160,12 +168,12 @@ fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[C
     let orders = auditor.json("operation list").to_string();
     for change in changes {
         let effects = match change.what {
-            What::Renewal { .. } | What::Switch => moves.matches(&change.name).count(),
-            What::Order => orders.matches(&change.name).count(),
+            ChangeKind::Renewal { .. } | ChangeKind::Switch => moves.matches(&change.name).count(),
+            ChangeKind::Order => orders.matches(&change.name).count(),
             _ => continue,
         };
         let allowed = match (&change.done, &change.what) {
-            (Some(_), What::Renewal { .. }) => 1..=1,
+            (Some(_), ChangeKind::Renewal { .. }) => 1..=1,
             (Some(done), _) if done["duplicate"] == false => 1..=1,
             _ => 0..=1,
         };
@@ -174,7 +182,7 @@ fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[C
     for (before, after) in before.iter().zip(&after) {
         let moves = after.to_string();
         let paid = changes.iter().filter_map(|change| match change.what {
-            What::Renewal { days, .. } if moves.contains(&change.name) => Some(days * DAY_MILLIS),
+            ChangeKind::Renewal { days, .. } if moves.contains(&change.name) => Some(days * DAY_MILLIS),
             _ => None,
         });
         assert_eq!(after["expires"], before["expires"].as_u64().unwrap() + paid.sum::<u64>(), "{after}");
@@ -186,18 +194,18 @@ fn check_rules(auditor: &Operator, changes: &[Change]) {
     let mut removed = BTreeSet::new();
     for change in changes.iter().rev() {
         match &change.what {
-            What::ScenarioRemoved { name } => {
+            ChangeKind::ScenarioRemoved { name } => {
                 assert!(change.done.is_none() || !scenarios.contains(name), "it is back: {change:?}");
                 removed.insert(name);
             }
-            What::ScenarioAdded if change.done.is_some() && !removed.contains(&change.name) => {
+            ChangeKind::ScenarioAdded if change.done.is_some() && !removed.contains(&change.name) => {
                 assert!(scenarios.contains(&change.name), "it is lost: {change:?}");
             }
             _ => {}
         }
     }
     let in_force = &auditor.json("policy list")["adopted"];
-    for change in changes.iter().filter(|change| change.what == What::Policies) {
+    for change in changes.iter().filter(|change| change.what == ChangeKind::Policies) {
         let Some(index) = change.done.as_ref().and_then(|done| done["adopted"]["index"].as_u64()) else {
             continue;
         };

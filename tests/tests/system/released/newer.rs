@@ -1,7 +1,7 @@
 //! Today's command line is a released one tomorrow: it shows kinds that it does not know by name, and reads the rest.
 
 use super::releases_with;
-use super::stored::Stored;
+use super::stored::RestartedNode;
 use axum::Router;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum_server::tls_rustls::RustlsConfig;
@@ -20,7 +20,7 @@ const RENAMED: [(&str, &str); 7] = [
 ];
 
 /// Puts a proxy that renames kinds in front of the node, and writes its context to `cluster/newer.json`.
-async fn start_proxy(stored: &Arc<Stored>) {
+async fn start_proxy(stored: &Arc<RestartedNode>) {
     let node = Arc::downgrade(stored);
     let pass_on = move |method: Method, uri: Uri, heads: HeaderMap| {
         let request =
@@ -48,7 +48,7 @@ async fn start_proxy(stored: &Arc<Stored>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kinds_of_a_newer_node_are_shown_by_name_beside_all_that_is_known() {
-    let stored = Arc::new(Stored::start(&releases_with("files")[0]).await);
+    let stored = Arc::new(RestartedNode::start(&releases_with("files")[0]).await);
     start_proxy(&stored).await;
     let run = |line: &str| stored.run(&tests::muster(), &line.split(' ').collect::<Vec<_>>(), "");
     let newer = |line: &str| run(&format!("{line} --context cluster/newer.json"));

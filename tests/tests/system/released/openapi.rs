@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Way {
+enum Direction {
     Request,
     Answer,
 }
@@ -28,7 +28,7 @@ fn only_in(one: &Value, other: &Value) -> Vec<String> {
 }
 
 /// Compares two schemas. Those that they refer to are compared on their own.
-fn schema_differences(at: &str, was: &Value, is: &Value, way: Way) -> Vec<String> {
+fn schema_differences(at: &str, was: &Value, is: &Value, way: Direction) -> Vec<String> {
     if was.is_null() || was == is {
         return Vec::new();
     }
@@ -42,19 +42,19 @@ fn schema_differences(at: &str, was: &Value, is: &Value, way: Way) -> Vec<String
     let (lost, gained) = (|key| only_in(&was[key], &is[key]), |key| only_in(&is[key], &was[key]));
     for key in ["$ref", "type", "format", "enum", "const"] {
         note(&format!("lost the {key}"), lost(key));
-        if way == Way::Answer || was[key].is_null() {
+        if way == Direction::Answer || was[key].is_null() {
             note(&format!("has the new {key}"), gained(key));
         }
     }
     match way {
-        Way::Request => {
+        Direction::Request => {
             note("needs the field", gained("required"));
             for (key, sign) in [("maximum", 1.0), ("maxLength", 1.0), ("maxItems", 1.0), ("minimum", -1.0)] {
                 let bound = |schema: &Value| schema[key].as_f64().map_or(f64::MAX, |bound| bound * sign);
                 note("takes less by its", Vec::from_iter((bound(is) < bound(was)).then(|| key.to_owned())));
             }
         }
-        Way::Answer => {
+        Direction::Answer => {
             note("may lack the field", lost("required"));
             if was["additionalProperties"] == false {
                 note("was closed, and has the new field", gained("properties"));
@@ -71,7 +71,7 @@ fn schema_differences(at: &str, was: &Value, is: &Value, way: Way) -> Vec<String
     }
     for key in ["oneOf", "anyOf", "allOf", "prefixItems"] {
         let (were, are) = (members(&was[key]), members(&is[key]));
-        if way == Way::Answer && key != "allOf" && are.len() > were.len() {
+        if way == Direction::Answer && key != "allOf" && are.len() > were.len() {
             found.push(format!("{at}: has a new variant"));
         }
         for (number, (_, variant)) in were.iter().enumerate() {
@@ -85,7 +85,7 @@ fn schema_differences(at: &str, was: &Value, is: &Value, way: Way) -> Vec<String
 }
 
 /// Adds the names of the schemas that `value` refers to, at any depth.
-fn reach(value: &Value, way: Way, schemas: &Value, reached: &mut BTreeSet<(String, Way)>) {
+fn reach(value: &Value, way: Direction, schemas: &Value, reached: &mut BTreeSet<(String, Direction)>) {
     if let Some(name) = value["$ref"].as_str().and_then(|to| to.rsplit('/').next())
         && reached.insert((name.to_owned(), way))
     {
@@ -132,7 +132,9 @@ fn differences(was: &Value, is: &Value) -> Vec<String> {
                 found.push(format!("{at} is gone, or has another operationId"));
                 continue;
             }
-            for (way, of) in [(Way::Request, request_of as fn(&Value) -> Value), (Way::Answer, answers_of)] {
+            for (way, of) in
+                [(Direction::Request, request_of as fn(&Value) -> Value), (Direction::Answer, answers_of)]
+            {
                 found.extend(schema_differences(&at, &of(route), &of(today), way));
                 reach(&of(route), way, were, &mut reached);
             }

@@ -1,6 +1,6 @@
 //! What people and programs did with a release is done again, on its files: the results hold all that they held.
 
-use super::stored::Stored;
+use super::stored::RestartedNode;
 use super::{assert_kept, lines_of, releases_with, text_of};
 use axum::http::HeaderMap;
 use axum::{Json, Router};
@@ -64,7 +64,7 @@ fn differences(at: &str, was: &Value, is: &Value) -> Vec<String> {
 
 /// Runs the recorded commands with the programs in this folder, against today's node.
 pub(super) async fn play_session(release: &Path, programs: &Path) {
-    let (stored, mut found) = (Stored::start(release).await, Vec::new());
+    let (stored, mut found) = (RestartedNode::start(release).await, Vec::new());
     for was in lines_of::<RecordedCommand>(release.join("session.jsonl")) {
         let (at, arguments) = (was.words.join(" "), [&was.words[1..], &["--json".to_owned()]].concat());
         let ran = stored.run(&programs.join(&was.words[0]), &arguments, &was.stdin);
@@ -96,7 +96,7 @@ fn metric_names(text: &str) -> BTreeSet<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
     for release in releases_with("requests.jsonl") {
-        let (stored, mut found) = (Stored::start(&release).await, Vec::new());
+        let (stored, mut found) = (RestartedNode::start(&release).await, Vec::new());
         let (tell, mut delivered) = tokio::sync::mpsc::unbounded_channel();
         let receive = move |heads: HeaderMap, Json(event): Json<Value>| {
             let _ = tell.send((heads, event));
@@ -144,7 +144,7 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
 /// The requests are those of `operation list` and `flag list --all` in the source of that release.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_of_be4b88a_gets_all_flags_and_operations_and_other_clients_the_closed_ones() {
-    let stored = Stored::start(&releases_with("files")[0]).await;
+    let stored = RestartedNode::start(&releases_with("files")[0]).await;
     let items = async |list: &str, request: reqwest::RequestBuilder| {
         request.send().await.unwrap().json::<Value>().await.unwrap()[list].as_array().unwrap().len()
     };

@@ -1,7 +1,7 @@
 //! Today's node on the files that a release stored, at the time when they were recorded.
 
 use super::text_of;
-use crate::support::Ran;
+use crate::support::CommandOutput;
 use events::time::Timestamp;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
@@ -22,9 +22,9 @@ const PORTS: [u16; 4] = [4222, 7400, 7500, 7600];
 const CONFIG: &str = "cluster/nodes/1/node.toml";
 
 /// The wall clock stands still, so that no license, case or ban of the release ends.
-struct Recorded(Timestamp, SystemClock);
+struct StoppedClock(Timestamp, SystemClock);
 
-impl Clock for Recorded {
+impl Clock for StoppedClock {
     fn now(&self) -> Timestamp {
         self.0
     }
@@ -34,7 +34,7 @@ impl Clock for Recorded {
     }
 }
 
-pub(super) struct Stored {
+pub(super) struct RestartedNode {
     pub(super) dir: TempDir,
     pub(super) api: SocketAddr,
     /// Where the node sends its webhooks.
@@ -50,7 +50,7 @@ fn close(path: &Path) {
     path.read_dir().into_iter().flatten().for_each(|entry| close(&entry.unwrap().path()));
 }
 
-impl Stored {
+impl RestartedNode {
     /// Returns once the node has raised the level of the state, and has a snapshot as the release had.
     pub(super) async fn start(release: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -79,7 +79,7 @@ impl Stored {
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
         let config = NodeConfig::load(&file(CONFIG)).unwrap();
         let time = Timestamp::from_millis(text_of(release.join("time.txt")).trim().parse().unwrap());
-        let clock = Arc::new(Recorded(time, SystemClock::new()));
+        let clock = Arc::new(StoppedClock(time, SystemClock::new()));
         let deps = NodeDeps { clock, ..NodeDeps::system(&config).await.unwrap() };
         let node = Node::start(config, deps).await.unwrap();
         let is_raised = || node.core().projector().read(|fold| fold.has_level(projector::SNAPSHOT_VERSION));
@@ -90,7 +90,7 @@ impl Stored {
             .metrics(|it| it.snapshot.is_some(), "a snapshot")
             .await
             .unwrap();
-        Stored { api: free[2], receiver: free[3], http: http.build().unwrap(), dir, node }
+        RestartedNode { api: free[2], receiver: free[3], http: http.build().unwrap(), dir, node }
     }
 
     /// A request with the operator's token.
@@ -101,7 +101,7 @@ impl Stored {
     }
 
     /// Runs a program among the files, as the recorder did.
-    pub(super) fn run(&self, program: &Path, arguments: &[impl AsRef<str>], stdin: &str) -> Ran {
+    pub(super) fn run(&self, program: &Path, arguments: &[impl AsRef<str>], stdin: &str) -> CommandOutput {
         let mut command = Command::new(program);
         command.args(arguments.iter().map(AsRef::as_ref)).current_dir(self.dir.path()).env_clear();
         command.envs([("MUSTER_CONTEXT", "cluster/context.json"), ("USER", "kim")]);

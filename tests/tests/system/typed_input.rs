@@ -1,6 +1,6 @@
 //! What people type is read as they mean it, or refused, and what was understood is printed back.
 
-use crate::support::{Ran, muster, muster_json};
+use crate::support::{CommandOutput, muster, muster_json};
 use crate::update::until;
 use serde_json::Value;
 use std::path::Path;
@@ -10,7 +10,7 @@ struct Person<'a>(&'a Path);
 
 impl Person<'_> {
     /// `~` stands for a blank within an argument.
-    fn types(&self, line: &str) -> Ran {
+    fn types(&self, line: &str) -> CommandOutput {
         let words: Vec<_> = line.split(' ').map(|word| word.replace('~', " ")).collect();
         let words: Vec<_> = words.iter().map(String::as_str).chain(["--context", "context.json"]).collect();
         muster(self.0, &words)
