@@ -11,7 +11,7 @@
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use projector::view::{Cleared, FlagSubject, FlagView, Found};
+use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
 use serde_json::{Value, json};
 
 /// The version of the schema: the first one in which a rule can be experimental, and a resource has a role.
@@ -42,7 +42,7 @@ pub struct Told {
 /// All that became of a flag, in the order of the log. `right` is whether people found it right, if anybody judged it.
 #[must_use]
 pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<bool>) -> Vec<Told> {
-    let tell = |activity, judged: Option<&Cleared>| {
+    let tell = |activity, judged: Option<&FlagDecision>| {
         let (index, at) = judged.map_or((flag.raised, flag.raised_at), |judged| (judged.index, judged.stamp));
         Told { index, at, finding: finding((cluster, flag, right), activity, (index, at), judged) }
     };
@@ -83,7 +83,7 @@ fn finding(
     (cluster, flag, right): (ClusterId, &FlagView, Option<bool>),
     activity: Activity,
     (index, at): (LogIndex, Timestamp),
-    judged: Option<&Cleared>,
+    judged: Option<&FlagDecision>,
 ) -> Value {
     let (activity_id, activity_name) = match activity {
         Activity::Create => (1, "Create"),
@@ -144,7 +144,7 @@ fn finding(
 }
 
 /// The finding, and who else may look like this.
-fn described(says: &str, found: Option<&Found>) -> String {
+fn described(says: &str, found: Option<&ScenarioFinding>) -> String {
     let honest = found.map(|found| found.honest.join("; ")).unwrap_or_default();
     if honest.is_empty() { says.to_owned() } else { format!("{says}. This may also be: {honest}") }
 }
@@ -244,9 +244,9 @@ mod tests {
         FlagView { kind: FlagKind::Simulator, subject, found: Some(found), ..flag() }
     }
 
-    fn judged(index: LogIndex) -> Cleared {
+    fn judged(index: LogIndex) -> FlagDecision {
         let stamp = Timestamp::from_millis(1_790_000_000_000 + index);
-        Cleared { index, stamp, by: "kim".into(), reason: "receipt".into() }
+        FlagDecision { index, stamp, by: "kim".into(), reason: "receipt".into() }
     }
 
     fn only(flag: &FlagView) -> Value {

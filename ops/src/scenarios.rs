@@ -5,7 +5,7 @@ use crate::files::read_toml;
 use anyhow::{Context as _, Result};
 use projector::RuleError;
 use projector::scenario::cases::{self, Case};
-use projector::scenario::{SHIPPED, ScenarioSet, Shipped};
+use projector::scenario::{SHIPPED, ScenarioSet, ShippedFile};
 use std::path::{Path, PathBuf};
 
 const CASES: &str = ".cases.toml";
@@ -113,7 +113,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
 
 /// The cases that come with this version.
 pub fn shipped_cases() -> Result<Vec<(PathBuf, Vec<Case>)>> {
-    let read = |file: &Shipped| {
+    let read = |file: &ShippedFile| {
         let name = PathBuf::from(format!("{}{CASES}", file.name));
         let cases = cases::read(file.cases).map_err(|error| at(&name, &error))?;
         Ok((name, cases))

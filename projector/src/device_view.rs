@@ -8,7 +8,7 @@ use crate::judgement::epoch_after;
 use crate::outcome::{DirectiveView, Grant};
 use crate::state::State;
 use crate::state::device::Record;
-use crate::state::kept::Kept;
+use crate::state::kept::InlineSecret;
 use crate::state::license::license_id;
 use crate::state::row::{Row, marks};
 use crate::state::session::{Link, Origin, Session, Standing};
@@ -45,7 +45,7 @@ pub struct EpochView<'a> {
     pub parent: Epoch,
     /// What the agent can do that asked for it.
     pub abilities: u8,
-    resumption: &'a Kept,
+    resumption: &'a InlineSecret,
 }
 
 /// The state of an epoch.
@@ -63,7 +63,7 @@ impl<'a> DeviceView<'a> {
 
     #[must_use]
     pub fn id(&self) -> DeviceId {
-        self.record.birth.device
+        self.record.factory.device
     }
 
     #[must_use]
@@ -73,33 +73,33 @@ impl<'a> DeviceView<'a> {
 
     #[must_use]
     pub fn lot(&self) -> LotId {
-        self.record.birth.lot
+        self.record.factory.lot
     }
 
     /// Uncompressed SEC1 point, 97 bytes.
     #[must_use]
     pub fn public_key(&self) -> &'a [u8] {
-        &self.record.birth.public_key
+        &self.record.factory.public_key
     }
 
     #[must_use]
     pub fn pre_shared_key(&self) -> Wrapped {
-        (&self.record.birth.pre_shared_key).into()
+        (&self.record.factory.pre_shared_key).into()
     }
 
     #[must_use]
     pub fn nats_key(&self) -> &'a [u8; 32] {
-        &self.record.birth.nats_key
+        &self.record.factory.nats_key
     }
 
     #[must_use]
     pub fn components(&self) -> &'a [ComponentDigest] {
-        &self.record.birth.components
+        &self.record.factory.components
     }
 
     #[must_use]
     pub fn record(&self) -> RecordDigest {
-        self.record.birth.record
+        self.record.factory.record
     }
 
     #[must_use]
@@ -270,16 +270,16 @@ impl<'a> DeviceView<'a> {
 
     #[must_use]
     pub fn summary(&self) -> DeviceSummary {
-        let (birth, session) = (&self.record.birth, &self.record.session);
+        let (factory, session) = (&self.record.factory, &self.record.session);
         DeviceSummary {
-            device: birth.device,
+            device: factory.device,
             slot: self.slot,
-            lot: birth.lot,
-            station: birth.station,
-            unit: birth.unit,
-            record: birth.record,
-            burned_at: birth.burned_at,
-            imported: birth.imported,
+            lot: factory.lot,
+            station: factory.station,
+            unit: factory.unit,
+            record: factory.record,
+            burned_at: factory.burned_at,
+            imported: factory.imported,
             legitimacy: self.row.legitimacy,
             epoch: self.row.epoch,
             pending: session.pending.iter().map(|link| link.epoch).collect(),

@@ -3,7 +3,7 @@
 
 use crate::changes::Change;
 use crate::outcome::{DirectiveView, Outcomes};
-use crate::signal::Noted;
+use crate::signal::Note;
 use crate::view::{CheckpointView, FlagView};
 use events::ids::{DeviceId, LogIndex, RolloutId, SourceId};
 use events::time::Timestamp;
@@ -13,14 +13,14 @@ use events::vocabulary::shared::OperationKind;
 /// The results of applying one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "outcomes must be answered and effects carried out"]
-pub struct Applied {
+pub struct AppliedEntry {
     pub outcomes: Outcomes,
     /// In the order in which they arose.
     pub effects: Vec<Effect>,
     /// Changes for live watchers.
     pub changes: Vec<Change>,
     /// The input of scenarios; empty unless the fold keeps signals.
-    pub noted: Vec<Noted>,
+    pub noted: Vec<Note>,
 }
 
 /// One thing for the shell to do. Only the leader proposes; any node may dispatch, since devices obey idempotently.

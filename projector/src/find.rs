@@ -7,7 +7,7 @@ mod misspelled;
 use crate::names::{base_letters, letters};
 use crate::projector::Projector;
 use events::ids::{DeviceId, LicenseId, Slot};
-use misspelled::Misspelled;
+use misspelled::FuzzyWords;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
@@ -17,7 +17,7 @@ const ID_LETTERS: usize = 26;
 
 /// Search words, reduced to letters and digits in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sought {
+pub struct SearchWords {
     plain: String,
     /// The same without accents.
     base: String,
@@ -37,7 +37,7 @@ pub struct Hit<T> {
     pub whole: bool,
 }
 
-impl Sought {
+impl SearchWords {
     /// None if there is no letter or digit in `words`.
     #[must_use]
     pub fn new(words: &str) -> Option<Self> {
@@ -46,7 +46,7 @@ impl Sought {
         base_letters(words, &mut base);
         let licenses =
             after(LicenseId::PREFIX, words).and_then(|rest| ids_that_begin(LicenseId::PREFIX, rest));
-        (!plain.is_empty()).then(|| Sought { plain, base, devices: devices_that_begin(words), licenses })
+        (!plain.is_empty()).then(|| SearchWords { plain, base, devices: devices_that_begin(words), licenses })
     }
 
     /// Whether a name contains the words; `Some(true)` if they equal it.
@@ -94,10 +94,10 @@ fn among<T>((from, count): (u32, u32), length: usize, hit: impl FnMut(u32) -> Op
 impl Projector {
     /// The matches among `count` devices from `from` on; none if there are no devices from there on.
     #[must_use]
-    pub fn devices_like(&self, sought: &Sought, from: Slot, count: u32) -> Option<Vec<Hit<Slot>>> {
+    pub fn devices_like(&self, sought: &SearchWords, from: Slot, count: u32) -> Option<Vec<Hit<Slot>>> {
         let mut room = String::new();
         among((from, count), self.state.records.len(), |slot| {
-            let id = self.state.records.get(slot)?.birth.device;
+            let id = self.state.records.get(slot)?.factory.device;
             if sought.devices.as_ref().is_some_and(|devices| devices.contains(&id)) {
                 let whole = sought.devices.as_ref().is_some_and(|devices| devices.start() == devices.end());
                 return Some(Hit { what: slot, by_id: true, whole });
@@ -111,11 +111,11 @@ impl Projector {
     #[must_use]
     pub fn devices_almost_like(
         &self,
-        sought: &Sought,
+        sought: &SearchWords,
         from: Slot,
         count: u32,
     ) -> Option<Vec<(u8, Hit<Slot>)>> {
-        let (mut misspelled, mut room) = (Misspelled::new(&sought.base), String::new());
+        let (mut misspelled, mut room) = (FuzzyWords::new(&sought.base), String::new());
         among((from, count), self.state.records.len(), |slot| {
             base_letters(self.state.labels.get(slot)?, &mut room);
             Some((misspelled.errors_in(&room)?, Hit { what: slot, by_id: false, whole: false }))
@@ -124,7 +124,7 @@ impl Projector {
 
     /// The licenses among `count` from `from` on whose ids begin with the words; none if there are no more to look at.
     #[must_use]
-    pub fn licenses_like(&self, sought: &Sought, from: u32, count: u32) -> Option<Vec<Hit<LicenseId>>> {
+    pub fn licenses_like(&self, sought: &SearchWords, from: u32, count: u32) -> Option<Vec<Hit<LicenseId>>> {
         let licenses = sought.licenses.as_ref()?;
         among((from, count), self.state.licenses.len(), |at| {
             let what = self.state.id_of_license(at).filter(|id| licenses.contains(id))?;
@@ -135,7 +135,12 @@ impl Projector {
     /// The codes among `count` from `from` on whose reference contains the words, as the ids of their licenses,
     /// redeemed or not; none if there are no references from there on.
     #[must_use]
-    pub fn references_like(&self, sought: &Sought, from: u32, count: u32) -> Option<Vec<Hit<LicenseId>>> {
+    pub fn references_like(
+        &self,
+        sought: &SearchWords,
+        from: u32,
+        count: u32,
+    ) -> Option<Vec<Hit<LicenseId>>> {
         let mut room = String::new();
         among((from, count), self.state.references.len(), |at| {
             let whole = sought.is_in_with(self.state.references.get(at)?, &mut room)?;
@@ -147,11 +152,11 @@ impl Projector {
     #[must_use]
     pub fn references_almost_like(
         &self,
-        sought: &Sought,
+        sought: &SearchWords,
         from: u32,
         count: u32,
     ) -> Option<Vec<(u8, Hit<LicenseId>)>> {
-        let (mut misspelled, mut room) = (Misspelled::new(&sought.base), String::new());
+        let (mut misspelled, mut room) = (FuzzyWords::new(&sought.base), String::new());
         among((from, count), self.state.references.len(), |at| {
             base_letters(self.state.references.get(at)?, &mut room);
             let errors = misspelled.errors_in(&room)?;
@@ -178,14 +183,14 @@ mod tests {
 
     #[test]
     fn a_name_is_found_however_it_is_written() {
-        let sought = |words| Sought::new(words).unwrap();
+        let sought = |words| SearchWords::new(words).unwrap();
         assert_eq!(sought("sn 0070-11").is_in("SN-007011"), Some(true));
         assert_eq!(sought("7011").is_in("SN-007011"), Some(false));
         assert_eq!(sought("ÄRGER").is_in("ärger 12"), Some(false));
         assert_eq!(sought("Bu\u{308}ro Su\u{308}d").is_in("BÜRO SÜD"), Some(true));
         assert_eq!(sought("Büro").is_in("Bu\u{308}ro Su\u{308}d"), Some(false));
         assert_eq!(sought("7012").is_in("SN-007011"), None);
-        assert_eq!(Sought::new(" -- "), None);
+        assert_eq!(SearchWords::new(" -- "), None);
     }
 
     proptest! {
@@ -203,7 +208,7 @@ mod tests {
 
         #[test]
         fn no_words_panic(words: String) {
-            let _ = Sought::new(&words);
+            let _ = SearchWords::new(&words);
         }
     }
 }

@@ -12,21 +12,21 @@ use events::vocabulary::shared::Legitimacy;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state at one index, to be encoded elsewhere.
-pub struct Frozen {
+pub struct FrozenState {
     state: State,
 }
 
 impl Projector {
     /// Takes a copy to make a snapshot of.
     #[must_use]
-    pub fn freeze(&self) -> Frozen {
-        Frozen { state: without_index(&self.state) }
+    pub fn freeze(&self) -> FrozenState {
+        FrozenState { state: without_index(&self.state) }
     }
 }
 
 /// How many secrets the state keeps under each key-encryption key, by its number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WrappedUnder {
+pub struct WrappedCounts {
     /// Devices' pre-shared keys and lots' tamper keys.
     pub device: BTreeMap<u32, u64>,
     /// Resumption secrets of all epochs that are kept.
@@ -44,12 +44,12 @@ pub struct RegionTerminals {
     pub silent: u64,
 }
 
-impl Frozen {
+impl FrozenState {
     #[must_use]
-    pub fn wrapped_under(&self) -> WrappedUnder {
-        let mut under = WrappedUnder::default();
+    pub fn wrapped_under(&self) -> WrappedCounts {
+        let mut under = WrappedCounts::default();
         for record in self.state.records.iter() {
-            *under.device.entry(record.birth.pre_shared_key.key()).or_default() += 1;
+            *under.device.entry(record.factory.pre_shared_key.key()).or_default() += 1;
             for standing in record.sessions().flat_map(Session::all) {
                 *under.session.entry(standing.link().resumption.key()).or_default() += 1;
             }

@@ -5,10 +5,10 @@ use crate::projector::Projector;
 use crate::state::State;
 use crate::state::device::{DIRECTIVES_KEPT, Record, TRANSCRIPTS_KEPT};
 use crate::state::index::Index;
-use crate::state::license::Fate;
+use crate::state::license::CodeStatus;
 use crate::state::row::{Row, marks};
 use crate::state::session::{FORKS_KEPT, Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Standing};
-use crate::state::update::Trial;
+use crate::state::update::UpdateResult;
 use crate::view::{FlagSubject, LicenseState};
 use events::ids::Slot;
 use events::limits::PENDING_SUCCESSORS_MAX;
@@ -143,7 +143,7 @@ fn check_session(row: &Row, record: &Record) -> Result<(), &'static str> {
 
 fn check_standing(state: &State, slot: Slot, row: &Row, record: &Record) -> Result<(), &'static str> {
     let binding = record.incidents.bound_by.and_then(|at| state.operations.get(at));
-    let bound_as = binding.filter(|o| o.device == record.birth.device).map(|o| o.directive.kind);
+    let bound_as = binding.filter(|o| o.device == record.factory.device).map(|o| o.directive.kind);
     let by_order = match row.legitimacy {
         // Who lost against the owner is restricted also by an order to revoke.
         Legitimacy::Restricted => matches!(bound_as, Some(OperationKind::Restrict | OperationKind::Revoke)),
@@ -166,7 +166,7 @@ fn check_standing(state: &State, slot: Slot, row: &Row, record: &Record) -> Resu
         let at = state.index.operations.get(&(id.index, id.ordinal));
         at.is_some_and(|at| state.index.unsettled.contains(at))
     };
-    let subject = FlagSubject::Device(record.birth.device);
+    let subject = FlagSubject::Device(record.factory.device);
     let in_good_standing = matches!(row.legitimacy, Legitimacy::Provisioned | Legitimacy::Legitimate);
     let overlooked =
         in_good_standing && state.open_flag(FlagKind::Clone, &subject).is_some() && !state.is_settled(slot);
@@ -189,10 +189,10 @@ fn check_standing(state: &State, slot: Slot, row: &Row, record: &Record) -> Resu
 /// Each device by its three names, each code by its digest.
 fn all_are_found(state: &State) -> bool {
     let is_found = |(slot, record): (Slot, &Record)| {
-        let birth = &record.birth;
-        state.slot_of(&birth.device) == Some(slot)
-            && state.slot_of_record(&birth.record) == Some(slot)
-            && state.slot_of_unit(birth.station, birth.unit) == Some(slot)
+        let factory = &record.factory;
+        state.slot_of(&factory.device) == Some(slot)
+            && state.slot_of_record(&factory.record) == Some(slot)
+            && state.slot_of_unit(factory.station, factory.unit) == Some(slot)
     };
     state.records.numbered().all(is_found)
         && state.codes.numbered().all(|(at, code)| state.code_at(&code.digest) == Some(at))
@@ -201,7 +201,9 @@ fn all_are_found(state: &State) -> bool {
 fn check_licenses(state: &State) -> Result<(), Violation> {
     for (at, license) in state.licenses.numbered() {
         let code = state.codes.get(license.code);
-        if code.is_none_or(|code| code.fate != Fate::Used(at) && code.fate != Fate::Replaced(at)) {
+        if code
+            .is_none_or(|code| code.status != CodeStatus::Used(at) && code.status != CodeStatus::Replaced(at))
+        {
             return Err(Violation::License { license: at, rule: "its code created it" });
         }
         let owner = state.records.get(license.slot);
@@ -216,16 +218,16 @@ fn check_licenses(state: &State) -> Result<(), Violation> {
             return Err(Violation::Code { code: at, rule: "its batch exists" });
         };
         *issued += 1;
-        match code.fate {
-            Fate::Unused => {}
-            Fate::Void => *void += 1,
-            Fate::Used(license) => {
+        match code.status {
+            CodeStatus::Unused => {}
+            CodeStatus::Void => *void += 1,
+            CodeStatus::Used(license) => {
                 *used += 1;
                 if state.code_in_use(license) != Some(at) {
                     return Err(Violation::Code { code: at, rule: "its license names it" });
                 }
             }
-            Fate::Replaced(license) => {
+            CodeStatus::Replaced(license) => {
                 *used += 1;
                 if state.licenses.get(license).is_none() || state.code_in_use(license) == Some(at) {
                     return Err(Violation::Code { code: at, rule: "another code took its place" });
@@ -246,8 +248,8 @@ fn check_factory(state: &State) -> Result<(), Violation> {
     let of_lots: u64 = state.lots.values().map(|lot| u64::from(lot.devices)).sum();
     let of_stations: u64 = state.stations.values().map(|station| u64::from(station.used)).sum();
     let born = |record: &Record| {
-        state.lots.contains_key(&record.birth.lot)
-            && state.stations.get(&record.birth.station).is_some_and(|s| s.lot == record.birth.lot)
+        state.lots.contains_key(&record.factory.lot)
+            && state.stations.get(&record.factory.station).is_some_and(|s| s.lot == record.factory.lot)
     };
     let devices = state.records.len() as u64;
     let sound = of_lots == devices && of_stations == devices && state.records.iter().all(born);
@@ -261,7 +263,7 @@ fn check_rollouts(state: &State) -> Result<(), Violation> {
         if state
             .rollouts
             .get(tried.rollout)
-            .is_some_and(|rollout| rollout.without.contains(&record.birth.lot))
+            .is_some_and(|rollout| rollout.without.contains(&record.factory.lot))
         {
             continue;
         }
@@ -270,9 +272,9 @@ fn check_rollouts(state: &State) -> Result<(), Violation> {
         };
         *told += 1;
         match tried.result {
-            Trial::Open => {}
-            Trial::Installed => *installed += 1,
-            Trial::Failed(code) => *failed.entry(code).or_default() += 1,
+            UpdateResult::Open => {}
+            UpdateResult::Installed => *installed += 1,
+            UpdateResult::Failed(code) => *failed.entry(code).or_default() += 1,
         }
     }
     for ((at, rollout), (told, installed, failed)) in state.rollouts.numbered().zip(counted) {

@@ -4,10 +4,10 @@
 use crate::apply::holder::HolderPlace;
 use crate::state::State;
 use crate::state::device::Record;
-use crate::state::license::Fate;
-use crate::state::row::{Heard, Row, marks};
-use crate::state::session::{Link, Session, Standing, Superseded};
-use crate::state::window::Place;
+use crate::state::license::CodeStatus;
+use crate::state::row::{HeardHeader, Row, marks};
+use crate::state::session::{Link, Session, Standing, SupersededEpoch};
+use crate::state::window::SequenceStatus;
 use crate::view::FlagSubject;
 use events::ids::{BootId, CodeDigest, Epoch, Generation, Slot};
 use events::limits::{EPOCH_CLAIM_JUMP_MAX, REACTIVATIONS_MAX, REKEY_REST_MILLIS};
@@ -47,7 +47,7 @@ pub enum Judgement {
 impl State {
     /// Judges a heartbeat whose tag has verified.
     #[must_use]
-    pub(crate) fn judge(&self, slot: Slot, heard: &Heard) -> Judgement {
+    pub(crate) fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         if heard.seen > self.applied {
             return Judgement::BehindSeen;
         }
@@ -56,7 +56,7 @@ impl State {
 
     /// As [`State::judge`], without waiting for what the sender has seen.
     #[must_use]
-    pub(crate) fn judge_regardless(&self, slot: Slot, heard: &Heard) -> Judgement {
+    pub(crate) fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         let (Some((row, session)), Some(record)) = (self.speaker(slot, heard.epoch), self.records.get(slot))
         else {
             return Judgement::UnknownEpoch;
@@ -71,12 +71,12 @@ impl State {
                 let is_beside = judged == Judgement::Routine && record.session.find(heard.epoch).is_none();
                 let judged = if is_beside { Judgement::Irregular } else { judged };
                 self.unless_shown(record, judged, || match row.window.place(heard.sequence, heard.digest) {
-                    Place::New => Judgement::Irregular,
-                    Place::Repeated
-                    | Place::Answered
-                    | Place::AnsweredLongAgo
-                    | Place::Contradicted
-                    | Place::TooOld => Judgement::Stale,
+                    SequenceStatus::New => Judgement::Irregular,
+                    SequenceStatus::Repeated
+                    | SequenceStatus::Answered
+                    | SequenceStatus::AnsweredLongAgo
+                    | SequenceStatus::Contradicted
+                    | SequenceStatus::TooOld => Judgement::Stale,
                 })
             }
             Some(Standing::Superseded(old)) => {
@@ -97,7 +97,7 @@ impl State {
         if judged != Judgement::CloneEvidence {
             return judged;
         }
-        let flag = self.open_flag(FlagKind::Clone, &FlagSubject::Device(record.birth.device));
+        let flag = self.open_flag(FlagKind::Clone, &FlagSubject::Device(record.factory.device));
         if flag.is_some_and(|flag| flag.evidence.len() >= CLONE_EVIDENCE_ENOUGH) {
             otherwise()
         } else {
@@ -154,7 +154,7 @@ impl State {
     }
 
     fn redeems(&self, code: Option<&CodeDigest>) -> bool {
-        code.is_some_and(|digest| self.code(digest).is_some_and(|code| code.fate == Fate::Unused))
+        code.is_some_and(|digest| self.code(digest).is_some_and(|code| code.status == CodeStatus::Unused))
     }
 
     /// Whether a re-key was demanded from outside: by a directive that is open or was obeyed just now, or by a
@@ -186,19 +186,20 @@ impl State {
             let may = license.is_some() && record.incidents.contest.coded == 0;
             return may.then_some(()).ok_or(RejectionReason::NotLicensed);
         };
-        match self.code(digest).map(|code| code.fate) {
-            Some(Fate::Used(at)) if Some(at) == record.license => Ok(()),
-            Some(Fate::Unused) if may_redeem(row.legitimacy) && license.is_none_or(|l| l.has_ended()) => {
+        match self.code(digest).map(|code| code.status) {
+            Some(CodeStatus::Used(at)) if Some(at) == record.license => Ok(()),
+            Some(CodeStatus::Unused)
+                if may_redeem(row.legitimacy) && license.is_none_or(|l| l.has_ended()) =>
+            {
                 Ok(())
             }
             // The former device of a transferred license, and the former code of a reissued one: neither a guess nor
             // a stolen code.
-            Some(Fate::Used(at) | Fate::Replaced(at)) if self.was_its_own(slot, at) => {
+            Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) if self.was_its_own(slot, at) => {
                 Err(RejectionReason::NotLicensed)
             }
-            Some(Fate::Unused | Fate::Used(_) | Fate::Void | Fate::Replaced(_)) | None => {
-                Err(RejectionReason::CodeRefused)
-            }
+            Some(CodeStatus::Unused | CodeStatus::Used(_) | CodeStatus::Void | CodeStatus::Replaced(_))
+            | None => Err(RejectionReason::CodeRefused),
         }
     }
 }
@@ -214,38 +215,43 @@ pub(crate) fn may_redeem(legitimacy: Legitimacy) -> bool {
     }
 }
 
-fn judge_current(generation: Generation, row: &Row, session: &Session, heard: &Heard) -> Judgement {
+fn judge_current(generation: Generation, row: &Row, session: &Session, heard: &HeardHeader) -> Judgement {
     match row.window.place(heard.sequence, heard.digest) {
-        Place::New if proves_clone(session, heard, generation) => Judgement::CloneEvidence,
-        Place::New if row.has(marks::FORKED) || !fits_a_row(heard) => Judgement::Irregular,
-        Place::New => Judgement::Routine,
-        Place::Repeated => Judgement::Retry,
-        Place::Answered => Judgement::Replay,
-        Place::AnsweredLongAgo => Judgement::AnsweredLongAgo,
-        Place::Contradicted if row.generation == generation => Judgement::CloneEvidence,
-        Place::Contradicted | Place::TooOld => Judgement::Stale,
+        SequenceStatus::New if proves_clone(session, heard, generation) => Judgement::CloneEvidence,
+        SequenceStatus::New if row.has(marks::FORKED) || !fits_a_row(heard) => Judgement::Irregular,
+        SequenceStatus::New => Judgement::Routine,
+        SequenceStatus::Repeated => Judgement::Retry,
+        SequenceStatus::Answered => Judgement::Replay,
+        SequenceStatus::AnsweredLongAgo => Judgement::AnsweredLongAgo,
+        SequenceStatus::Contradicted if row.generation == generation => Judgement::CloneEvidence,
+        SequenceStatus::Contradicted | SequenceStatus::TooOld => Judgement::Stale,
     }
 }
 
-fn judge_superseded(generation: Generation, old: &Superseded, session: &Session, heard: &Heard) -> Judgement {
+fn judge_superseded(
+    generation: Generation,
+    old: &SupersededEpoch,
+    session: &Session,
+    heard: &HeardHeader,
+) -> Judgement {
     if proves_clone(session, heard, generation) {
         return Judgement::CloneEvidence;
     }
     match old.window.place(heard.sequence, heard.digest) {
-        Place::Repeated | Place::Answered => Judgement::Replay,
-        Place::AnsweredLongAgo => Judgement::AnsweredLongAgo,
-        Place::Contradicted if old.generation == generation => Judgement::CloneEvidence,
-        Place::Contradicted | Place::New | Place::TooOld => Judgement::Stale,
+        SequenceStatus::Repeated | SequenceStatus::Answered => Judgement::Replay,
+        SequenceStatus::AnsweredLongAgo => Judgement::AnsweredLongAgo,
+        SequenceStatus::Contradicted if old.generation == generation => Judgement::CloneEvidence,
+        SequenceStatus::Contradicted | SequenceStatus::New | SequenceStatus::TooOld => Judgement::Stale,
     }
 }
 
-fn proves_clone(session: &Session, heard: &Heard, generation: Generation) -> bool {
+fn proves_clone(session: &Session, heard: &HeardHeader, generation: Generation) -> bool {
     let standing = session.find(heard.epoch);
     standing.is_some_and(|s| session.clone_proof(s.link(), heard.seen, generation).is_some())
 }
 
 /// A row holds `sequence - acked` in one byte.
-fn fits_a_row(heard: &Heard) -> bool {
+fn fits_a_row(heard: &HeardHeader) -> bool {
     heard.sequence.checked_sub(heard.acked).is_some_and(|unacked| (1..=255).contains(&unacked))
 }
 

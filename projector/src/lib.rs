@@ -55,12 +55,12 @@ pub use changes::Change;
 pub use decide::held::HeldStep;
 pub use decide::hits::StepHits;
 pub use decide::parts::{FleetPart, PartView};
-pub use decide::preview::{AdoptionPreview, NextStep, StepBegins, TrialCopy};
+pub use decide::preview::{AdoptionPreview, NextStep, StepStart, TrialCopy};
 pub use decide::view::{LadderStep, LadderView, PoliciesView};
 pub use device_view::{DeviceView, EpochStanding, EpochView};
 pub use digest::StateDigest;
-pub use effects::{Applied, Effect, Notice, WantBan, WantOperation};
-pub use frozen::{Frozen, RegionTerminals, WrappedUnder};
+pub use effects::{AppliedEntry, Effect, Notice, WantBan, WantOperation};
+pub use frozen::{FrozenState, RegionTerminals, WrappedCounts};
 pub use judgement::{CLONE_EVIDENCE_ENOUGH, Judgement};
 pub use outcome::{
     Decline, DirectiveView, Grant, HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus, LicenseGrant,
@@ -74,5 +74,5 @@ pub use snapshot::{
     LEVEL_BYTES as SNAPSHOT_LEVEL_BYTES, SnapshotError, VERSION as SNAPSHOT_VERSION, snapshot_level,
 };
 pub use state::factory::{Lot, Station};
-pub use state::row::{HOT_ROW_BYTES, Heard};
+pub use state::row::{HOT_ROW_BYTES, HeardHeader};
 pub use whole_story::WholeStory;

@@ -1,7 +1,7 @@
 //! Finds the word that somebody meant: the allowed one that differs from a misspelled word by a few letters.
 
 use crate::names::base_letters;
-use crate::typing_errors::Typed;
+use crate::typing_errors::TypedWord;
 
 /// Letters of a longer word, of which one in so many may differ.
 const LETTERS_FOR_ONE: usize = 3;
@@ -11,7 +11,7 @@ const CHARS_MAX: usize = 64;
 /// The allowed word that is nearest, if one is near.
 #[must_use]
 pub(crate) fn near<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let mut word = Typed::new(letters(word).chars());
+    let mut word = TypedWord::new(letters(word).chars());
     if word.len() == 0 || word.len() > CHARS_MAX {
         return None;
     }

@@ -1,6 +1,6 @@
 //! The fold: one committed entry after the other, the same on every node.
 
-use crate::effects::{Applied, WantOperation};
+use crate::effects::{AppliedEntry, WantOperation};
 use crate::outcome::Outcome;
 use crate::settings::Settings;
 use crate::state::State;
@@ -46,7 +46,7 @@ impl Projector {
 
     /// Orders what policy wants after the last entry, although the log has no such order. Only a replay with other
     /// settings may call this, since the log has no orders that the live cluster did not want. `ordinal` names it.
-    pub fn danger_order(&mut self, want: WantOperation, ordinal: u16) -> Applied {
+    pub fn danger_order(&mut self, want: WantOperation, ordinal: u16) -> AppliedEntry {
         crate::apply::order_unlogged(&mut self.state, want, ordinal)
     }
 
@@ -56,7 +56,7 @@ impl Projector {
     }
 
     /// Applies one committed entry: stamp ‖ batch (see `events::batch`).
-    pub fn apply(&mut self, index: LogIndex, payload: &[u8]) -> Result<Applied, ApplyError> {
+    pub fn apply(&mut self, index: LogIndex, payload: &[u8]) -> Result<AppliedEntry, ApplyError> {
         crate::apply::entry(&mut self.state, index, payload)
     }
 

@@ -9,8 +9,8 @@ use crate::scenario::ScenarioSet;
 use crate::state::State;
 use crate::state::device::Record;
 use crate::state::factory::{Lot, Station};
-use crate::state::license::Fate;
-use crate::state::row::Heard;
+use crate::state::license::CodeStatus;
+use crate::state::row::HeardHeader;
 use crate::state::source::Source;
 use crate::view::{
     AdoptionView, AllowanceView, BanView, BreakerView, Charts, CheckpointView, CodeBatchView, CodeState,
@@ -50,13 +50,13 @@ impl Projector {
 
     /// Judges a heartbeat whose tag has verified.
     #[must_use]
-    pub fn judge(&self, slot: Slot, heard: &Heard) -> Judgement {
+    pub fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         self.state.judge(slot, heard)
     }
 
     /// As [`Projector::judge`], even if the sender knows later entries: for a node that knows that there are none.
     #[must_use]
-    pub fn judge_regardless(&self, slot: Slot, heard: &Heard) -> Judgement {
+    pub fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         self.state.judge_regardless(slot, heard)
     }
 
@@ -86,11 +86,11 @@ impl Projector {
 
     #[must_use]
     pub fn code(&self, digest: &CodeDigest) -> CodeState {
-        match self.state.code(digest).map(|code| code.fate) {
+        match self.state.code(digest).map(|code| code.status) {
             None => CodeState::Unknown,
-            Some(Fate::Unused) => CodeState::Unused,
-            Some(Fate::Void | Fate::Replaced(_)) => CodeState::Void,
-            Some(Fate::Used(at)) => match (self.state.licenses.get(at), self.state.id_of_license(at)) {
+            Some(CodeStatus::Unused) => CodeState::Unused,
+            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => CodeState::Void,
+            Some(CodeStatus::Used(at)) => match (self.state.licenses.get(at), self.state.id_of_license(at)) {
                 (Some(license), Some(id)) => CodeState::Used { license: id, slot: license.slot },
                 _ => CodeState::Unknown,
             },
@@ -314,7 +314,7 @@ impl Projector {
     /// How many lines a device's history has had so far, dropped ones included, which shows whether an entry added
     /// some. Zero for an unknown device.
     #[must_use]
-    pub(crate) fn story_told(&self, slot: Slot) -> u64 {
+    pub(crate) fn story_length(&self, slot: Slot) -> u64 {
         self.state.records.get(slot).map_or(0, |record| record.story.told())
     }
 
@@ -363,7 +363,7 @@ impl Projector {
         let moves = self.state.index.moves_of.get(&id).into_iter().flatten();
         Some(LicenseView {
             license: id,
-            device: self.state.records.get(license.slot)?.birth.device,
+            device: self.state.records.get(license.slot)?.factory.device,
             state: license.state,
             plan: batch.plan.clone(),
             reseller: batch.reseller.clone(),

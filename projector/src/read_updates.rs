@@ -3,7 +3,7 @@
 use crate::projector::Projector;
 use crate::state::device::Record;
 use crate::state::steering::Topic;
-use crate::state::update::{Rollout, Trial};
+use crate::state::update::{Rollout, UpdateResult};
 use crate::view::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
 use events::ids::{DeviceId, LotId, RolloutId, Slot};
 use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
@@ -38,8 +38,9 @@ impl Projector {
 
     fn rollout_view(&self, rollout: &Rollout) -> Option<RolloutView> {
         let at = *self.state.index.rollouts.get(&rollout.id())?;
-        let is_pending =
-            |slot| self.state.records.get(slot).and_then(|record| tried_of(record, at)) == Some(Trial::Open);
+        let is_pending = |slot| {
+            self.state.records.get(slot).and_then(|record| tried_of(record, at)) == Some(UpdateResult::Open)
+        };
         let mut counts = BTreeMap::<&str, u32>::new();
         let steering = rollout.steering.as_deref().filter(|_| rollout.is_active());
         for (slot, report) in steering.into_iter().flat_map(|steering| &steering.reports) {
@@ -118,11 +119,11 @@ impl Projector {
         let report = steering.and_then(|steering| steering.reports.get(&slot));
         let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
         let (state, failure) = match tried_of(record, at) {
-            Some(Trial::Open) if now_not => (RolloutDeviceState::NotNow, None),
-            Some(Trial::Open) => (RolloutDeviceState::Pending, None),
-            Some(Trial::Installed) => (RolloutDeviceState::Installed, None),
-            Some(Trial::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
-            None if self.state.active_rollout_of(&record.birth.lot) == Some(at)
+            Some(UpdateResult::Open) if now_not => (RolloutDeviceState::NotNow, None),
+            Some(UpdateResult::Open) => (RolloutDeviceState::Pending, None),
+            Some(UpdateResult::Installed) => (RolloutDeviceState::Installed, None),
+            Some(UpdateResult::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
+            None if self.state.active_rollout_of(&record.factory.lot) == Some(at)
                 && self.state.will_be_due(slot, at) =>
             {
                 (RolloutDeviceState::Waiting, None)
@@ -130,8 +131,8 @@ impl Projector {
             None => return None,
         };
         Some(RolloutDeviceView {
-            device: record.birth.device,
-            lot: record.birth.lot,
+            device: record.factory.device,
+            lot: record.factory.lot,
             state,
             failure,
             words: report.map(|report| printable(&report.words)).filter(|words| !words.is_empty()),
@@ -161,7 +162,7 @@ impl Projector {
     }
 }
 
-fn tried_of(record: &Record, at: u32) -> Option<Trial> {
+fn tried_of(record: &Record, at: u32) -> Option<UpdateResult> {
     record.incidents.tried.filter(|tried| tried.rollout == at).map(|tried| tried.result)
 }
 

@@ -25,7 +25,7 @@ pub const VERSION: u16 = 11;
 pub const LEVEL_BYTES: usize = 8 + 2;
 const HEADER: usize = LEVEL_BYTES + 32;
 /// Spare capacity of the returned buffer, in bytes, so that a caller can append to a snapshot without copying it.
-const ROOM_BEHIND: usize = 4096;
+const SPARE_BYTES: usize = 4096;
 
 /// Why bytes are no snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -114,7 +114,7 @@ fn split_level(bytes: &[u8]) -> Option<(u16, &[u8])> {
 pub(crate) fn encode(state: &State) -> Vec<u8> {
     let length: usize =
         postcard::serialize_with_flavor(state, Size::default()).expect("a state has a length");
-    let mut snapshot = Vec::with_capacity(HEADER + length + ROOM_BEHIND);
+    let mut snapshot = Vec::with_capacity(HEADER + length + SPARE_BYTES);
     snapshot.extend_from_slice(MAGIC);
     snapshot.extend_from_slice(&VERSION.to_le_bytes());
     snapshot.resize(HEADER, 0);
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn a_snapshot_is_written_into_one_buffer_with_room_behind_it() {
         let snapshot = Projector::new().to_snapshot();
-        assert_eq!(snapshot.capacity() - snapshot.len(), ROOM_BEHIND);
+        assert_eq!(snapshot.capacity() - snapshot.len(), SPARE_BYTES);
     }
 
     #[test]

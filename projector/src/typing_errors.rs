@@ -5,17 +5,17 @@ const LETTERS_MAX: usize = 200;
 
 /// Letters that are compared with one text after the other.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Typed {
+pub(crate) struct TypedWord {
     letters: Vec<char>,
     /// The least errors of each beginning of the letters, up to the last letters of the text that were looked at.
     rows: [Vec<u8>; 3],
 }
 
-impl Typed {
+impl TypedWord {
     pub(crate) fn new(letters: impl IntoIterator<Item = char>) -> Self {
         let letters: Vec<char> = letters.into_iter().take(LETTERS_MAX).collect();
         let row = vec![0; letters.len() + 1];
-        Typed { letters, rows: [row.clone(), row.clone(), row] }
+        TypedWord { letters, rows: [row.clone(), row.clone(), row] }
     }
 
     /// How many letters there are.
@@ -38,7 +38,7 @@ impl Typed {
     /// Returns the least errors at any letter of the text, and those at its end. Each letter of the text before the first
     /// that is compared counts `skipped` errors.
     fn compare(&mut self, text: impl Iterator<Item = char>, skipped: u8) -> (u8, u8) {
-        let Typed { letters, rows: [before, last, next] } = self;
+        let TypedWord { letters, rows: [before, last, next] } = self;
         last.iter_mut().zip(0..).for_each(|(errors, count)| *errors = count);
         let (mut least, mut previous) = (last[letters.len()], None);
         for letter in text {
@@ -73,14 +73,14 @@ mod tests {
             ("", "shop", 4, 0),
             ("shop", "", 4, 4),
         ] {
-            let mut letters = Typed::new(typed.chars());
+            let mut letters = TypedWord::new(typed.chars());
             assert_eq!(
                 (letters.errors(text.chars()), letters.errors_in(text.chars())),
                 (whole, part),
                 "{typed}"
             );
         }
-        let mut longest = Typed::new(std::iter::repeat_n('a', 1_000));
+        let mut longest = TypedWord::new(std::iter::repeat_n('a', 1_000));
         assert_eq!(longest.errors(std::iter::repeat_n('b', 1_000)), 200);
     }
 }

@@ -9,7 +9,7 @@ pub use charts::{ChartBar, Charts, RegionBar, SessionStart};
 pub use explanation::{Explanation, HolderView, RefusedView};
 
 use crate::outcome::DirectiveView;
-pub use crate::scenario::view::{AdoptionView, AllowanceView, Found, Member};
+pub use crate::scenario::view::{AdoptionView, AllowanceView, Member, ScenarioFinding};
 use events::ids::{
     AddressDigest, ClusterId, CodeBatchId, CodeDigest, DeviceId, Epoch, FlagId, Generation, LicenseId,
     LogIndex, LotId, RecordDigest, RegionName, RolloutId, Slot, SourceId, StationId,
@@ -125,19 +125,19 @@ pub struct FlagView {
     pub evidence: Vec<LogIndex>,
     /// The amount of evidence, unlisted entries included.
     pub count: u64,
-    pub cleared: Option<Cleared>,
+    pub cleared: Option<FlagDecision>,
     /// A person found it right.
     #[serde(default)]
-    pub confirmed: Option<Box<Cleared>>,
+    pub confirmed: Option<Box<FlagDecision>>,
     /// The finding of the scenario that raised it; none if the protocol proved it.
     #[serde(default)]
-    pub found: Option<Box<Found>>,
+    pub found: Option<Box<ScenarioFinding>>,
 }
 
 /// A person closed a flag, or found it right.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Cleared {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Cleared))]
+pub struct FlagDecision {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub by: String,
@@ -153,13 +153,13 @@ pub struct OperationView {
     pub device: DeviceId,
     pub cause: Cause,
     pub ordered_at: Timestamp,
-    pub settled: Option<Settled>,
+    pub settled: Option<OrderEnd>,
 }
 
 /// How an order ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Settled {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Settled))]
+pub struct OrderEnd {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub settlement: Settlement,

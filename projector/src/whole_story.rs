@@ -24,7 +24,7 @@ impl WholeStory {
     /// Collects the new lines of the last applied entry; hidden ones are only counted. To be called after each entry.
     pub fn follow(&mut self, state: &Projector, is_shown: bool) {
         let Some(slot) = state.slot_of(&self.device) else { return };
-        let new = state.story_told(slot).saturating_sub(self.told);
+        let new = state.story_length(slot).saturating_sub(self.told);
         if new == 0 {
             return self.retell(state.story_end(slot), is_shown);
         }

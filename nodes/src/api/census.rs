@@ -4,7 +4,7 @@ use super::ApiState;
 use super::shapes::KeyUse;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
-use projector::{Frozen, RegionTerminals, WrappedUnder};
+use projector::{FrozenState, RegionTerminals, WrappedCounts};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
@@ -42,7 +42,7 @@ impl Census {
     }
 }
 
-fn count(frozen: &Frozen, keyring: &Keyring) -> Counted {
+fn count(frozen: &FrozenState, keyring: &Keyring) -> Counted {
     let uses = key_uses(&frozen.wrapped_under());
     let has = |one: &KeyUse| {
         let list = KeyList::ALL.into_iter().find(|list| list.as_str() == one.purpose);
@@ -54,7 +54,7 @@ fn count(frozen: &Frozen, keyring: &Keyring) -> Counted {
 }
 
 /// The counts by key, as the API shows them.
-pub(super) fn key_uses(under: &WrappedUnder) -> Vec<KeyUse> {
+pub(super) fn key_uses(under: &WrappedCounts) -> Vec<KeyUse> {
     let device = under.device.iter().map(|(&key, &secrets)| KeyUse {
         purpose: KeyList::Device.as_str().to_owned(),
         key,

@@ -11,7 +11,7 @@ use axum::Json;
 use axum::extract::State;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};
 use projector::AdoptionPreview;
-use projector::policy::{self, Policy, Selectable};
+use projector::policy::{self, Policy, PolicyTargets};
 
 pub(super) const MEANWHILE: &str = "until then a proven clone is restricted as before";
 
@@ -74,7 +74,7 @@ pub(super) async fn adopt(
 }
 
 /// Reads policies that can select something. `field` is where the text stood.
-pub(super) fn read(field: &str, text: &str, there: &Selectable) -> Result<Vec<Policy>, Refused> {
+pub(super) fn read(field: &str, text: &str, there: &PolicyTargets) -> Result<Vec<Policy>, Refused> {
     let policies = policy::read(text).and_then(|policies| there.check(text).map(|()| policies));
     policies.map_err(|error| Refused::malformed(format!("`{field}`, {error}")))
 }

@@ -20,8 +20,8 @@ use events::ids::LogIndex;
 use events::log::record::EntryBody;
 use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
 use projector::Projector;
-use projector::policy::{Policy, Selectable};
-use projector::scenario::{BackTest, BackTestReport, FleetWatch, Instead, ScenarioSet};
+use projector::policy::{Policy, PolicyTargets};
+use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules};
 use projector::view::FlagSubject;
 
 /// The level of state with which members know these events.
@@ -108,11 +108,11 @@ pub(super) async fn back_test(
     if let Some(text) = &tried.policies {
         let mut there = state.deps.projector.read(Projector::selectable);
         if let Some(set) = &scenarios {
-            there.scenarios = Selectable::scenarios_of(set);
+            there.scenarios = PolicyTargets::scenarios_of(set);
         }
         policies::read("policies", text, &there)?;
     }
-    let instead = Instead { scenarios, beside: false, policies: tried.policies, since: None };
+    let instead = TrialRules { scenarios, beside: false, policies: tried.policies, since: None };
     if instead.scenarios.is_none() && instead.policies.is_none() {
         return Err(Refused::malformed("`text` or `policies` is needed: what is to be tried?"));
     }
@@ -128,7 +128,7 @@ pub(super) async fn back_test(
 }
 
 /// Blocks.
-fn judge(log: &History, instead: Instead, through: LogIndex) -> Result<BackTestReport, Refused> {
+fn judge(log: &History, instead: TrialRules, through: LogIndex) -> Result<BackTestReport, Refused> {
     let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(instead));
     let mut fleet = FleetWatch::default();
     log.read(through, |entry| {

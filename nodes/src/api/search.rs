@@ -20,7 +20,7 @@ use events::case_number::{CaseNumber, CaseNumberError};
 use events::ids::{CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
 use events::license::code::{ActivationCode, CodeError};
 use projector::Projector;
-use projector::find::{Hit, Sought};
+use projector::find::{Hit, SearchWords};
 use projector::view::{CodeState, FlagSubject};
 
 /// Items that are looked at in one read of the fold.
@@ -54,7 +54,7 @@ pub(super) async fn search(
         finds.extend(state.deps.projector.read(|fold| of_code(fold, &code, FoundBy::Code)));
     }
     finds.extend(state.deps.projector.read(|fold| named_whole(fold, words)));
-    if let Some(sought) = Sought::new(words) {
+    if let Some(sought) = SearchWords::new(words) {
         let devices = |fold: &Projector, from, count| {
             let hits = fold.devices_like(&sought, from, count)?;
             Some(hits.iter().filter_map(|hit| of_device(fold, hit)).collect::<Vec<_>>())
@@ -145,7 +145,7 @@ fn why_nothing(words: &str) -> Option<String> {
 
 /// What the words mean if they have a typing error or two: only what has the fewest errors. A code may have one, since
 /// its check symbol finds it.
-async fn similar(state: &ApiState, words: &str, sought: &Sought) -> Vec<Found> {
+async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Found> {
     let meant = ActivationCode::meant_by(words);
     let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
     let mut similar: Vec<(u8, Found)> = state.deps.projector.read(|fold| {

@@ -6,7 +6,7 @@ use super::search::look_through;
 use super::shapes::Cursor;
 use events::ids::{DeviceId, RegionName};
 use projector::Projector;
-use projector::find::Sought;
+use projector::find::SearchWords;
 use projector::names::{same, unknown};
 use projector::view::FlagSubject;
 
@@ -35,7 +35,7 @@ pub(super) fn region(state: &ApiState, fold: &Projector, region: &RegionName) ->
 
 /// Nothing if a code has this reference, redeemed or not.
 pub(super) async fn reference(state: &ApiState, reference: &str) -> Option<String> {
-    let sought = Sought::new(reference)?;
+    let sought = SearchWords::new(reference)?;
     let alike = |fold: &Projector, from, count| {
         let hits = fold.references_almost_like(&sought, from, count)?;
         let named = hits.iter().filter_map(|(errors, hit)| Some((*errors, fold.reference(&hit.what)?)));

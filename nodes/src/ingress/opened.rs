@@ -11,13 +11,13 @@ use events::envelope::{Header, RequestDigest, VerdictBody};
 use events::ids::{Epoch, Sequence, Slot};
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::{Event, HeartbeatObserved, SpoolDrained};
-use projector::Heard;
+use projector::HeardHeader;
 use std::sync::Arc;
 
 #[derive(Debug)]
 pub struct Opened {
     pub session: Arc<Session>,
-    pub heard: Heard,
+    pub heard: HeardHeader,
     pub body: HeartbeatBody,
     /// What it brings from the terminal's spool.
     pub spooled: Vec<SpooledBody>,
@@ -37,7 +37,7 @@ impl Opened {
         received: Received,
     ) -> Self {
         let request = RequestDigest::of(&received.payload);
-        let heard = Heard {
+        let heard = HeardHeader {
             epoch: header.epoch,
             sequence: header.sequence,
             digest: request.content(),

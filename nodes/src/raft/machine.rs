@@ -25,7 +25,7 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend};
-use projector::{Frozen, Projector, SNAPSHOT_VERSION};
+use projector::{FrozenState, Projector, SNAPSHOT_VERSION};
 use std::io;
 use std::sync::Arc;
 
@@ -276,7 +276,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
 pub struct Builder {
     meta: SnapshotMeta,
     /// Taken by the first build.
-    fold: Option<Frozen>,
+    fold: Option<FrozenState>,
     frontier: Option<Frontier>,
     shelf: Arc<dyn SnapshotShelf>,
     refused: RefusedSnapshots,

@@ -6,7 +6,7 @@ use anyhow::Result;
 use events::ids::LogIndex;
 use nodes::api::shapes::{Done, Policies, ScenariosInForce};
 use projector::view::FlagSubject;
-use projector::{AdoptionPreview, NextStep, StepBegins};
+use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -124,10 +124,10 @@ pub(super) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
     let mut table = Table::with_head(&["policy", when, "for", "with a license", "such as"]);
     for NextStep { policy, step, how, count, licensed, subjects } in steps {
         let step = match how {
-            StepBegins::Taken => step.to_string(),
-            StepBegins::Asked => format!("ask people to allow {step}"),
-            StepBegins::Simulated => format!("{step}, simulated"),
-            StepBegins::LeftToPeople => format!("tell people: the software answers no {step}"),
+            StepStart::Taken => step.to_string(),
+            StepStart::Asked => format!("ask people to allow {step}"),
+            StepStart::Simulated => format!("{step}, simulated"),
+            StepStart::LeftToPeople => format!("tell people: the software answers no {step}"),
         };
         let named: Vec<_> = subjects.iter().take(NAMED).map(FlagSubject::name).collect();
         table.row([policy.clone(), step, count.to_string(), licensed.to_string(), named.join(", ")]);
@@ -189,7 +189,7 @@ mod tests {
         let step = NextStep {
             policy: "clone".into(),
             step: OperationKind::Restrict,
-            how: StepBegins::Taken,
+            how: StepStart::Taken,
             count: 5,
             licensed: 4,
             subjects,

@@ -4,7 +4,7 @@ use super::device::when;
 use crate::output::Table;
 use events::time::Timestamp;
 use projector::policy::takes;
-use projector::scenario::{BackTestReport, Compared, Hit, Hits, Reactions, Tally};
+use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
 use projector::view::FlagView;
 
 /// How many flags and devices are shown of each kind.
@@ -21,8 +21,8 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
     );
     let mut table = Table::with_head(&["", "", "was", "would be", "more", "fewer"]);
     let mut head = "flags";
-    let mut row = |head: &str, what: String, compared: &Compared| {
-        let Compared { was, would, more, fewer } = compared;
+    let mut row = |head: &str, what: String, compared: &Comparison| {
+        let Comparison { was, would, more, fewer } = compared;
         let numbers = [was, would, more, fewer].map(ToString::to_string);
         table.row([head.to_owned(), what].into_iter().chain(numbers));
     };
@@ -44,7 +44,7 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         ("times that the breaker stopped", stopped),
     ];
     for (what, compared) in others {
-        if *compared != Compared::default() {
+        if *compared != Comparison::default() {
             row(std::mem::take(&mut head), what.to_owned(), compared);
         }
     }
@@ -85,7 +85,7 @@ fn human_hits(report: &BackTestReport) -> String {
 }
 
 /// Scenarios that found nothing, and how near they came to a finding.
-fn human_quiet(scenarios: &[Hits]) -> String {
+fn human_quiet(scenarios: &[ScenarioHits]) -> String {
     let (mut table, mut without) =
         (Table::with_head(&["found nothing", "signals", "fullest bucket"]), Vec::new());
     for hits in scenarios.iter().filter(|hits| hits.raised == 0) {
@@ -105,7 +105,7 @@ fn human_quiet(scenarios: &[Hits]) -> String {
 }
 
 /// `4 of 5, source eu.shop-7`: the most that a bucket of this scenario held.
-pub(super) fn fullest(hits: &Hits) -> String {
+pub(super) fn fullest(hits: &ScenarioHits) -> String {
     let Tally { most, most_of, .. } = &hits.counted;
     let whose = most_of.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
     // Then the finding is that of another scenario.
@@ -188,9 +188,9 @@ mod tests {
     use projector::scenario::Status;
     use projector::view::FlagSubject;
 
-    fn hits(scenario: &str, signals: u64, most: u64) -> Hits {
+    fn hits(scenario: &str, signals: u64, most: u64) -> ScenarioHits {
         let most_of = (most > 0).then(|| "source eu.shop-7".parse::<FlagSubject>().unwrap());
-        Hits {
+        ScenarioHits {
             scenario: scenario.to_owned(),
             status: Status::Stable,
             raises: FlagKind::CodeBruteforce,

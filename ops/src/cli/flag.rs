@@ -18,7 +18,7 @@ use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{ClearFlag, Done, FlagDetail, FlagPage};
 use projector::CaseStanding;
-use projector::view::{Cleared, DeviceSummary, FlagSubject, FlagView};
+use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 
 #[derive(Subcommand)]
 pub(crate) enum FlagCommand {
@@ -264,7 +264,7 @@ fn human_detail(detail: &FlagDetail) -> String {
             hits.devices.iter().for_each(|device| line("", device.to_string()));
         }
     }
-    let judged = |judged: &Cleared| format!("by {} at {}: {}", judged.by, judged.stamp, judged.reason);
+    let judged = |judged: &FlagDecision| format!("by {} at {}: {}", judged.by, judged.stamp, judged.reason);
     flag.confirmed.iter().for_each(|confirmed| line("confirmed", judged(confirmed)));
     flag.cleared.iter().for_each(|cleared| line("closed", judged(cleared)));
     if let Some(case) = case {

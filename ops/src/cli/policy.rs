@@ -17,7 +17,7 @@ use clap::Subcommand;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Policies, PolicyText};
 use projector::policy::{self, Policy};
-use projector::scenario::{BackTestReport, Instead};
+use projector::scenario::{BackTestReport, TrialRules};
 use projector::{LadderView, PartView};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -107,7 +107,7 @@ struct Tried {
 /// Shows what the policies would have done in a log, with the findings in it.
 fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
     let (text, policies) = read(file)?;
-    let instead = Instead { policies: Some(text.clone()), ..Instead::default() };
+    let instead = TrialRules { policies: Some(text.clone()), ..TrialRules::default() };
     let back_test = back_test(global, files, &Kept::default(), instead, Moment::END)?;
     refuse_idle_in(&back_test, file, &text)?;
     let held = back_test.reactions.held_most > 0;

@@ -12,7 +12,7 @@ use adopt::HowArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use nodes::api::shapes::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
-use projector::scenario::cases::Tried;
+use projector::scenario::cases::CaseResult;
 use projector::scenario::{SHIPPED, Scenario, ScenarioSet, shipped};
 use projector::view::{FlagSubject, FlagView};
 use serde::Serialize;
@@ -203,7 +203,7 @@ struct Tested {
 struct Case {
     file: PathBuf,
     #[serde(flatten)]
-    tried: Tried,
+    tried: CaseResult,
 }
 
 fn test(global: &Global, path: Option<&Path>) -> Result<()> {
@@ -227,7 +227,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
     tested.not_shown = not_shown;
     global.format().print(&tested, |tested| {
         let line = |case: &Case| {
-            let Tried { name, passed, why, .. } = &case.tried;
+            let CaseResult { name, passed, why, .. } = &case.tried;
             let (mark, why) =
                 if *passed { ("ok    ", String::new()) } else { ("WRONG ", format!(": {why}")) };
             format!("{mark} {}: {name}{why}\n", case.file.display())

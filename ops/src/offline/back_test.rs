@@ -7,7 +7,7 @@ use super::signals::{Counted, Keeper, Reached, Shelf};
 use anyhow::Result;
 use events::ids::LogIndex;
 use projector::Projector;
-use projector::scenario::{BackTest, BackTestReport, FleetWatch, Instead, ScenarioSet, Since};
+use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
 use std::path::PathBuf;
 
 /// A running back-test.
@@ -20,16 +20,16 @@ pub struct Trial {
 
 /// Applies the other rules from this moment on.
 #[must_use]
-pub fn since(moment: Moment) -> Since {
+pub fn since(moment: Moment) -> TrialStart {
     match moment {
-        Moment::Index(index) => Since::Index(index),
-        Moment::Time(time) => Since::Time(time),
+        Moment::Index(index) => TrialStart::Index(index),
+        Moment::Time(time) => TrialStart::Time(time),
     }
 }
 
 impl Trial {
     #[must_use]
-    pub fn new(instead: Instead, until: Moment) -> Trial {
+    pub fn new(instead: TrialRules, until: Moment) -> Trial {
         let scenarios = instead.scenarios.clone();
         Trial { test: BackTest::new(instead), scenarios, until, known: None }
     }

@@ -13,8 +13,8 @@ use events::time::Timestamp;
 use events::vocabulary::EventError;
 use nodes::storage::log_reader::{HistoryEntry, LogReport};
 use projector::settings::Settings;
-use projector::signal::Noted;
-use projector::{Applied, ApplyError, Change, Effect, Outcomes, Projector};
+use projector::signal::Note;
+use projector::{AppliedEntry, ApplyError, Change, Effect, Outcomes, Projector};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub struct Folded {
     pub changes: Vec<Change>,
     pub effects: Vec<Effect>,
     /// The signals for detectors; empty unless the fold returns them.
-    pub noted: Vec<Noted>,
+    pub noted: Vec<Note>,
     pub file: Arc<Path>,
     /// The offset of its frame, in bytes.
     pub offset: u64,
@@ -257,7 +257,7 @@ impl Fold {
         ))
     }
 
-    fn apply_batch(&mut self, index: LogIndex, payload: &Bytes) -> Result<(Applied, Bytes), ApplyError> {
+    fn apply_batch(&mut self, index: LogIndex, payload: &Bytes) -> Result<(AppliedEntry, Bytes), ApplyError> {
         match self.projector.apply(index, payload) {
             Err(ApplyError::Entry { source: BatchError::Event(EventError::UnknownKind(_)), .. })
                 if self.skip_unknown =>

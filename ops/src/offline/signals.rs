@@ -23,7 +23,7 @@ use nodes::storage::disk::OsDisk;
 use nodes::storage::snapshot_cores::on_all_cores;
 use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use projector::Projector;
-use projector::scenario::{Noted, ScenarioSet};
+use projector::scenario::{Note, ScenarioSet};
 use projector::signal::SignalKind;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -91,7 +91,7 @@ impl Shelf {
     pub fn read(
         &self,
         counted: Counted<'_>,
-        mut take: impl FnMut(LogIndex, Timestamp, Vec<Noted>) -> bool,
+        mut take: impl FnMut(LogIndex, Timestamp, Vec<Note>) -> bool,
     ) -> Option<Reached> {
         let (chain, ends) = self.chain();
         let mut reached = None;
@@ -237,7 +237,7 @@ impl Counted<'_> {
     /// Updates the kinds with the scenarios that were adopted in a part.
     fn follow(self, kinds: &mut Vec<SignalKind>, others: &[NotedEntry]) -> Vec<SignalKind> {
         for (_, _, noted) in others.iter().filter(|_| self.adopted) {
-            if let Noted::ScenariosAdopted { text } = noted
+            if let Note::ScenariosAdopted { text } = noted
                 && let Ok(set) = ScenarioSet::read_adopted(text)
             {
                 kinds.extend(set.iter().map(|scenario| scenario.on));
@@ -279,7 +279,7 @@ impl<'a> Keeper<'a> {
     }
 
     /// Must be called for every entry, also without signals.
-    pub fn take(&mut self, fold: &Fold, folded: &Folded, notes: &[Noted]) {
+    pub fn take(&mut self, fold: &Fold, folded: &Folded, notes: &[Note]) {
         if folded.index < self.from || self.failed.is_some() {
             return;
         }

@@ -17,7 +17,7 @@ use nodes::storage::gaps::{Gap, GapBook};
 use nodes::storage::log::{DurableLog, LogOptions};
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::view::LogEntry;
-use projector::{Applied, Outcome, Projector};
+use projector::{AppliedEntry, Outcome, Projector};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -196,7 +196,7 @@ impl Author {
     }
 
     /// Commits a batch a second after the last one.
-    pub(crate) fn commit(&mut self, events: &[Event], rows: &[HeartbeatRow]) -> Applied {
+    pub(crate) fn commit(&mut self, events: &[Event], rows: &[HeartbeatRow]) -> AppliedEntry {
         let mut batch = self.batch();
         events.iter().for_each(|event| batch.push(event).unwrap());
         rows.iter().for_each(|row| batch.heartbeats.push(*row));

@@ -7,10 +7,10 @@ use crate::judgement::epoch_after;
 use crate::outcome::Outcome;
 use crate::signal::{Signal, SignalKind, minutes_between};
 use crate::state::index::Index;
-use crate::state::license::{Fate, License, license_id};
+use crate::state::license::{CodeStatus, License, license_id};
 use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use crate::view::LicenseState;
 use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex, Slot};
@@ -129,9 +129,9 @@ impl Step<'_> {
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
         let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));
-        let happening = match redeemed {
-            Some(license) => Happening::Activated { epoch: event.epoch, license },
-            None => Happening::Rekeyed { epoch: event.epoch },
+        let history_event = match redeemed {
+            Some(license) => HistoryEvent::Activated { epoch: event.epoch, license },
+            None => HistoryEvent::Rekeyed { epoch: event.epoch },
         };
         let lease = self.lease(slot).map_or(0, |lease| lease.lease);
         let (firmware, boot_count) = (Some(event.firmware), Some(event.boot_count));
@@ -139,7 +139,7 @@ impl Step<'_> {
         let record = self.state.records.get(slot);
         self.signal(Signal {
             source: Some(event.source.clone()),
-            minutes: record.map(|record| minutes_between(record.birth.burned_at, self.now)),
+            minutes: record.map(|record| minutes_between(record.factory.burned_at, self.now)),
             first: !self.beside && record.is_some_and(|record| record.session.all().next().is_none()),
             firmware,
             boot_count,
@@ -176,13 +176,13 @@ impl Step<'_> {
             lease,
             abilities: seen.map_or(0, |seen| seen.abilities),
         };
-        self.keep_grant(slot, link, happening, Outcome::Activated)
+        self.keep_grant(slot, link, history_event, Outcome::Activated)
     }
 
     /// Turns an unused code into the device's license; none if nothing had to be redeemed.
     fn redeem(&mut self, slot: Slot, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
         let at = self.state.code_at(digest)?;
-        let code = self.state.codes.get(at).filter(|code| code.fate == Fate::Unused)?;
+        let code = self.state.codes.get(at).filter(|code| code.status == CodeStatus::Unused)?;
         let batch = self.state.code_batches.get_mut(code.batch)?;
         batch.used += 1;
         let (batch_id, reseller) = (batch.batch, batch.reseller.clone());
@@ -202,14 +202,14 @@ impl Step<'_> {
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         self.state.timers.set(expires, Timer::LicenseExpires, slot);
-        self.state.codes.get_mut(at)?.fate = Fate::Used(license);
+        self.state.codes.get_mut(at)?.status = CodeStatus::Used(license);
         self.state.records.get_mut(slot)?.license = Some(license);
         let row = self.state.rows.get_mut(slot)?;
         row.set(marks::LICENSED, true);
         if row.legitimacy == Legitimacy::Provisioned {
             self.set_legitimacy(slot, Legitimacy::Legitimate);
         }
-        let (license, device) = (license_id(digest), self.state.records.get(slot)?.birth.device);
+        let (license, device) = (license_id(digest), self.state.records.get(slot)?.factory.device);
         self.changed(Change::LicenseActivated { license, device, batch: batch_id, reseller });
         Some(license)
     }

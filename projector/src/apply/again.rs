@@ -8,7 +8,7 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{DeviceActivated, Event};
 
 impl Step<'_> {
-    pub(crate) fn event_again(&self, event: Event) -> Outcome {
+    pub(crate) fn repeated_event(&self, event: Event) -> Outcome {
         match event {
             Event::DeviceActivated(event) => match self.state.slot_of(&event.device) {
                 Some(slot) => {
@@ -22,8 +22,8 @@ impl Step<'_> {
                 let kept = slot.and_then(|slot| self.resumed_before(slot, &event));
                 kept.map_or(Outcome::Refused(RejectionReason::EpochStale), Outcome::Resumed)
             }
-            Event::HeartbeatObserved(event) => self.observed_again(&event),
-            Event::SpoolDrained(event) => self.observed_again(&event.heartbeat),
+            Event::HeartbeatObserved(event) => self.repeated_heartbeat(&event),
+            Event::SpoolDrained(event) => self.repeated_heartbeat(&event.heartbeat),
             // Nobody waits for more than that these were applied.
             _ => Outcome::Duplicate,
         }

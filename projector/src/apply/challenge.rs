@@ -4,9 +4,9 @@ use super::step::Step;
 use crate::outcome::{Decline, DirectiveView, Outcome};
 use crate::state::State;
 use crate::state::device::Record;
-use crate::state::holder::{Challenge, HEARD_ENOUGH, Judged, Proof};
+use crate::state::holder::{Challenge, ChallengeResult, HEARD_ENOUGH, Proof};
 use crate::state::session::Session;
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use events::ids::Slot;
 use events::time::Timestamp;
@@ -29,7 +29,7 @@ impl State {
     /// The factors of the challenge that is ordered because of a finding.
     pub(super) fn factors_asked(&self, slot: Slot, cause: &Cause) -> Factors {
         let Cause::Flag(flag) = cause else { return Factors::NONE };
-        let Some(device) = self.records.get(slot).map(|record| record.birth.device) else {
+        let Some(device) = self.records.get(slot).map(|record| record.factory.device) else {
             return Factors::NONE;
         };
         let rung = self.wanting(&device, OperationKind::Challenge, *flag).and_then(|key| self.rung_of(&key));
@@ -96,7 +96,7 @@ impl Step<'_> {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let factors = if record.incidents.contest.coded != 0 { Factors::CODE } else { factors };
         let within_ms = until.millis_since(now);
-        let judged = Judged::NotYet;
+        let judged = ChallengeResult::NotYet;
         record.incidents.contest.challenge =
             Some(Challenge { order, factors, asked_at: now, since, within_ms, judged });
         self.require_proof(slot, factors);
@@ -148,7 +148,7 @@ impl Step<'_> {
             return;
         }
         let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        let Some(asked) = challenge.filter(|asked| asked.judged == Judged::NotYet) else { return };
+        let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) else { return };
         let ask_again = |step: &mut Self| {
             let Some(record) = step.state.records.get_mut(slot) else { return };
             let proof = &mut record.incidents.contest.proof;
@@ -176,14 +176,14 @@ impl Step<'_> {
         proof.proven = proof.proven.and(shown);
         let factors = shown.without(shown.without(proof.asked));
         if !factors.is_empty() {
-            self.tell(slot, Happening::Proved { epoch: event.epoch, factors });
+            self.add_history(slot, HistoryEvent::Proved { epoch: event.epoch, factors });
         }
     }
 
     /// Closes the order; missing proofs are still asked for.
     pub(super) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
         let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        if let Some(asked) = challenge.filter(|asked| asked.judged == Judged::NotYet) {
+        if let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) {
             self.settle_operation(slot, asked.order, settlement);
         }
     }

@@ -4,7 +4,7 @@ use super::step::Step;
 use crate::effects::Effect;
 use crate::outcome::{Decline, Outcome};
 use crate::settings::QUIET_AFTER_RESTORE_MILLIS;
-use crate::signal::Noted;
+use crate::signal::Note;
 use crate::view::CheckpointView;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, LevelRaised};
@@ -21,7 +21,7 @@ impl Step<'_> {
                 self.state.quiet_until = self.now.plus_millis(QUIET_AFTER_RESTORE_MILLIS);
                 self.state.buckets.empty_all();
                 self.state.detection.empty_all();
-                self.note(|| Noted::Restored);
+                self.note(|| Note::Restored);
             }
             Some(known) if known == event.cluster && self.state.generation == event.generation => {
                 return Outcome::Duplicate;
@@ -39,7 +39,7 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         self.state.raised_level = event.level;
-        self.note(|| Noted::LevelRaised(event.level));
+        self.note(|| Note::LevelRaised(event.level));
         self.review_rollouts();
         Outcome::Accepted
     }

@@ -2,7 +2,7 @@
 
 use super::step::Step;
 use crate::outcome::{Decline, Outcome};
-use crate::state::license::{Code, Fate};
+use crate::state::license::{Code, CodeStatus};
 use crate::view::CodeBatchView;
 use events::limits::CODES_PER_EVENT_MAX;
 use events::vocabulary::license::Plan;
@@ -31,7 +31,7 @@ impl Step<'_> {
         let mut added = 0;
         for digest in event.codes {
             if self.state.code_at(&digest).is_none() {
-                let code = self.state.codes.push(Code { digest, batch: at, fate: Fate::Unused });
+                let code = self.state.codes.push(Code { digest, batch: at, status: CodeStatus::Unused });
                 self.state.index.add_code(&self.state.codes, code);
                 added += 1;
             }
@@ -64,11 +64,11 @@ impl Step<'_> {
         let Some(code) = at.and_then(|at| self.state.codes.get_mut(at)) else {
             return Outcome::Declined(Decline::UnknownCode);
         };
-        match code.fate {
-            Fate::Void | Fate::Replaced(_) => Outcome::Duplicate,
-            Fate::Used(_) => Outcome::Declined(Decline::CodeUsed),
-            Fate::Unused => {
-                code.fate = Fate::Void;
+        match code.status {
+            CodeStatus::Void | CodeStatus::Replaced(_) => Outcome::Duplicate,
+            CodeStatus::Used(_) => Outcome::Declined(Decline::CodeUsed),
+            CodeStatus::Unused => {
+                code.status = CodeStatus::Void;
                 let batch = code.batch;
                 if let Some(batch) = self.state.code_batches.get_mut(batch) {
                     batch.void += 1;

@@ -16,7 +16,7 @@ use super::together::Claimant;
 use crate::decide::POLICY;
 use crate::signal::{Detail, Signal, SignalKind};
 use crate::state::State;
-use crate::state::holder::{Challenge, Holder, Judged, Proof};
+use crate::state::holder::{Challenge, ChallengeResult, Holder, Proof};
 use crate::state::row::Row;
 use crate::state::session::Session;
 use crate::view::FlagSubject;
@@ -74,16 +74,16 @@ impl State {
         let Some(record) = self.records.get(slot) else { return false };
         let contest = &record.incidents.contest;
         match contest.challenge.map(|challenge| challenge.judged) {
-            Some(Judged::ForOne) => true,
-            Some(Judged::ForPeople) => contest.proof.is_complete(),
-            Some(Judged::NotYet | Judged::Undecided) | None => false,
+            Some(ChallengeResult::ForOne) => true,
+            Some(ChallengeResult::ForPeople) => contest.proof.is_complete(),
+            Some(ChallengeResult::NotYet | ChallengeResult::Undecided) | None => false,
         }
     }
 
     /// Whether the challenge could not decide, since the software of some terminals answers none.
     pub(crate) fn is_left_to_people(&self, slot: Slot) -> bool {
         let challenge = self.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        challenge.is_some_and(|challenge| challenge.judged == Judged::ForPeople)
+        challenge.is_some_and(|challenge| challenge.judged == ChallengeResult::ForPeople)
     }
 
     /// Whether an order hits only the other terminals with this identity, since the one in the row proved that it is the
@@ -112,7 +112,7 @@ impl State {
     }
 
     pub(crate) fn open_clone(&self, slot: Slot) -> Option<u32> {
-        let subject = FlagSubject::Device(self.records.get(slot)?.birth.device);
+        let subject = FlagSubject::Device(self.records.get(slot)?.factory.device);
         self.index.open_flags.get(&(FlagKind::Clone, subject)).copied()
     }
 }
@@ -131,10 +131,10 @@ impl Step<'_> {
             missing.is_empty() && proof.is_some_and(|proof| proof.asked != Factors::CODE)
         };
         match (judged, place) {
-            (Some(Judged::NotYet), _) => self.weigh_claims(slot),
+            (Some(ChallengeResult::NotYet), _) => self.weigh_claims(slot),
             // The first terminal was accepted too early, so the decision is made again.
-            (Some(Judged::ForOne), HolderPlace::Beside(at)) if late(at) => {
-                self.judge(slot, Judged::Undecided);
+            (Some(ChallengeResult::ForOne), HolderPlace::Beside(at)) if late(at) => {
+                self.judge(slot, ChallengeResult::Undecided);
                 self.close_clone(slot, "another terminal proved the same");
             }
             _ => {}
@@ -144,7 +144,7 @@ impl Step<'_> {
     /// Checks the claims again after time passed or a terminal proved something.
     pub(crate) fn weigh_claims(&mut self, slot: Slot) {
         let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        let Some(asked) = challenge.filter(|asked| asked.judged == Judged::NotYet) else { return };
+        let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) else { return };
         let claims = self.state.claims(slot, &asked);
         let count = |claim: Claim| claims.iter().filter(|(_, other)| *other == claim).count();
         let first = claims.iter().find(|(_, claim)| *claim == Claim::Proven).map(|(place, _)| *place);
@@ -167,7 +167,7 @@ impl Step<'_> {
         }
     }
 
-    fn judge(&mut self, slot: Slot, judged: Judged) {
+    fn judge(&mut self, slot: Slot, judged: ChallengeResult) {
         if let Some(record) = self.state.records.get_mut(slot)
             && let Some(challenge) = &mut record.incidents.contest.challenge
         {
@@ -182,9 +182,9 @@ impl Step<'_> {
         }
         self.signal_challenge(slot, SignalKind::ChallengePassed, factors);
         self.end_challenge(slot, Settlement::Obeyed);
-        self.judge(slot, if has_rival { Judged::ForOne } else { Judged::Undecided });
+        self.judge(slot, if has_rival { ChallengeResult::ForOne } else { ChallengeResult::Undecided });
         self.clear_name(slot);
-        let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) else { return };
+        let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) else { return };
         self.challenge_settled(&FlagSubject::Device(device), !has_rival);
         if has_rival {
             self.relieve_owner(slot);
@@ -217,7 +217,7 @@ impl Step<'_> {
     fn relieve_owner(&mut self, slot: Slot) {
         self.mark_throttled(slot, false);
         self.release_license(slot);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
             self.pass_over_license(&FlagSubject::Device(device));
         }
     }
@@ -233,7 +233,7 @@ impl Step<'_> {
         let (order, since) = (u32::MAX, self.index);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         record.incidents.contest.coded = record.session.pending.last().map_or(0, |link| link.branch);
-        let (factors, judged) = (Factors::CODE, Judged::NotYet);
+        let (factors, judged) = (Factors::CODE, ChallengeResult::NotYet);
         let challenge = Challenge { order, factors, asked_at, since, within_ms: 0, judged };
         let challenge = *record.incidents.contest.challenge.get_or_insert(challenge);
         let asked_at = challenge.asked_at.min(asked_at);
@@ -259,7 +259,7 @@ impl Step<'_> {
 
     /// Applies the restriction to the other terminals only.
     pub(super) fn spare(&mut self, slot: Slot) {
-        self.judge(slot, Judged::ForOne);
+        self.judge(slot, ChallengeResult::ForOne);
         self.clear_name(slot);
         self.relieve_owner(slot);
     }
@@ -269,11 +269,11 @@ impl Step<'_> {
     pub(crate) fn spare_likely_owner(&mut self, slot: Slot) {
         let owner = self.state.likely_owner(slot).filter(|_| self.state.claimants(slot).len() > 1);
         self.end_challenge(slot, Settlement::Expired);
-        let Some(owner) = owner else { return self.judge(slot, Judged::Undecided) };
+        let Some(owner) = owner else { return self.judge(slot, ChallengeResult::Undecided) };
         if let HolderPlace::Beside(at) = owner {
             self.give_place_to(slot, at);
         }
-        let (factors, judged) = (Factors::CODE, Judged::ForOne);
+        let (factors, judged) = (Factors::CODE, ChallengeResult::ForOne);
         let challenge = Challenge {
             order: u32::MAX,
             factors,
@@ -291,7 +291,7 @@ impl Step<'_> {
 
     /// A person reinstated all of them.
     pub(super) fn forgive_others(&mut self, slot: Slot) {
-        self.judge(slot, Judged::Undecided);
+        self.judge(slot, ChallengeResult::Undecided);
         let is_there = self.state.records.get(slot).is_some_and(|record| record.incidents.contest.coded != 0);
         if let Some(record) = self.state.records.get_mut(slot).filter(|_| is_there) {
             record.incidents.contest.coded = 0;
@@ -301,7 +301,7 @@ impl Step<'_> {
     /// An order that restricted them ended. Those that lost against the owner are forgotten, if the finding is closed with
     /// it.
     pub(super) fn lift_others(&mut self, slot: Slot) {
-        let device = self.state.records.get(slot).map(|record| record.birth.device);
+        let device = self.state.records.get(slot).map(|record| record.factory.device);
         let closes = |device| !self.state.bound_for(&FlagSubject::Device(device)).is_empty();
         if self.state.is_settled(slot) && device.is_some_and(closes) {
             return;
@@ -330,8 +330,8 @@ impl Step<'_> {
             self.signal_challenge(slot, SignalKind::ChallengeFailed, asked.factors);
         }
         self.end_challenge(slot, if nobody { Settlement::Refused } else { Settlement::Obeyed });
-        self.judge(slot, Judged::Undecided);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+        self.judge(slot, ChallengeResult::Undecided);
+        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
             self.challenge_settled(&FlagSubject::Device(device), false);
         }
     }
@@ -342,8 +342,8 @@ impl Step<'_> {
             self.give_place_to(slot, at);
         }
         self.end_challenge(slot, Settlement::Refused);
-        self.judge(slot, Judged::ForPeople);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+        self.judge(slot, ChallengeResult::ForPeople);
+        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
             self.leave_challenge_to_people(&FlagSubject::Device(device));
         }
     }
@@ -362,7 +362,7 @@ impl Step<'_> {
     }
 
     fn signal_challenge(&mut self, slot: Slot, kind: SignalKind, factors: Factors) {
-        let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) else { return };
+        let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) else { return };
         for factor in factors.iter() {
             self.signal(Signal::of_device(kind, device).with(Detail::Factor(factor)));
         }

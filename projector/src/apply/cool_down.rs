@@ -10,7 +10,7 @@ impl Step<'_> {
     pub(super) fn leave_owner_alone(&mut self, license: &LicenseId) {
         let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
         let record = license.and_then(|license| self.state.records.get(license.slot));
-        if let Some(device) = record.map(|record| record.birth.device) {
+        if let Some(device) = record.map(|record| record.factory.device) {
             self.leave_alone(&FlagSubject::Device(device));
         }
     }

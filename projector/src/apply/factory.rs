@@ -2,11 +2,11 @@
 
 use super::step::Step;
 use crate::outcome::{Decline, Outcome};
-use crate::state::device::{Birth, Record};
+use crate::state::device::{FactoryData, Record};
 use crate::state::factory::{Lot, Station};
 use crate::state::index::Index;
 use crate::state::row::Row;
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use events::ids::{DeviceId, Slot};
 use events::limits::COMPONENTS_MAX;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
@@ -28,7 +28,7 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         }
         match self.state.lots.get(&event.lot) {
-            Some(lot) if lot.says(&event) => Outcome::Duplicate,
+            Some(lot) if lot.matches(&event) => Outcome::Duplicate,
             Some(_) => Outcome::Declined(Decline::LotConflict),
             None => {
                 self.state.lots.insert(event.lot, Lot::new(event));
@@ -51,7 +51,7 @@ impl Step<'_> {
         for RewrappedDevice { device, pre_shared_key } in event.devices {
             let Some(slot) = self.state.slot_of(&device) else { continue };
             if let Some(record) = self.state.records.get_mut(slot) {
-                record.birth.pre_shared_key = pre_shared_key.into();
+                record.factory.pre_shared_key = pre_shared_key.into();
             }
         }
         for RewrappedLot { lot, tamper_key } in event.lots {
@@ -103,7 +103,7 @@ impl Step<'_> {
     pub(crate) fn device_provisioned(&mut self, event: DeviceProvisioned) -> Outcome {
         let known = self.state.slot_of(&event.device);
         if let Some(record) = known.and_then(|slot| self.state.records.get(slot)) {
-            return match record.birth.says(&event) {
+            return match record.factory.matches(&event) {
                 true => Outcome::Duplicate,
                 false => Outcome::Declined(Decline::DeviceConflict),
             };
@@ -156,14 +156,15 @@ impl Step<'_> {
         if let Some(lot) = self.state.lots.get_mut(&event.lot) {
             lot.devices += 1;
         }
-        let birth = Birth::new(event, self.index);
-        let burned = Happening::Burned { at: birth.burned_at, station: birth.station, unit: birth.unit };
+        let factory = FactoryData::new(event, self.index);
+        let burned =
+            HistoryEvent::Burned { at: factory.burned_at, station: factory.station, unit: factory.unit };
         let slot = self.state.rows.push(Row::new(self.state.generation));
-        self.state.records.push(Record::new(birth));
+        self.state.records.push(Record::new(factory));
         self.state.index.add_device(&self.state.records, slot);
         Index::recount(&mut self.state.index.legitimacy, None, Legitimacy::Provisioned);
-        self.tell(slot, burned);
-        self.tell(slot, Happening::Imported);
+        self.add_history(slot, burned);
+        self.add_history(slot, HistoryEvent::Imported);
         slot
     }
 }

@@ -6,9 +6,9 @@ use crate::effects::Notice;
 use crate::outcome::{Decline, Outcome};
 use crate::signal::{Detail, Signal, SignalKind};
 use crate::state::State;
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::text::clip;
-use crate::view::{Cleared, FlagSubject, FlagView, Found};
+use crate::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
 use events::ids::{FlagId, LogIndex, Slot};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
@@ -46,7 +46,7 @@ impl Step<'_> {
         subject: FlagSubject,
         evidence: &[LogIndex],
         count: u64,
-        found: Option<Found>,
+        found: Option<ScenarioFinding>,
     ) -> bool {
         if found.is_none() {
             self.note_proof(kind, &subject, evidence, count);
@@ -87,7 +87,7 @@ impl Step<'_> {
         };
         add_evidence(&mut flag, evidence);
         if let Some(slot) = self.state.slot_of_subject(&flag.subject) {
-            self.tell(slot, Happening::Flagged { kind, flag: flag.id });
+            self.add_history(slot, HistoryEvent::Flagged { kind, flag: flag.id });
         }
         self.state.charts.count_flag(kind);
         let at = self.state.flags.push(flag.clone());
@@ -151,7 +151,7 @@ impl Step<'_> {
         let Some(flag) = self.state.flags.get_mut(at).filter(|flag| flag.confirmed.is_none()) else {
             return false;
         };
-        flag.confirmed = Some(Box::new(Cleared { index, stamp, by: clip(by), reason: clip(reason) }));
+        flag.confirmed = Some(Box::new(FlagDecision { index, stamp, by: clip(by), reason: clip(reason) }));
         true
     }
 
@@ -159,12 +159,12 @@ impl Step<'_> {
     pub(crate) fn clear_flag(&mut self, at: u32, by: &str, reason: &str) {
         let Some(flag) = self.state.flags.get_mut(at) else { return };
         flag.cleared =
-            Some(Cleared { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
+            Some(FlagDecision { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
         let (id, kind, subject) = (flag.id, flag.kind, flag.subject.clone());
         self.state.buckets.empty(kind, &subject);
         self.empty_scenarios(kind, &subject);
         if let Some(slot) = self.state.slot_of_subject(&subject) {
-            self.tell(slot, Happening::FlagCleared { kind, flag: id });
+            self.add_history(slot, HistoryEvent::FlagCleared { kind, flag: id });
             if kind == FlagKind::Clone {
                 self.end_contest(slot);
                 self.forget_forks(slot);

@@ -6,8 +6,8 @@ use crate::judgement::Judgement;
 use crate::outcome::{DirectiveView, HeartbeatStatus, Outcome};
 use crate::signal::{Detail, Signal, SignalKind};
 use crate::state::device::UNHEEDED_MAX;
-use crate::state::row::{Heard, marks};
-use crate::state::window::Place;
+use crate::state::row::{HeardHeader, marks};
+use crate::state::window::SequenceStatus;
 use events::ids::{LogIndex, Sequence, Slot};
 use events::vocabulary::HeartbeatObserved;
 use events::vocabulary::operation::Settlement;
@@ -38,7 +38,7 @@ impl Step<'_> {
     }
 
     /// The answer to a heartbeat of a repeated batch.
-    pub(crate) fn observed_again(&self, event: &HeartbeatObserved) -> Outcome {
+    pub(crate) fn repeated_heartbeat(&self, event: &HeartbeatObserved) -> Outcome {
         let Some(slot) = self.state.slot_of(&event.device) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
@@ -69,7 +69,7 @@ impl Step<'_> {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
         let highest = row.window.highest();
-        if row.window.accept(event.sequence, event.digest, event.acked) != Place::New {
+        if row.window.accept(event.sequence, event.digest, event.acked) != SequenceStatus::New {
             return Outcome::Observed(self.answer(slot, HeartbeatStatus::EpochStale));
         }
         let source_before = std::mem::replace(&mut row.source, source);
@@ -83,7 +83,7 @@ impl Step<'_> {
         self.end_silence(slot, heard_before);
         self.note_source(slot, source_before, source, heard_before);
         rollback::runs(self, slot, firmware_before, event.body.firmware);
-        self.tell_condition(slot, condition_before, event.body.condition);
+        self.record_condition(slot, condition_before, event.body.condition);
         self.settle_obeyed(slot, event.body.obeyed);
         self.count_unheeded(slot, event.seen);
         self.count_asked(slot);
@@ -104,7 +104,7 @@ impl Step<'_> {
         }
         let row = self.state.rows.get(slot);
         if row.is_some_and(|row| {
-            row.epoch == event.epoch && row.window.place(event.sequence, event.digest) == Place::New
+            row.epoch == event.epoch && row.window.place(event.sequence, event.digest) == SequenceStatus::New
         }) {
             self.commit(slot, event);
         }
@@ -118,7 +118,7 @@ impl Step<'_> {
             return false;
         };
         let number = event.body.number;
-        number == 0 || record.numbers.say(row.boot_count, event.sequence, number, highest)
+        number == 0 || record.numbers.take_direct(row.boot_count, event.sequence, number, highest)
     }
 
     fn count_heartbeat(&mut self, slot: Slot, source: u32) {
@@ -154,7 +154,7 @@ impl Step<'_> {
         let (DirectiveView { id, kind, .. }, unheeded) = (directed.view, directed.unheeded);
         if unheeded == UNHEEDED_MAX {
             let told = Detail::Operation(kind);
-            if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+            if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
                 self.signal(Signal::of_device(SignalKind::Disobeyed, device).with(told));
             }
             self.settle(slot, id, Settlement::Refused);
@@ -162,8 +162,8 @@ impl Step<'_> {
     }
 }
 
-fn heard(event: &HeartbeatObserved) -> Heard {
-    Heard {
+fn heard(event: &HeartbeatObserved) -> HeardHeader {
+    HeardHeader {
         epoch: event.epoch,
         sequence: event.sequence,
         digest: event.digest,

@@ -12,9 +12,9 @@
 use super::contest::is_bound;
 use super::step::Step;
 use crate::state::State;
-use crate::state::holder::{HOLDERS_KEPT, Holder, Judged, Proof};
+use crate::state::holder::{ChallengeResult, HOLDERS_KEPT, Holder, Proof};
 use crate::state::row::{Row, marks};
-use crate::state::session::{Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session, Superseded};
+use crate::state::session::{Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session, SupersededEpoch};
 use crate::state::window::Window;
 use crate::view::FlagSubject;
 use events::ids::{BootId, Epoch, Slot};
@@ -35,7 +35,7 @@ impl State {
     /// Whether several terminals are known to use this identity, and its owner is not decided yet.
     #[must_use]
     pub(crate) fn is_contested(&self, slot: Slot) -> bool {
-        let subject = || self.records.get(slot).map(|record| FlagSubject::Device(record.birth.device));
+        let subject = || self.records.get(slot).map(|record| FlagSubject::Device(record.factory.device));
         self.has_policies()
             && subject().is_some_and(|subject| self.open_flag(FlagKind::Clone, &subject).is_some())
     }
@@ -86,7 +86,7 @@ impl Step<'_> {
     pub(super) fn part(&mut self, slot: Slot, from: Epoch) -> Option<usize> {
         let record = self.state.records.get_mut(slot)?;
         let at = record.session.superseded.iter().position(|old| old.link.epoch == from)?;
-        let Superseded { link, window, generation, .. } = record.session.superseded.remove(at);
+        let SupersededEpoch { link, window, generation, .. } = record.session.superseded.remove(at);
         record.session.evicted.retain(|evicted| evicted.parent != from);
         let is_his = |link: &Link| link.parent == from;
         let asked: Vec<Link> = record.session.pending.iter().filter(|link| is_his(link)).cloned().collect();
@@ -130,7 +130,7 @@ impl Step<'_> {
         let (bound, throttled) = (record.incidents.bound_by, record.incidents.throttle.is_some());
         let contest = &mut *record.incidents.contest;
         let lost = contest.holders.iter().find(|holder| is_bound(holder));
-        let settled = contest.challenge.filter(|challenge| challenge.judged == Judged::ForOne);
+        let settled = contest.challenge.filter(|challenge| challenge.judged == ChallengeResult::ForOne);
         let (legitimacy, bound_by) = match (settled, lost) {
             (Some(_), Some(lost)) => (lost.row.legitimacy, lost.bound_by),
             (Some(_), None) => (Legitimacy::Suspect, None),
@@ -193,7 +193,7 @@ impl Step<'_> {
         let (now, generation) = (self.index, self.state.generation);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let contest = &mut *record.incidents.contest;
-        let settled = contest.challenge.take().is_some_and(|asked| asked.judged == Judged::ForOne);
+        let settled = contest.challenge.take().is_some_and(|asked| asked.judged == ChallengeResult::ForOne);
         contest.proof = Proof::NONE;
         let others = std::mem::take(&mut contest.holders);
         for holder in others.iter().filter(|holder| !(settled && is_bound(holder))) {
@@ -201,7 +201,7 @@ impl Step<'_> {
                 && has_room(&mut record.session)
             {
                 let window = holder.row.window;
-                record.session.superseded.push(Superseded {
+                record.session.superseded.push(SupersededEpoch {
                     link,
                     window,
                     at: now,
@@ -215,7 +215,7 @@ impl Step<'_> {
             holder.session.pending.iter().rev().take(places).for_each(|link| pending.push(link.clone()));
         }
         let (is_free, subject) =
-            (record.incidents.bound_by.is_none(), FlagSubject::Device(record.birth.device));
+            (record.incidents.bound_by.is_none(), FlagSubject::Device(record.factory.device));
         if is_free {
             // If anybody was restricted, it was another terminal, which is forgotten or shares the session now.
             self.state.bound_for(&subject).into_iter().for_each(|flag| self.end_case(flag));

@@ -7,9 +7,9 @@ use crate::judgement::may_redeem;
 use crate::outcome::{Decline, Outcome};
 use crate::signal::{Signal, SignalKind};
 use crate::state::device::Record;
-use crate::state::license::{Code, Fate};
+use crate::state::license::{Code, CodeStatus};
 use crate::state::row::marks;
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use crate::text::clip;
 use crate::view::{LicenseMove, LicenseMoveView, LicenseState};
@@ -21,7 +21,7 @@ use events::vocabulary::{
 };
 
 /// Applied, or else the outcome: refused or a duplicate.
-type Moved = Result<(), Outcome>;
+type MoveResult = Result<(), Outcome>;
 
 impl Step<'_> {
     /// The former device keeps its identity and history, but has no license any more.
@@ -59,7 +59,7 @@ impl Step<'_> {
         self.close_move(moved, event.license, what, &event.by, &event.reason)
     }
 
-    fn transfer(&mut self, event: &LicenseTransferred) -> Moved {
+    fn transfer(&mut self, event: &LicenseTransferred) -> MoveResult {
         let at = self.license_at(&event.license)?;
         let from = self.slot_of_device(&event.from)?;
         let to = self.slot_of_device(&event.to)?;
@@ -86,7 +86,7 @@ impl Step<'_> {
     }
 
     /// A revoked or retired device, or one with another license, gets none.
-    fn may_take(&self, slot: Slot) -> Moved {
+    fn may_take(&self, slot: Slot) -> MoveResult {
         let legitimacy = self.state.rows.get(slot).map(|row| row.legitimacy);
         if !legitimacy.is_some_and(may_redeem) {
             return Err(Outcome::Declined(Decline::NotApplicable));
@@ -104,7 +104,7 @@ impl Step<'_> {
             record.license = None;
             row.set(marks::LICENSED, false);
         }
-        self.tell(slot, Happening::LicenseGone { license, to });
+        self.add_history(slot, HistoryEvent::LicenseGone { license, to });
         if self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Legitimate) {
             self.set_legitimacy(slot, Legitimacy::Provisioned);
         }
@@ -121,7 +121,7 @@ impl Step<'_> {
             // The next verdict brings the first lease.
             row.lease_due = Timestamp::ZERO;
         }
-        self.tell(slot, Happening::LicenseCame { license: id, from });
+        self.add_history(slot, HistoryEvent::LicenseCame { license: id, from });
         self.admit(slot);
     }
 
@@ -132,7 +132,7 @@ impl Step<'_> {
         }
     }
 
-    fn renew(&mut self, event: &LicenseRenewed) -> Moved {
+    fn renew(&mut self, event: &LicenseRenewed) -> MoveResult {
         let at = self.license_at(&event.license)?;
         let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
         if license.expires == event.expires && !license.has_ended() {
@@ -159,7 +159,10 @@ impl Step<'_> {
             row.lease_due = Timestamp::ZERO;
         }
         self.state.timers.set(event.expires, Timer::LicenseExpires, slot);
-        self.tell(slot, Happening::LicenseRenewed { license: event.license, expires: event.expires });
+        self.add_history(
+            slot,
+            HistoryEvent::LicenseRenewed { license: event.license, expires: event.expires },
+        );
         if license.has_ended() {
             self.set_license_state(at, LicenseState::Active);
         }
@@ -168,7 +171,7 @@ impl Step<'_> {
     }
 
     /// Suspends a license, or ends its suspension, however it was suspended.
-    fn switch_license(&mut self, id: &LicenseId, to: LicenseState) -> Moved {
+    fn switch_license(&mut self, id: &LicenseId, to: LicenseState) -> MoveResult {
         let at = self.license_at(id)?;
         let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
         if license.has_ended() {
@@ -212,18 +215,19 @@ impl Step<'_> {
         let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
         let record = license.and_then(|license| self.state.records.get(license.slot));
         // A back-test gets the signal of the log.
-        if let Some(device) = record.map(|record| record.birth.device).filter(|_| self.state.trial.is_none())
+        if let Some(device) =
+            record.map(|record| record.factory.device).filter(|_| self.state.trial.is_none())
         {
             self.signal(Signal::of_device(SignalKind::LicenseSuspended, device));
         }
     }
 
     /// The new code counts as used by this license at once, so that nobody else can redeem it.
-    fn reissue(&mut self, id: &LicenseId, digest: CodeDigest) -> Moved {
+    fn reissue(&mut self, id: &LicenseId, digest: CodeDigest) -> MoveResult {
         let at = self.license_at(id)?;
         let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
         if let Some(known) = self.state.code(&digest) {
-            let same = known.fate == Fate::Used(at);
+            let same = known.status == CodeStatus::Used(at);
             return Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::CodeConflict) });
         }
         if license.has_ended() {
@@ -233,22 +237,22 @@ impl Step<'_> {
         let Some(code) = self.state.codes.get_mut(before) else {
             return Err(Outcome::Declined(Decline::UnknownCode));
         };
-        code.fate = Fate::Replaced(at);
+        code.status = CodeStatus::Replaced(at);
         let batch = code.batch;
-        let new = self.state.codes.push(Code { digest, batch, fate: Fate::Used(at) });
+        let new = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(at) });
         self.state.index.add_code(&self.state.codes, new);
         if let Some(batch) = self.state.code_batches.get_mut(batch) {
             batch.issued += 1;
             batch.used += 1;
         }
-        self.tell(license.slot, Happening::LicenseReissued { license: *id });
+        self.add_history(license.slot, HistoryEvent::LicenseReissued { license: *id });
         Ok(())
     }
 
     /// Records what was done, by whom and why.
     fn close_move(
         &mut self,
-        moved: Moved,
+        moved: MoveResult,
         license: LicenseId,
         what: LicenseMove,
         by: &str,

@@ -36,14 +36,14 @@ mod time;
 pub(crate) mod together;
 mod update;
 
-use crate::effects::{Applied, WantOperation};
+use crate::effects::{AppliedEntry, WantOperation};
 use crate::outcome::{Decline, HeartbeatOutcomes, Outcome, Outcomes};
 use crate::projector::ApplyError;
 use crate::state::State;
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
 use events::vocabulary::{Event, EventError, OperationOrdered, PoliciesAdopted};
-use request::Keyed;
+use request::RequestStatus;
 use step::Step;
 
 /// Whether `index` is the one that follows.
@@ -57,7 +57,7 @@ pub(crate) fn check_next(state: &State, index: LogIndex) -> Result<(), ApplyErro
 }
 
 /// Applies one entry. After an error the state is as it was.
-pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Result<Applied, ApplyError> {
+pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Result<AppliedEntry, ApplyError> {
     check_next(state, index)?;
     let unreadable = |source: BatchError| ApplyError::Entry { index, source };
     let (stamp, bytes) = split_stamp(payload).map_err(unreadable)?;
@@ -70,15 +70,15 @@ pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Resul
     }
 
     let mut step = Step::begin(state, index, stamp);
-    let duplicate = step.state.batches.came_before(batch.batch_id());
+    let duplicate = step.state.batches.is_repetition(batch.batch_id());
     let mut heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     if duplicate {
-        batch.heartbeats.rows().for_each(|row| heartbeats.push(step.routine_again(&row)));
+        batch.heartbeats.rows().for_each(|row| heartbeats.push(step.repeated_row(&row)));
     } else {
         step.routine_rows(&batch.heartbeats, &mut heartbeats);
     }
     let answer = |(ordinal, event)| match duplicate {
-        true => step.event_again(event),
+        true => step.repeated_event(event),
         false => step.event(u16::try_from(ordinal).unwrap_or(u16::MAX), event),
     };
     let events: Vec<Outcome> = events.into_iter().enumerate().map(answer).collect();
@@ -86,7 +86,7 @@ pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Resul
     step.judge_signals();
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };
     let noted = step.take_notes();
-    Ok(Applied { outcomes, effects: step.effects, changes: step.changes, noted })
+    Ok(AppliedEntry { outcomes, effects: step.effects, changes: step.changes, noted })
 }
 
 fn is_later_level(event: &Event) -> bool {
@@ -94,14 +94,14 @@ fn is_later_level(event: &Event) -> bool {
 }
 
 /// An order at the last entry that is in no log.
-pub(crate) fn order_unlogged(state: &mut State, want: WantOperation, ordinal: u16) -> Applied {
+pub(crate) fn order_unlogged(state: &mut State, want: WantOperation, ordinal: u16) -> AppliedEntry {
     let (index, stamp) = (state.applied, state.stamp);
     let mut step = Step::begin(state, index, stamp);
     let WantOperation { kind, device, cause, expires } = want;
     let events = vec![step.operation_ordered(ordinal, OperationOrdered { kind, device, cause, expires })];
     let heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     let outcomes = Outcomes { index, stamp: step.now, duplicate: false, events, heartbeats };
-    Applied { outcomes, effects: step.effects, changes: step.changes, noted: Vec::new() }
+    AppliedEntry { outcomes, effects: step.effects, changes: step.changes, noted: Vec::new() }
 }
 
 /// Policies that are in no log.
@@ -117,7 +117,7 @@ impl Step<'_> {
         if self.state.cluster.is_none() && !matches!(event, Event::ClusterCreated(_) | Event::Tick(_)) {
             return Outcome::Declined(Decline::NoCluster);
         }
-        if let Keyed::Settled(answer) = &self.keyed {
+        if let RequestStatus::Settled(answer) = &self.keyed {
             return answer.clone();
         }
         match event {

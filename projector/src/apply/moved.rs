@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// After this time, in milliseconds, it is checked whether the former region is still heard.
 const SETTLES_MILLIS: u64 = 5 * 60_000;
 /// Messages from the former region within this time after the move may only have been delayed, in milliseconds.
-const ON_ITS_WAY_MILLIS: u64 = 60_000;
+const DELAY_MILLIS_MAX: u64 = 60_000;
 /// Moves that may wait; when a whole region moves, single ones do not matter.
 const PENDING_MAX: usize = 4_096;
 
@@ -45,7 +45,7 @@ impl Step<'_> {
             return;
         }
         let (Some(from), Some(to)) = (self.region_of(before), self.region_of(after)) else { return };
-        let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) else { return };
+        let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) else { return };
         if from == to {
             return;
         }
@@ -67,10 +67,11 @@ impl Step<'_> {
             return;
         }
         let Some(moved) = self.state.moves_seen.pending.remove(&slot) else { return };
-        let since = moved.at.plus_millis(ON_ITS_WAY_MILLIS);
+        let since = moved.at.plus_millis(DELAY_MILLIS_MAX);
         let of_region = |source: &&Source| source.name.region() == Some(moved.from.as_str());
         let lives = self.state.sources.iter().filter(of_region).any(|source| source.last_heard > since);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device).filter(|_| lives)
+        if let Some(device) =
+            self.state.records.get(slot).map(|record| record.factory.device).filter(|_| lives)
         {
             self.signal_move(device, moved);
         }

@@ -5,12 +5,12 @@ use crate::changes::Change;
 use crate::decide;
 use crate::effects::{Effect, Notice};
 use crate::outcome::{Decline, DirectiveView, Outcome};
-use crate::state::device::{DIRECTIVES_KEPT, Directed};
+use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
 use crate::state::row::marks;
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use crate::text::clip;
-use crate::view::{FlagSubject, LicenseState, OperationView, Settled};
+use crate::view::{FlagSubject, LicenseState, OperationView, OrderEnd};
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
@@ -151,7 +151,7 @@ impl Step<'_> {
         };
         let at = self.state.operations.push(operation.clone());
         self.state.index.add_operation(at, &operation);
-        self.tell(slot, Happening::Ordered { kind: directive.kind, by_person });
+        self.add_history(slot, HistoryEvent::Ordered { kind: directive.kind, by_person });
         self.changed(Change::OperationOrdered { device: event.device, directive, by_person });
         at
     }
@@ -221,7 +221,7 @@ impl Step<'_> {
     pub(crate) fn unbind(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         record.incidents.bound_by = None;
-        let subject = FlagSubject::Device(record.birth.device);
+        let subject = FlagSubject::Device(record.factory.device);
         let standing = match self.state.open_flag(FlagKind::Clone, &subject) {
             Some(_) => Legitimacy::Suspect,
             None => self.normal_legitimacy(slot),
@@ -254,7 +254,7 @@ impl Step<'_> {
 
     fn close_case(&mut self, slot: Slot, cause: &Cause) {
         let Some(record) = self.state.records.get(slot) else { return };
-        let subject = FlagSubject::Device(record.birth.device);
+        let subject = FlagSubject::Device(record.factory.device);
         if let Cause::Operator { name, reason } = cause {
             self.forget_climbs(&subject, None);
             self.reverse_cases(&subject, name, reason);
@@ -300,14 +300,14 @@ impl Step<'_> {
             return Outcome::Ordered { directive: None };
         }
         let Some(record) = self.state.records.get(slot) else { return Outcome::Ordered { directive: None } };
-        let device = record.birth.device;
+        let device = record.factory.device;
         if let Some(oldest) = record.directives.first().filter(|_| record.directives.len() == DIRECTIVES_KEPT)
         {
             self.settle(slot, oldest.view.id, Settlement::Expired);
         }
         if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
             let named = if record.directives.is_empty() { self.index } else { 0 };
-            record.directives.push(Directed { view: directive, named, unheeded: 0 });
+            record.directives.push(OpenDirective { view: directive, named, unheeded: 0 });
             row.set(marks::DIRECTED, true);
         }
         self.state.timers.set(directive.expires, Timer::DirectiveExpires, slot);
@@ -341,7 +341,7 @@ impl Step<'_> {
     /// Closes an order and removes its directive; verdicts then name the lowest remaining one.
     pub(crate) fn settle(&mut self, slot: Slot, id: DirectiveId, settlement: Settlement) {
         if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
-            let rekey = |d: &Directed| d.view.id == id && d.view.kind == OperationKind::Rekey;
+            let rekey = |d: &OpenDirective| d.view.id == id && d.view.kind == OperationKind::Rekey;
             if settlement == Settlement::Obeyed && record.directives.iter().any(rekey) {
                 record.incidents.rekey_demanded_until = self.now.plus_millis(REKEY_GRACE_MILLIS);
             }
@@ -364,9 +364,9 @@ impl Step<'_> {
             return;
         }
         let Some(operation) = self.state.operations.get_mut(at) else { return };
-        operation.settled = Some(Settled { index: self.index, stamp: self.now, settlement });
+        operation.settled = Some(OrderEnd { index: self.index, stamp: self.now, settlement });
         let (device, order) = (operation.device, operation.directive.id);
-        self.tell(slot, Happening::Settled { kind, settlement });
+        self.add_history(slot, HistoryEvent::Settled { kind, settlement });
         self.changed(Change::OperationSettled { device, order, kind, settlement });
     }
 }

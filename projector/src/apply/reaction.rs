@@ -6,7 +6,7 @@ use crate::decide::climb::ClimbKey;
 use crate::outcome::{Decline, Outcome};
 use crate::policy;
 use crate::projector::Projector;
-use crate::scenario::adopted::Adopted;
+use crate::scenario::adopted::Adoption;
 use crate::state::State;
 use crate::state::incidents::Throttle;
 use crate::state::row::{Row, marks};
@@ -78,7 +78,7 @@ impl Step<'_> {
         }
         let (by, reason) = (clip(&event.by), clip(&event.reason));
         let count = u32::try_from(policies.len()).unwrap_or(u32::MAX);
-        let adopted = Adopted {
+        let adopted = Adoption {
             text: event.text,
             index: self.index,
             at: self.now,

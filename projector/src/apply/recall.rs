@@ -50,7 +50,7 @@ impl Step<'_> {
     /// The device of a license that this entry suspended.
     fn owner_if_just_suspended(&self, license: &LicenseId, at: u32) -> Option<DeviceId> {
         let last = self.state.moves.get(*self.state.index.moves_of.get(license)?.last()?)?;
-        let owner = self.state.records.get(self.state.licenses.get(at)?.slot)?.birth.device;
+        let owner = self.state.records.get(self.state.licenses.get(at)?.slot)?.factory.device;
         let is_suspended = last.index == self.index && last.what == LicenseMove::Suspended;
         (is_suspended && self.state.has_level(11)).then_some(owner)
     }

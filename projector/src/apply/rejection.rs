@@ -4,8 +4,8 @@ use super::step::Step;
 use crate::detect::{code_bruteforce, replay, tamper};
 use crate::outcome::{Decline, Outcome};
 use crate::signal::{CodeTrouble, Detail, Signal, SignalKind};
-use crate::state::incidents::Refused;
-use crate::state::license::Fate;
+use crate::state::incidents::RefusalCount;
+use crate::state::license::CodeStatus;
 use events::limits::{REFUSED_CODES_MAX, REJECTION_ENTRIES_MAX};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
 use events::vocabulary::{CodesRefused, ConnectionSeen, RejectionSummary, TamperReported};
@@ -90,10 +90,10 @@ impl Step<'_> {
                     true,
                 );
             }
-            let trouble = match code.fate {
-                Fate::Used(_) => CodeTrouble::Used,
-                Fate::Void | Fate::Replaced(_) => CodeTrouble::Void,
-                Fate::Unused => CodeTrouble::NotNow,
+            let trouble = match code.status {
+                CodeStatus::Used(_) => CodeTrouble::Used,
+                CodeStatus::Void | CodeStatus::Replaced(_) => CodeTrouble::Void,
+                CodeStatus::Unused => CodeTrouble::NotNow,
             };
             let batch = self.state.code_batches.get(code.batch);
             let signal = Signal {
@@ -125,7 +125,7 @@ impl Step<'_> {
         let slot = entry.device.and_then(|device| self.state.slot_of(&device));
         if let Some(record) = slot.and_then(|slot| self.state.records.get_mut(slot)) {
             let (reason, count, last) = (entry.reason, u64::from(entry.count), self.now);
-            record.incidents.refuse(Refused { reason, source, count, last });
+            record.incidents.refuse(RefusalCount { reason, source, count, last });
         }
     }
 

@@ -8,7 +8,7 @@ use events::vocabulary::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubjec
 
 /// What the key at the head of the batch means for the events after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Keyed {
+pub(crate) enum RequestStatus {
     /// There is none.
     #[default]
     No,
@@ -23,7 +23,7 @@ impl Step<'_> {
         match self.state.requests.find(&event.key) {
             Some((content, first)) => self.settled_before(content == event.content, first),
             None => {
-                self.keyed = Keyed::New(event);
+                self.keyed = RequestStatus::New(event);
                 Outcome::Accepted
             }
         }
@@ -37,7 +37,7 @@ impl Step<'_> {
         if let Some((bytes, first)) = self.state.requests.find(&event.key) {
             return self.settled_before(bytes == event.bytes, first);
         }
-        self.keyed = Keyed::NewWrite(event);
+        self.keyed = RequestStatus::NewWrite(event);
         Outcome::Accepted
     }
 
@@ -55,7 +55,7 @@ impl Step<'_> {
             return Outcome::Accepted;
         }
         let declined = Outcome::Declined(Decline::ChangedMeanwhile);
-        self.keyed = Keyed::Settled(declined.clone());
+        self.keyed = RequestStatus::Settled(declined.clone());
         declined
     }
 
@@ -64,7 +64,7 @@ impl Step<'_> {
             true => Outcome::Repeated { first },
             false => Outcome::Declined(Decline::KeyReused),
         };
-        self.keyed = Keyed::Settled(answer.clone());
+        self.keyed = RequestStatus::Settled(answer.clone());
         answer
     }
 
@@ -78,12 +78,14 @@ impl Step<'_> {
             return;
         }
         match keyed {
-            Keyed::New(request) => self.state.requests.remember(request.key, request.content, self.index),
-            Keyed::NewWrite(WriteKeyed { caller, key, content, bytes: _ }) => {
+            RequestStatus::New(request) => {
+                self.state.requests.remember(request.key, request.content, self.index)
+            }
+            RequestStatus::NewWrite(WriteKeyed { caller, key, content, bytes: _ }) => {
                 let (written, known) = ((key, content, self.index), &mut self.state.index.keyed_writes);
                 self.state.keyed_writes.remember(caller, written, self.now, known);
             }
-            Keyed::No | Keyed::Settled(_) => {}
+            RequestStatus::No | RequestStatus::Settled(_) => {}
         }
     }
 }

@@ -9,8 +9,8 @@
 use super::step::Step;
 use crate::outcome::{HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus};
 use crate::state::row::{Row, marks};
-use crate::state::story::Happening;
-use crate::state::window::Place;
+use crate::state::story::HistoryEvent;
+use crate::state::window::SequenceStatus;
 use events::batch::{ArchivedHeartbeatColumns, HeartbeatRow};
 use events::ids::{LogIndex, Slot};
 use events::vocabulary::heartbeat::condition;
@@ -18,7 +18,7 @@ use events::vocabulary::shared::Legitimacy;
 
 /// How many rows are prefetched before the first one is changed: about as many as the cache misses that a core can
 /// have in flight.
-const LOOKED_AT: usize = 32;
+const PREFETCH_ROWS: usize = 32;
 
 /// Marks that need the full judgement.
 const UNUSUAL: u8 = marks::FORKED | marks::DIRECTED | marks::THROTTLED | marks::SILENT;
@@ -33,8 +33,8 @@ impl Step<'_> {
         // Rows cannot begin a rollout. If rows end one, the next batch notices it, and until then rows are judged
         // fully.
         let told_of_updates = !self.state.index.active_rollouts.is_empty();
-        for part in heartbeats.parts(LOOKED_AT) {
-            self.look_at(part.slots());
+        for part in heartbeats.parts(PREFETCH_ROWS) {
+            self.prefetch(part.slots());
             for heard in part.rows() {
                 if !told_of_updates && self.hear_usual(&heard) {
                     outcomes.push_usual();
@@ -48,10 +48,10 @@ impl Step<'_> {
 
     /// Prefetches all rows together. With a million devices each is a cache miss, and one after the other they would
     /// cost more than everything else.
-    fn look_at(&self, slots: impl Iterator<Item = Slot>) {
+    fn prefetch(&self, slots: impl Iterator<Item = Slot>) {
         let rows = &self.state.rows;
         let touch = |(row, is_own): (&Row, bool)| row.touch() ^ u8::from(is_own);
-        let seen = slots.fold(0, |seen, slot| seen ^ rows.look_at(slot).map_or(0, touch));
+        let seen = slots.fold(0, |seen, slot| seen ^ rows.prefetch(slot).map_or(0, touch));
         std::hint::black_box(seen);
     }
 
@@ -87,7 +87,7 @@ impl Step<'_> {
         }
         let acked = heard.sequence.saturating_sub(u32::from(heard.unacked));
         let place = row.window.accept(heard.sequence, heard.digest, acked);
-        if place != Place::New {
+        if place != SequenceStatus::New {
             return self.answer(heard.slot, status_of_row(place));
         }
         row.heartbeats += 1;
@@ -104,7 +104,7 @@ impl Step<'_> {
             self.end_silence(heard.slot, heard_before);
         }
         if condition_before != heard.condition {
-            self.tell_condition(heard.slot, condition_before, heard.condition);
+            self.record_condition(heard.slot, condition_before, heard.condition);
         }
         if directed {
             // While a directive is open, a heartbeat that reports it as obeyed comes as an event, so this row does
@@ -126,7 +126,7 @@ impl Step<'_> {
     }
 
     /// The answer to a row of a repeated batch, from the sequence window.
-    pub(crate) fn routine_again(&self, heard: &HeartbeatRow) -> HeartbeatOutcome {
+    pub(crate) fn repeated_row(&self, heard: &HeartbeatRow) -> HeartbeatOutcome {
         let Some(row) = self.state.rows.get(heard.slot) else { return self.unknown_slot() };
         if row.epoch == 0 || row.epoch as u16 != heard.epoch_low {
             return self.answer(heard.slot, HeartbeatStatus::EpochStale);
@@ -142,10 +142,10 @@ impl Step<'_> {
         }
     }
 
-    pub(crate) fn tell_condition(&mut self, slot: Slot, before: u8, after: u8) {
+    pub(crate) fn record_condition(&mut self, slot: Slot, before: u8, after: u8) {
         let restricted = after & condition::RESTRICTED != 0;
         if restricted != (before & condition::RESTRICTED != 0) {
-            self.tell(slot, Happening::BootCheck { restricted });
+            self.add_history(slot, HistoryEvent::BootCheck { restricted });
         }
     }
 }
@@ -162,12 +162,12 @@ fn seen_of_row(index: LogIndex, seen_low: u32) -> LogIndex {
 }
 
 /// A row contains too little to prove a clone, so a contradiction must be proposed again as a complete event.
-fn status_of_row(place: Place) -> HeartbeatStatus {
+fn status_of_row(place: SequenceStatus) -> HeartbeatStatus {
     match place {
-        Place::New | Place::Contradicted => HeartbeatStatus::Again,
-        Place::Repeated => HeartbeatStatus::Retried,
-        Place::Answered => HeartbeatStatus::Replayed,
-        Place::AnsweredLongAgo | Place::TooOld => HeartbeatStatus::EpochStale,
+        SequenceStatus::New | SequenceStatus::Contradicted => HeartbeatStatus::Again,
+        SequenceStatus::Repeated => HeartbeatStatus::Retried,
+        SequenceStatus::Answered => HeartbeatStatus::Replayed,
+        SequenceStatus::AnsweredLongAgo | SequenceStatus::TooOld => HeartbeatStatus::EpochStale,
     }
 }
 

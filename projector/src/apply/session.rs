@@ -4,10 +4,10 @@ use super::step::Step;
 use crate::detect::rollback;
 use crate::outcome::{Grant, Outcome};
 use crate::signal::{Signal, SignalKind};
-use crate::state::device::Held;
+use crate::state::device::HeldLease;
 use crate::state::row::marks;
 use crate::state::session::{Fork, Link, Origin, Standing};
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::state::window::Window;
 use crate::view::SessionStart;
 use events::ids::{DeviceId, Epoch, LogIndex, Slot};
@@ -117,7 +117,7 @@ impl Step<'_> {
         let lease = if wanted { self.lease(slot).map_or(0, |lease| lease.lease) } else { 0 };
         let source = self.source(&event.source);
         self.signal_session(SignalKind::Resumed, event.device, source, (event.firmware, event.boot_count));
-        let happening = Happening::Resumed { from: event.from_epoch, epoch: event.epoch };
+        let history_event = HistoryEvent::Resumed { from: event.from_epoch, epoch: event.epoch };
         let link = Link {
             epoch: event.epoch,
             parent: event.from_epoch,
@@ -138,7 +138,7 @@ impl Step<'_> {
             lease,
             abilities: resumption.abilities,
         };
-        self.keep_grant(slot, link, happening, Outcome::Resumed)
+        self.keep_grant(slot, link, history_event, Outcome::Resumed)
     }
 
     /// Signals that a session began or forked; `runs` is firmware and boot count.
@@ -161,7 +161,7 @@ impl Step<'_> {
         &mut self,
         slot: Slot,
         link: Link,
-        happening: Happening,
+        history_event: HistoryEvent,
         outcome: fn(Box<Grant>) -> Outcome,
     ) -> Outcome {
         let Some(answer) = self.state.grant(slot, &link) else {
@@ -171,13 +171,13 @@ impl Step<'_> {
             row.next_epoch = link.epoch + 1;
             record.session.grant(link);
         }
-        let start = match happening {
-            Happening::Activated { .. } => SessionStart::Activation,
-            Happening::Rekeyed { .. } => SessionStart::Rekey,
+        let start = match history_event {
+            HistoryEvent::Activated { .. } => SessionStart::Activation,
+            HistoryEvent::Rekeyed { .. } => SessionStart::Rekey,
             _ => SessionStart::Resume,
         };
         self.state.charts.count_session(start);
-        self.tell(slot, happening);
+        self.add_history(slot, history_event);
         outcome(answer)
     }
 
@@ -201,7 +201,7 @@ impl Step<'_> {
             record.numbers.begin_boot(link.boot_count);
         }
         if link.lease > 0 {
-            record.held = Held { license: record.license, lease: link.lease, given: link.granted_at };
+            record.held = HeldLease { license: record.license, lease: link.lease, given: link.granted_at };
         }
         row.window = Window::default();
         row.epoch = epoch;
@@ -210,7 +210,7 @@ impl Step<'_> {
         let source_before = std::mem::replace(&mut row.source, source);
         row.boot_count = link.boot_count;
         let firmware_before = std::mem::replace(&mut row.firmware, firmware);
-        self.tell(slot, Happening::Confirmed { epoch });
+        self.add_history(slot, HistoryEvent::Confirmed { epoch });
         self.keep_other_starts(slot, others);
         self.note_source(slot, source_before, source, heard);
         rollback::runs(self, slot, firmware_before, firmware);
@@ -253,7 +253,7 @@ impl Step<'_> {
             row.set(marks::FORKED, true);
         }
         self.suspect_until(slot, until);
-        self.tell(slot, Happening::Forked { from, current: epoch });
+        self.add_history(slot, HistoryEvent::Forked { from, current: epoch });
         match first {
             Some(first) => self.flag_clone(slot, &[first.root, first.index, fork.root, fork.index]),
             None => self.suspect(slot),

@@ -16,7 +16,7 @@ const INTERVALS: u64 = 30;
 const SILENCE_MILLIS_MIN: u64 = 30 * 60_000;
 /// A working cluster writes an entry at least once a second. After a longer pause than this, in milliseconds, the
 /// cluster itself was down, so its devices were not silent.
-const AWAY_MILLIS: u64 = 5 * 60_000;
+const CLUSTER_DOWN_MILLIS: u64 = 5 * 60_000;
 
 /// How far the round has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ impl Step<'_> {
     /// Checks as many devices as are due since the last time.
     pub(crate) fn look_for_silence(&mut self) {
         let last_entry = std::mem::replace(&mut self.state.round.last_entry, self.now);
-        if self.now.millis_since(last_entry) >= AWAY_MILLIS {
+        if self.now.millis_since(last_entry) >= CLUSTER_DOWN_MILLIS {
             self.state.round.listens_since = self.now;
         }
         let devices = self.state.rows.len() as u64;
@@ -74,7 +74,7 @@ impl Step<'_> {
         let Some(record) = self.state.records.get(slot) else { return };
         let license = record.license.and_then(|license| self.state.licenses.get(license));
         let minutes = license.map(|license| minutes_between(license.created_at, last_heard));
-        let signal = Signal::of_device(SignalKind::Silent, record.birth.device);
+        let signal = Signal::of_device(SignalKind::Silent, record.factory.device);
         self.signal(Signal { directed, minutes, ..signal });
     }
 
@@ -82,7 +82,7 @@ impl Step<'_> {
     pub(crate) fn end_silence(&mut self, slot: Slot, before: Timestamp) {
         let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.has(marks::SILENT)) else { return };
         row.set(marks::SILENT, false);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
             let minutes = Some(minutes_between(before, self.now));
             self.signal(Signal { minutes, ..Signal::of_device(SignalKind::HeardAgain, device) });
         }

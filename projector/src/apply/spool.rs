@@ -5,7 +5,7 @@
 
 use super::step::Step;
 use crate::outcome::{HeartbeatStatus, Outcome};
-use crate::state::story::Brought;
+use crate::state::story::SpoolSummary;
 use events::ids::Slot;
 use events::limits::SPOOLED_BODIES_MAX;
 use events::vocabulary::SpoolDrained;
@@ -29,14 +29,14 @@ impl Step<'_> {
             return;
         };
         let running = row.boot_count;
-        let mut brought: Option<Brought> = None;
+        let mut brought: Option<SpoolSummary> = None;
         for body in spooled.iter().take(SPOOLED_BODIES_MAX) {
             // No boot is later than the present one.
             if body.boot_count <= running
                 && body.number > 0
                 && record.numbers.take(body.boot_count, body.number)
             {
-                let one = Brought::one(body);
+                let one = SpoolSummary::one(body);
                 brought = Some(brought.map_or(one, |sum| sum.and(one)));
             }
         }
@@ -45,6 +45,6 @@ impl Step<'_> {
         record.spooled += count;
         row.heartbeats += count;
         self.state.heartbeats += count;
-        record.story.tell_brought(self.index, self.now, brought);
+        record.story.add_spool(self.index, self.now, brought);
     }
 }

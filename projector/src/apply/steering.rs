@@ -5,7 +5,7 @@
 use super::step::Step;
 use crate::outcome::{Decline, Outcome};
 use crate::state::steering::{Report, Steering};
-use crate::state::update::{Rollout, Trial, Tried};
+use crate::state::update::{Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
 use crate::view::RolloutEnding;
 use events::ids::{DeviceId, LotId, Slot};
@@ -45,7 +45,7 @@ impl Step<'_> {
     fn check_chosen(&self, offer: &Offer, plan: &RolloutPlan) -> Result<(), Decline> {
         for device in plan.first.iter().flat_map(|first| &first.devices) {
             let slot = self.state.slot_of(device).ok_or(Decline::UnknownDevice)?;
-            let lot = self.state.records.get(slot).map(|record| record.birth.lot);
+            let lot = self.state.records.get(slot).map(|record| record.factory.lot);
             let sku = lot.and_then(|lot| Some((lot, &self.state.lots.get(&lot)?.sku)));
             if !sku.is_some_and(|(lot, sku)| offer.scope.covers(&lot, sku)) {
                 return Err(Decline::NotApplicable);
@@ -77,10 +77,10 @@ impl Step<'_> {
     /// Removes the results of these lots from a rollout.
     fn take_out(&mut self, at: u32, lots: &[LotId]) {
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
-        let of_lots = self.state.records.iter().filter(|record| lots.contains(&record.birth.lot));
+        let of_lots = self.state.records.iter().filter(|record| lots.contains(&record.factory.lot));
         for tried in of_lots.filter_map(|record| record.incidents.tried).filter(|tried| tried.rollout == at) {
             rollout.offered = rollout.offered.saturating_sub(1);
-            rollout.recount(tried.result, Trial::Open);
+            rollout.recount(tried.result, UpdateResult::Open);
         }
         rollout.without.extend_from_slice(lots);
         rollout.without.sort_unstable();
@@ -88,7 +88,7 @@ impl Step<'_> {
         if let Some(active) = self.state.index.active_rollouts.get_mut(&at) {
             active.without = without;
         }
-        self.tell_rollout(at);
+        self.report_rollout(at);
     }
 
     /// Offers the update again to devices that failed, if their agents retry a rollout. An aborted rollout continues.
@@ -123,11 +123,14 @@ impl Step<'_> {
             (rollout.by, rollout.reason) = (clip(&event.by), clip(&event.reason));
             rollout.begin_phase(rollout.phase, now);
             let without = rollout.without.clone();
-            self.state.index.active_rollouts.insert(at, crate::state::update::Active { offer, without });
+            self.state
+                .index
+                .active_rollouts
+                .insert(at, crate::state::update::ActiveRollout { offer, without });
         }
         self.review_rollouts();
         self.fill_phase(at);
-        self.tell_rollout(at);
+        self.report_rollout(at);
         Outcome::Accepted
     }
 
@@ -136,16 +139,16 @@ impl Step<'_> {
         let failed = |slot: &Slot| {
             let tried = self.state.records.get(*slot).and_then(|record| record.incidents.tried);
             let row = self.state.rows.get(*slot);
-            tried.is_some_and(|tried| tried.rollout == at && matches!(tried.result, Trial::Failed(_)))
+            tried.is_some_and(|tried| tried.rollout == at && matches!(tried.result, UpdateResult::Failed(_)))
                 && row.is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0)
         };
         let again: Vec<Slot> = (0..self.state.records.len() as Slot).filter(failed).collect();
         for slot in again {
             let Some(record) = self.state.records.get_mut(slot) else { continue };
             let Some(tried) = record.incidents.tried.take() else { continue };
-            if !rollout.without.contains(&record.birth.lot) {
+            if !rollout.without.contains(&record.factory.lot) {
                 rollout.offered = rollout.offered.saturating_sub(1);
-                rollout.recount(tried.result, Trial::Open);
+                rollout.recount(tried.result, UpdateResult::Open);
             }
         }
     }
@@ -171,7 +174,7 @@ impl Step<'_> {
         (rollout.by, rollout.reason) = (clip(&event.by), clip(&event.reason));
         rollout.begin_next_phase(now);
         self.fill_phase(at);
-        self.tell_rollout(at);
+        self.report_rollout(at);
         Outcome::Accepted
     }
 
@@ -200,8 +203,8 @@ impl Step<'_> {
             steering.keep(slot, report);
         }
         // If the new version runs, the update is installed, whatever its hook reported.
-        if event.result != 0 && before != Some(Trial::Installed) {
-            self.settle_update(slot, at, before, Trial::Failed(event.result));
+        if event.result != 0 && before != Some(UpdateResult::Installed) {
+            self.settle_update(slot, at, before, UpdateResult::Failed(event.result));
         }
         Outcome::Accepted
     }
@@ -215,8 +218,10 @@ impl Step<'_> {
         let tried = record.incidents.tried;
         let own = tried.filter(|tried| tried.rollout == at);
         if row.firmware >= version {
-            if let Some(Tried { result, .. }) = own.filter(|own| own.result != Trial::Installed) {
-                self.settle_update(slot, at, Some(result), Trial::Installed);
+            if let Some(UpdateAttempt { result, .. }) =
+                own.filter(|own| own.result != UpdateResult::Installed)
+            {
+                self.settle_update(slot, at, Some(result), UpdateResult::Installed);
             }
             return;
         }
@@ -229,34 +234,36 @@ impl Step<'_> {
         };
         match (own, tried) {
             // This concerns an earlier rollout, which it had to finish first. It gets this one with the next verdict.
-            (Some(Tried { after: Some(_), .. }), _) => {
+            (Some(UpdateAttempt { after: Some(_), .. }), _) => {
                 if let Some(record) = self.state.records.get_mut(slot) {
-                    record.incidents.tried = own.map(|own| Tried { after: None, ..own });
+                    record.incidents.tried = own.map(|own| UpdateAttempt { after: None, ..own });
                 }
             }
-            (Some(own), _) => self.settle_update(slot, at, Some(own.result), Trial::Failed(failure as u8)),
-            (None, Some(other)) if other.result == Trial::Open => {
+            (Some(own), _) => {
+                self.settle_update(slot, at, Some(own.result), UpdateResult::Failed(failure as u8))
+            }
+            (None, Some(other)) if other.result == UpdateResult::Open => {
                 self.fail_other_rollout(slot, other, failure);
             }
             // It asked for the offer before a verdict named it.
             (None, _) if self.state.is_due(slot, at) => {
-                self.settle_update(slot, at, None, Trial::Failed(failure as u8));
+                self.settle_update(slot, at, None, UpdateResult::Failed(failure as u8));
             }
             (None, _) => {}
         }
     }
 
     /// A failure of another rollout than the present one of this device.
-    fn fail_other_rollout(&mut self, slot: Slot, tried: Tried, failure: UpdateFailure) {
-        let result = Trial::Failed(failure as u8);
-        let lot = self.state.records.get(slot).map(|record| record.birth.lot);
+    fn fail_other_rollout(&mut self, slot: Slot, tried: UpdateAttempt, failure: UpdateFailure) {
+        let result = UpdateResult::Failed(failure as u8);
+        let lot = self.state.records.get(slot).map(|record| record.factory.lot);
         if let Some(rollout) = self.state.rollouts.get_mut(tried.rollout)
             && lot.is_some_and(|lot| !rollout.without.contains(&lot))
         {
             rollout.recount(tried.result, result);
         }
         if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(Tried { result, ..tried });
+            record.incidents.tried = Some(UpdateAttempt { result, ..tried });
         }
     }
 
@@ -265,7 +272,7 @@ impl Step<'_> {
         let is_steered = self.state.rollouts.get(at)?.steering.is_some();
         let tried = self.state.records.get(slot)?.incidents.tried?;
         let knows = self.state.rows.get(slot)?.condition & condition::KNOWS_PLANS != 0;
-        let is_open = is_steered && !knows && tried.rollout != at && tried.result == Trial::Open;
+        let is_open = is_steered && !knows && tried.rollout != at && tried.result == UpdateResult::Open;
         (is_open && self.offered_version(tried.rollout) >= self.offered_version(at)).then_some(tried.rollout)
     }
 
@@ -304,7 +311,7 @@ impl crate::state::State {
     pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported) -> bool {
         let Some(at) = self.index.rollouts.get(&report.rollout) else { return false };
         let tried = self.records.get(slot).and_then(|record| record.incidents.tried);
-        let settled = tried.is_some_and(|tried| tried.rollout == *at && tried.result != Trial::Open);
+        let settled = tried.is_some_and(|tried| tried.rollout == *at && tried.result != UpdateResult::Open);
         let steering = self.rollouts.get(*at).and_then(|rollout| rollout.steering.as_deref());
         !settled
             && steering

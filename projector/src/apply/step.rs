@@ -1,17 +1,17 @@
 //! An entry that is being applied: the state, the entry's index, and the collected effects.
 
-use super::request::Keyed;
+use super::request::RequestStatus;
 use crate::changes::Change;
 use crate::effects::{Effect, Notice};
 use crate::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
-use crate::signal::{Noted, Signal};
+use crate::signal::{Note, Signal};
 use crate::state::State;
-use crate::state::device::Held;
+use crate::state::device::HeldLease;
 use crate::state::index::Index;
 use crate::state::license::license_id;
 use crate::state::row::marks;
 use crate::state::source::Source;
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::view::LicenseState;
 use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
@@ -30,9 +30,9 @@ pub(crate) struct Step<'a> {
     /// Facts for detectors, judged at the end.
     pub signals: Vec<Signal>,
     /// Decisions of people, for folds that keep signals.
-    pub noted: Vec<Noted>,
+    pub noted: Vec<Note>,
     /// What the batch's key says about its events.
-    pub keyed: Keyed,
+    pub keyed: RequestStatus,
     /// What a node reported about the next resume or activation.
     pub seen: Option<AbilitiesSeen>,
     /// Another terminal with the device's identity is in its row while that one is judged.
@@ -55,7 +55,7 @@ impl<'a> Step<'a> {
             changes: Vec::new(),
             signals: Vec::new(),
             noted: Vec::new(),
-            keyed: Keyed::No,
+            keyed: RequestStatus::No,
             seen: None,
             beside: false,
             shared_sources: None,
@@ -72,9 +72,9 @@ impl<'a> Step<'a> {
         self.changes.push(change);
     }
 
-    pub(crate) fn tell(&mut self, slot: Slot, what: Happening) {
+    pub(crate) fn add_history(&mut self, slot: Slot, what: HistoryEvent) {
         if let Some(record) = self.state.records.get_mut(slot) {
-            record.story.tell(self.index, self.now, what);
+            record.story.add_history(self.index, self.now, what);
         }
     }
 
@@ -84,15 +84,15 @@ impl<'a> Step<'a> {
         if from != to {
             if let Some(record) = self.state.records.get_mut(slot) {
                 // A restricted device may have deleted its token.
-                record.held = Held::default();
+                record.held = HeldLease::default();
             }
             Index::recount(&mut self.state.index.legitimacy, Some(from), to);
             if self.beside {
                 let epoch = self.state.rows.get(slot).map_or(0, |row| row.epoch);
-                return self.tell(slot, Happening::OtherStands { epoch, to });
+                return self.add_history(slot, HistoryEvent::OtherStands { epoch, to });
             }
-            self.tell(slot, Happening::Legitimacy { from, to });
-            if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+            self.add_history(slot, HistoryEvent::Legitimacy { from, to });
+            if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
                 self.changed(Change::Legitimacy { device, from, to });
             }
         }
@@ -132,19 +132,19 @@ impl<'a> Step<'a> {
         }
         if let Some(record) = self.state.records.get_mut(slot) {
             // The device deletes its token when a directive says so.
-            record.held = Held::default();
+            record.held = HeldLease::default();
         }
         if from == LicenseState::Suspended {
             self.end_suspension(slot);
         }
         let Some(license) = self.state.codes.get(code).map(|code| license_id(&code.digest)) else { return };
         let what = match to {
-            LicenseState::Active => Happening::LicenseResumed { license },
-            LicenseState::Suspended => Happening::LicenseSuspended { license },
-            LicenseState::Expired => Happening::LicenseExpired { license },
+            LicenseState::Active => HistoryEvent::LicenseResumed { license },
+            LicenseState::Suspended => HistoryEvent::LicenseSuspended { license },
+            LicenseState::Expired => HistoryEvent::LicenseExpired { license },
         };
-        self.tell(slot, what);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.birth.device) {
+        self.add_history(slot, what);
+        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
             self.changed(Change::License { license, device, from, to });
         }
     }

@@ -5,7 +5,7 @@ use crate::changes::Change;
 use crate::decide;
 use crate::effects::{Effect, Notice};
 use crate::outcome::Outcome;
-use crate::signal::Noted;
+use crate::signal::Note;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
 use crate::view::{BreakerView, FlagSubject, LicenseState};
@@ -54,7 +54,7 @@ impl Step<'_> {
 
     /// A person resets the breaker.
     pub(crate) fn breaker_reset(&mut self) -> Outcome {
-        self.note(|| Noted::BreakerReset);
+        self.note(|| Note::BreakerReset);
         self.resume_held();
         let resumed = self.reset_parts();
         let closed = self.state.breaker.reset();
@@ -69,7 +69,7 @@ impl Step<'_> {
 
     /// A person trips the breaker.
     pub(crate) fn breaker_tripped(&mut self) -> Outcome {
-        self.note(|| Noted::BreakerTripped);
+        self.note(|| Note::BreakerTripped);
         if self.state.breaker.trip() {
             self.breaker_opened();
         }
@@ -112,7 +112,7 @@ impl Step<'_> {
         if until == Timestamp::ZERO {
             return;
         }
-        let subject = FlagSubject::Device(record.birth.device);
+        let subject = FlagSubject::Device(record.factory.device);
         record.incidents.suspect_until = Timestamp::ZERO;
         if self.state.open_flag(FlagKind::Clone, &subject).is_none() {
             self.end_contest(slot);

@@ -5,7 +5,7 @@
 
 use super::step::Step;
 use crate::outcome::{Decline, DirectiveView, HeartbeatOutcome, Outcome};
-use crate::state::update::{Active, Rollout, RolloutStanding, Trial, Tried};
+use crate::state::update::{ActiveRollout, Rollout, RolloutStanding, UpdateAttempt, UpdateResult};
 use crate::text::clip;
 use crate::view::RolloutEnding;
 use events::ids::{RolloutId, Slot};
@@ -79,12 +79,12 @@ impl Step<'_> {
         let (phase, now) = (rollout.phase, self.now);
         let at = self.state.rollouts.push(rollout);
         self.state.index.rollouts.insert(offer.rollout, at);
-        self.state.index.active_rollouts.insert(at, Active { offer, without: Vec::new() });
+        self.state.index.active_rollouts.insert(at, ActiveRollout { offer, without: Vec::new() });
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
             rollout.begin_phase(phase, now);
         }
         self.fill_phase(at);
-        self.tell_rollout(at);
+        self.report_rollout(at);
     }
 
     pub(super) fn check_update(&self, offer: &Offer, rules: &RolloutRules) -> Result<(), Decline> {
@@ -112,7 +112,7 @@ impl Step<'_> {
 
     /// Rollouts under way that are for a lot of this offer too.
     pub(super) fn overlapping(&self, offer: &Offer) -> Vec<u32> {
-        let shares = |under_way: &Active| {
+        let shares = |under_way: &ActiveRollout| {
             let lots = self.state.lots.iter();
             let both = |(id, lot): (&events::ids::LotId, &crate::state::factory::Lot)| {
                 under_way.covers(id, &lot.sku) && offer.scope.covers(id, &lot.sku)
@@ -158,7 +158,7 @@ impl Step<'_> {
         if to == RolloutStanding::Running {
             rollout.begin_phase(rollout.phase, now);
         }
-        self.tell_rollout(at);
+        self.report_rollout(at);
         Outcome::Accepted
     }
 
@@ -180,16 +180,16 @@ impl Step<'_> {
             return;
         }
         let Some(record) = self.state.records.get(slot) else { return };
-        let Some(at) = self.state.active_rollout_of(&record.birth.lot) else { return };
+        let Some(at) = self.state.active_rollout_of(&record.factory.lot) else { return };
         let told = record.incidents.tried.filter(|tried| tried.rollout == at);
         if !self.state.is_open_to(slot, at) {
             return;
         }
         let is_named = match told.map(|tried| tried.result) {
-            Some(Trial::Open) => self.is_running(at) && self.state.is_due(slot, at),
+            Some(UpdateResult::Open) => self.is_running(at) && self.state.is_due(slot, at),
             // It is done or failed, so it gets the offer no more.
-            Some(Trial::Installed | Trial::Failed(_)) => false,
-            None => self.is_running(at) && self.state.is_due(slot, at) && self.tell_device(slot, at),
+            Some(UpdateResult::Installed | UpdateResult::Failed(_)) => false,
+            None => self.is_running(at) && self.state.is_due(slot, at) && self.count_offer(slot, at),
         };
         if is_named {
             outcome.directive = self.update_directive(at);
@@ -201,7 +201,7 @@ impl Step<'_> {
     }
 
     /// Counts a device that gets the offer for the first time; false if this minute's limit is reached.
-    fn tell_device(&mut self, slot: Slot, at: u32) -> bool {
+    fn count_offer(&mut self, slot: Slot, at: u32) -> bool {
         let (now, after) = (self.now, self.unfinished_before(slot, at));
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return false };
         if !rollout.take_place(now) {
@@ -209,7 +209,7 @@ impl Step<'_> {
         }
         rollout.offered += 1;
         if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(Tried { rollout: at, result: Trial::Open, after });
+            record.incidents.tried = Some(UpdateAttempt { rollout: at, result: UpdateResult::Open, after });
         }
         true
     }
@@ -236,7 +236,7 @@ impl Step<'_> {
         };
         let tried = record.incidents.tried;
         let told = tried.map(|tried| tried.rollout);
-        let under_way = self.state.active_rollout_of(&record.birth.lot);
+        let under_way = self.state.active_rollout_of(&record.factory.lot);
         let is_steered =
             |at: &u32| self.state.rollouts.get(*at).is_some_and(|rollout| rollout.steering.is_some());
         if let Some(at) = under_way.or(told).filter(is_steered) {
@@ -248,9 +248,9 @@ impl Step<'_> {
         let before = tried.filter(|tried| tried.rollout == at).map(|tried| tried.result);
         let offered = self.offered_version(at);
         let result = if offered.is_some_and(|version| row.firmware >= version) {
-            Trial::Installed
+            UpdateResult::Installed
         } else if let Some(failure) = news {
-            Trial::Failed(failure as u8)
+            UpdateResult::Failed(failure as u8)
         } else {
             return;
         };
@@ -266,18 +266,24 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn settle_update(&mut self, slot: Slot, at: u32, before: Option<Trial>, result: Trial) {
+    pub(super) fn settle_update(
+        &mut self,
+        slot: Slot,
+        at: u32,
+        before: Option<UpdateResult>,
+        result: UpdateResult,
+    ) {
         if let Some(rollout) = self.state.rollouts.get_mut(at) {
             rollout.offered += u32::from(before.is_none());
-            rollout.recount(before.unwrap_or(Trial::Open), result);
+            rollout.recount(before.unwrap_or(UpdateResult::Open), result);
         }
         if let Some(record) = self.state.records.get_mut(slot) {
-            record.incidents.tried = Some(Tried { rollout: at, result, after: None });
+            record.incidents.tried = Some(UpdateAttempt { rollout: at, result, after: None });
         }
         self.weigh_rollout(at);
     }
 
-    pub(crate) fn tell_rollout(&mut self, at: u32) {
+    pub(crate) fn report_rollout(&mut self, at: u32) {
         if let Some(rollout) = self.state.rollouts.get(at) {
             let (rollout, phase, standing) = (rollout.id(), rollout.shown_phase(), rollout.shown_standing());
             self.changed(crate::changes::Change::Update { rollout, phase, standing });

@@ -100,7 +100,7 @@ impl Step<'_> {
             case.reach = reach;
             (case.step, case.until, case.ended_at) = (Some(step), until, Timestamp::ZERO);
             if had_ended && self.state.has_level(11) {
-                self.tell_opened(at);
+                self.report_opened(at);
             }
             return;
         }
@@ -123,10 +123,10 @@ impl Step<'_> {
         let case = Case { flag, policy, step, opened, opened_at, until, ended_at, reach, ask, decided: None };
         let at = self.state.cases.push(case);
         self.state.index.reactions.cases.insert(flag, at);
-        self.tell_opened(at);
+        self.report_opened(at);
     }
 
-    fn tell_opened(&mut self, at: u32) {
+    fn report_opened(&mut self, at: u32) {
         let Some(&Case { flag, step, until, .. }) = self.state.cases.get(at) else { return };
         let Some(found) = self.state.flags.get(flag) else { return };
         let (id, kind, subject) = (found.id, found.kind, found.subject.clone());

@@ -2,7 +2,7 @@
 
 use super::parts::Parts;
 use crate::policy::{self, Policy};
-use crate::scenario::adopted::Adopted;
+use crate::scenario::adopted::Adoption;
 use crate::state::State;
 use crate::view::FlagSubject;
 use events::time::Timestamp;
@@ -18,7 +18,7 @@ pub(crate) type ClimbKey = (FlagSubject, String);
 /// in older levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reactions {
-    pub adopted: Option<Adopted>,
+    pub adopted: Option<Adoption>,
     pub climbs: BTreeMap<ClimbKey, Climb>,
     /// What simulated policies would have done, by policy and step.
     pub simulated: BTreeMap<String, BTreeMap<OperationKind, u64>>,

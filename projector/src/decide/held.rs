@@ -7,7 +7,7 @@ use crate::changes::Change;
 use crate::outcome::{Decline, Outcome};
 use crate::policy::takes;
 use crate::projector::Projector;
-use crate::scenario::Noted;
+use crate::scenario::Note;
 use crate::state::State;
 use crate::view::FlagSubject;
 use events::ids::FlagId;
@@ -108,7 +108,7 @@ impl Projector {
 
 impl Step<'_> {
     /// Tells people that a breaker holds a step, if it does.
-    pub(super) fn tell_if_held(&mut self, key: &ClimbKey) {
+    pub(super) fn report_if_held(&mut self, key: &ClimbKey) {
         let climb = self.state.reactions.climbs.get(key).filter(|climb| self.state.is_held(key, climb));
         if let Some((_, held)) = climb.and_then(|climb| self.state.held_step(key, climb)) {
             let HeldStep { subject, step, policy, flag, kind, .. } = held;
@@ -134,7 +134,7 @@ impl Step<'_> {
         self.state.set_climb(key.clone(), Some(Climb { approved: true, ..climb }));
         self.want(&key);
         if let Some(kind) = self.state.flags.get(flag).map(|flag| flag.kind) {
-            self.note(|| Noted::HeldStepAllowed { kind, subject: key.0 });
+            self.note(|| Note::HeldStepAllowed { kind, subject: key.0 });
         }
         true
     }

@@ -150,7 +150,7 @@ impl Projector {
         };
         let (slots, case) = (state.concerned(flag), state.case_of_flag(at).map(|(_, case)| case));
         let devices =
-            slots.iter().filter_map(|slot| state.records.get(*slot)).map(|record| record.birth.device);
+            slots.iter().filter_map(|slot| state.records.get(*slot)).map(|record| record.factory.device);
         let devices: Vec<_> = devices.take(NAMED_MAX).collect();
         let hits = |(step, taken, fits): (OperationKind, bool, bool)| {
             if !fits || step == OperationKind::Notify {

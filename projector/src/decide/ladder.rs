@@ -17,7 +17,7 @@ use crate::apply::step::Step;
 use crate::changes::Change;
 use crate::effects::Effect;
 use crate::policy::{Policy, Rung, answering};
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::view::FlagSubject;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
@@ -74,7 +74,7 @@ impl Step<'_> {
             if left_out.iter().any(|rung| self.needs_person(&key.0, rung))
                 || self.state.spares_license(&key.0, left_out)
             {
-                self.point_at(policy, flag);
+                self.notify_of(policy, flag);
             }
             return self.rest(policy, key);
         };
@@ -92,7 +92,7 @@ impl Step<'_> {
             resumed_at: Timestamp::ZERO,
         };
         if policy.simulate {
-            return self.pretend(policy, key, climb);
+            return self.simulate_step(policy, key, climb);
         }
         if rung.approvals > 0 {
             return self.ask(policy, key, climb);
@@ -102,7 +102,7 @@ impl Step<'_> {
                 let slot = self.state.slot_of(device);
                 self.state.set_climb(key.clone(), Some(climb));
                 if slot.is_some_and(|slot| self.state.waits_for_software(slot, kind)) {
-                    self.point_at(policy, flag);
+                    self.notify_of(policy, flag);
                     self.ask_in_place_of_challenge(&key);
                 }
                 self.want(&key);
@@ -112,7 +112,7 @@ impl Step<'_> {
                 self.want(&key);
             }
             (_, _) => {
-                self.point_at(policy, flag);
+                self.notify_of(policy, flag);
                 let until = self.now.plus_millis(rung.lasts_ms);
                 self.state.set_climb(key, Some(Climb { phase: Phase::Running, until, ..climb }));
             }
@@ -122,18 +122,18 @@ impl Step<'_> {
     pub(super) fn want(&mut self, key: &ClimbKey) {
         self.effects.extend(self.state.want_of(key).map(Effect::Want));
         self.effects.extend(self.state.want_ban_of(key).map(Effect::WantBan));
-        self.tell_if_held(key);
+        self.report_if_held(key);
     }
 
     /// Notifies people of a finding for which automation has no step.
-    fn point_at(&mut self, policy: &Policy, flag: u32) {
+    fn notify_of(&mut self, policy: &Policy, flag: u32) {
         let Some(found) = self.state.flags.get(flag) else { return };
         let (flag, kind, subject) = (found.id, found.kind, found.subject.clone());
         self.changed(Change::FlagNotified { flag, kind, subject, policy: policy.name.clone() });
     }
 
     /// Records what a simulated policy would do, and lets its time pass.
-    fn pretend(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
+    fn simulate_step(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
         let Some(rung) = policy.ladder.get(usize::from(climb.rung)) else { return };
         if self.state.is_outdated(&key, &climb) {
             return self.rest(policy, key);
@@ -143,7 +143,7 @@ impl Step<'_> {
         if let FlagSubject::Device(device) = &key.0
             && let Some(slot) = self.state.slot_of(device)
         {
-            self.tell(slot, Happening::Simulated { kind: rung.kind });
+            self.add_history(slot, HistoryEvent::Simulated { kind: rung.kind });
         }
         let (kind, subject, policy) = (rung.kind, key.0.clone(), policy.name.clone());
         self.changed(Change::OperationSimulated { subject, kind, policy });
@@ -198,7 +198,7 @@ impl Step<'_> {
     pub(crate) fn leave_challenge_to_people(&mut self, subject: &FlagSubject) {
         for (key, climb) in self.challenged(subject) {
             if let Some(policy) = self.state.policy(&key.1).cloned() {
-                self.point_at(&policy, climb.flag);
+                self.notify_of(&policy, climb.flag);
             }
             self.ask_in_place_of_challenge(&key);
         }

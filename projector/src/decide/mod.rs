@@ -101,7 +101,7 @@ fn may_step(state: &State, slot: Slot, kind: OperationKind, is_approved: bool) -
 }
 
 /// An order of automation that passed all guards.
-pub(crate) struct Admitted {
+pub(crate) struct Admission {
     /// The position that wanted it, and the end of the step; none before the first adoption.
     pub by_policy: Option<(ClimbKey, Timestamp)>,
 }
@@ -112,7 +112,7 @@ pub(crate) fn admit(
     slot: Slot,
     kind: OperationKind,
     flag: FlagId,
-) -> Result<Admitted, Decline> {
+) -> Result<Admission, Decline> {
     if step.state.has_policies() {
         return admit_by_policy(step, slot, kind, flag);
     }
@@ -120,7 +120,7 @@ pub(crate) fn admit(
         return Err(Decline::PersonOnly);
     }
     let flag = step.state.index.flags.get(&flag).and_then(|&at| step.state.flags.get(at));
-    let device = step.state.records.get(slot).map(|record| record.birth.device);
+    let device = step.state.records.get(slot).map(|record| record.factory.device);
     let is_cause = |flag: &FlagView| {
         flag.kind == FlagKind::Clone
             && flag.cleared.is_none()
@@ -131,7 +131,7 @@ pub(crate) fn admit(
     }
     may_enter(step.state, slot, OperationKind::Restrict)?;
     pass_breaker(step)?;
-    Ok(Admitted { by_policy: None })
+    Ok(Admission { by_policy: None })
 }
 
 fn admit_by_policy(
@@ -139,9 +139,9 @@ fn admit_by_policy(
     slot: Slot,
     kind: OperationKind,
     flag: FlagId,
-) -> Result<Admitted, Decline> {
+) -> Result<Admission, Decline> {
     let device =
-        step.state.records.get(slot).map(|record| record.birth.device).ok_or(Decline::UnknownDevice)?;
+        step.state.records.get(slot).map(|record| record.factory.device).ok_or(Decline::UnknownDevice)?;
     let key = step.state.wanting(&device, kind, flag).ok_or(Decline::CauseNotOpen)?;
     let approved = step.state.reactions.climbs.get(&key).is_some_and(|climb| climb.approved);
     may_step(step.state, slot, kind, approved)?;
@@ -151,14 +151,14 @@ fn admit_by_policy(
         pass_breakers(step, &key, &parts)?;
     }
     let expires = step.state.step_ends(&key).ok_or(Decline::CauseNotOpen)?;
-    Ok(Admitted { by_policy: Some((key, expires)) })
+    Ok(Admission { by_policy: Some((key, expires)) })
 }
 
 /// Counts a step in the breakers of the fleet and of these parts, unless one of them holds it.
 fn pass_breakers(step: &mut Step<'_>, key: &ClimbKey, parts: &[FleetPart]) -> Result<(), Decline> {
     let is_full = !step.state.breaker.is_open() && !step.parts_allow(parts);
     if is_full || pass_breaker(step).is_err() {
-        step.tell_if_held(key);
+        step.report_if_held(key);
         return Err(Decline::BreakerOpen);
     }
     step.count_in_parts(parts);

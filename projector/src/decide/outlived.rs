@@ -52,7 +52,7 @@ impl Step<'_> {
     /// Ends the steps against a device whose time is over and that are on no ladder any more.
     pub(crate) fn end_outlived(&mut self, slot: Slot) {
         let Some(subject) =
-            self.state.records.get(slot).map(|record| FlagSubject::Device(record.birth.device))
+            self.state.records.get(slot).map(|record| FlagSubject::Device(record.factory.device))
         else {
             return;
         };

@@ -59,7 +59,7 @@ pub(crate) type Parts = BTreeMap<FleetPart, PartBreaker>;
 
 impl State {
     pub(super) fn parts_of(&self, slot: Slot) -> Vec<FleetPart> {
-        let lot = self.records.get(slot).map(|record| FleetPart::Lot(record.birth.lot));
+        let lot = self.records.get(slot).map(|record| FleetPart::Lot(record.factory.lot));
         let source = self.rows.get(slot).map(|row| row.source).filter(|&source| source != NO_SOURCE);
         let region =
             source.and_then(|source| self.region_of_source(source)).map(|r| FleetPart::Region(r.to_owned()));
@@ -70,7 +70,7 @@ impl State {
     pub(super) fn parts_of_source(&self, source: &SourceId) -> Vec<FleetPart> {
         let device = FlagSubject::Source(source.clone()).device();
         let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
-        let lot = record.map(|record| FleetPart::Lot(record.birth.lot));
+        let lot = record.map(|record| FleetPart::Lot(record.factory.lot));
         let region = source.region().map(|region| FleetPart::Region(region.to_owned()));
         lot.into_iter().chain(region).collect()
     }

@@ -43,7 +43,7 @@ pub struct AdoptionPreview {
 pub struct NextStep {
     pub policy: String,
     pub step: OperationKind,
-    pub how: StepBegins,
+    pub how: StepStart,
     /// How many subjects of findings.
     pub count: u32,
     /// Those of them that have a license, or that a device with a license uses.
@@ -54,9 +54,9 @@ pub struct NextStep {
 
 /// How a step begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = StepBegins))]
 #[serde(rename_all = "snake_case")]
-pub enum StepBegins {
+pub enum StepStart {
     /// It is taken, unless the breaker holds it.
     Taken,
     /// People are asked to allow it.
@@ -149,7 +149,7 @@ impl TrialCopy {
         for (key, climb) in state.reactions.climbs.iter().filter(is_new) {
             for (kind, how) in state.beginning(key, climb) {
                 begins.entry((&key.1, kind, how)).or_default().insert(&key.0);
-                if how == StepBegins::Taken && takes(kind) {
+                if how == StepStart::Taken && takes(kind) {
                     loses.insert(&key.0);
                 }
             }
@@ -184,7 +184,7 @@ impl State {
     }
 
     /// The steps that begin on a position that was just reached.
-    fn beginning(&self, key: &ClimbKey, climb: &Climb) -> Vec<(OperationKind, StepBegins)> {
+    fn beginning(&self, key: &ClimbKey, climb: &Climb) -> Vec<(OperationKind, StepStart)> {
         let Some(policy) = self.policy(&key.1) else { return Vec::new() };
         let kind_at = |rung: u8| policy.ladder.get(usize::from(rung)).map(|rung| rung.kind);
         let slot = self.slot_of_subject(&key.0);
@@ -196,18 +196,18 @@ impl State {
         let now = kind_at(climb.rung).and_then(|kind| {
             let how = match climb.phase {
                 Phase::Asking | Phase::Over => return None,
-                Phase::Running if policy.simulate => StepBegins::Simulated,
-                Phase::Running => StepBegins::Taken,
+                Phase::Running if policy.simulate => StepStart::Simulated,
+                Phase::Running => StepStart::Taken,
                 Phase::Wanted if self.is_outdated(key, climb) => return None,
                 Phase::Wanted if slot.is_some_and(|slot| self.waits_for_software(slot, kind)) => {
-                    StepBegins::LeftToPeople
+                    StepStart::LeftToPeople
                 }
                 Phase::Wanted if is_let_alone(kind) => return None,
-                Phase::Wanted => StepBegins::Taken,
+                Phase::Wanted => StepStart::Taken,
             };
             Some((kind, how))
         });
-        let asked = climb.asks.and_then(kind_at).map(|kind| (kind, StepBegins::Asked));
+        let asked = climb.asks.and_then(kind_at).map(|kind| (kind, StepStart::Asked));
         now.into_iter().chain(asked).collect()
     }
 

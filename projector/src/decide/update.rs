@@ -7,7 +7,7 @@ use crate::changes::Change;
 use crate::effects::Notice;
 use crate::state::State;
 use crate::state::row::Row;
-use crate::state::update::{RolloutEnd, Trial};
+use crate::state::update::{RolloutEnd, UpdateResult};
 use crate::view::RolloutEnding;
 use events::ids::{LotId, Slot};
 use events::time::Timestamp;
@@ -30,7 +30,7 @@ impl State {
         let (Some(record), Some(rollout)) = (self.records.get(slot), self.rollouts.get(at)) else {
             return false;
         };
-        rollout.includes(record.birth.device.as_bytes()) && self.will_be_due(slot, at)
+        rollout.includes(record.factory.device.as_bytes()) && self.will_be_due(slot, at)
     }
 
     /// Whether the rollout is for this device, now or in a later phase.
@@ -67,7 +67,7 @@ impl State {
     /// device.
     fn anybody_is_due(&self, at: u32) -> bool {
         let of_scope = |(slot, record): (Slot, &crate::state::device::Record)| {
-            (self.active_rollout_of(&record.birth.lot) == Some(at)).then_some(slot)
+            (self.active_rollout_of(&record.factory.lot) == Some(at)).then_some(slot)
         };
         self.records
             .numbered()
@@ -82,7 +82,7 @@ impl Step<'_> {
         if self.state.index.active_rollouts.is_empty() {
             return;
         }
-        let ended = |(at, active): (&u32, &crate::state::update::Active)| {
+        let ended = |(at, active): (&u32, &crate::state::update::ActiveRollout)| {
             (active.offer.not_after < self.now).then_some(*at)
         };
         let over: Vec<u32> = self.state.index.active_rollouts.iter().filter_map(ended).collect();
@@ -97,8 +97,12 @@ impl Step<'_> {
 
     /// A device was written off or replaced. Its rollout no longer waits for it.
     pub(crate) fn leave_rollout(&mut self, slot: Slot) {
-        let lot =
-            self.state.records.get(slot).map(|record| record.birth.lot).filter(|_| self.state.has_level(11));
+        let lot = self
+            .state
+            .records
+            .get(slot)
+            .map(|record| record.factory.lot)
+            .filter(|_| self.state.has_level(11));
         if let Some(at) = lot.and_then(|lot| self.state.active_rollout_of(&lot)) {
             self.leave_out(at, [slot]);
         }
@@ -109,7 +113,7 @@ impl Step<'_> {
         let active = self.state.index.active_rollouts.keys().filter(|_| self.state.has_level(11));
         for at in active.copied().collect::<Vec<_>>() {
             let has_left = |slot: &Slot| {
-                let lot = self.state.records.get(*slot).map(|record| record.birth.lot);
+                let lot = self.state.records.get(*slot).map(|record| record.factory.lot);
                 !self.state.is_expected(*slot)
                     && lot.and_then(|lot| self.state.active_rollout_of(&lot)) == Some(at)
             };
@@ -123,12 +127,13 @@ impl Step<'_> {
         let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
         for slot in slots {
             let tried = self.state.records.get(slot).and_then(|record| record.incidents.tried);
-            let Some(tried) = tried.filter(|tried| tried.rollout == at && tried.result != Trial::Installed)
+            let Some(tried) =
+                tried.filter(|tried| tried.rollout == at && tried.result != UpdateResult::Installed)
             else {
                 continue;
             };
             rollout.offered = rollout.offered.saturating_sub(1);
-            rollout.recount(tried.result, Trial::Open);
+            rollout.recount(tried.result, UpdateResult::Open);
             if let Some(record) = self.state.records.get_mut(slot) {
                 record.incidents.tried = None;
             }
@@ -165,7 +170,7 @@ impl Step<'_> {
         }
         if may {
             self.fill_phase(at);
-            self.tell_rollout(at);
+            self.report_rollout(at);
         }
     }
 
@@ -181,12 +186,12 @@ impl Step<'_> {
             let is_for = self
                 .state
                 .lots
-                .get(&record.birth.lot)
-                .is_some_and(|lot| active.covers(&record.birth.lot, &lot.sku));
+                .get(&record.factory.lot)
+                .is_some_and(|lot| active.covers(&record.factory.lot, &lot.sku));
             if !is_for || !self.state.is_expected(slot) {
                 continue;
             }
-            let part = cohort(&active.offer.rollout, record.birth.device.as_bytes());
+            let part = cohort(&active.offer.rollout, record.factory.device.as_bytes());
             if part < rollout.permille() {
                 return;
             }
@@ -247,6 +252,6 @@ impl Step<'_> {
             rollout.end = Some(end);
             self.state.index.active_rollouts.remove(&at);
         }
-        self.tell_rollout(at);
+        self.report_rollout(at);
     }
 }

@@ -43,7 +43,7 @@ impl State {
             FlagSubject::Lot(lot) => Some(*lot),
             FlagSubject::Device(device) => {
                 let record = self.slot_of(device).and_then(|slot| self.records.get(slot));
-                record.map(|record| record.birth.lot)
+                record.map(|record| record.factory.lot)
             }
             _ => None,
         };
@@ -73,7 +73,7 @@ impl State {
 
     /// The heartbeat interval of a device while the step for this finding lasts.
     pub(crate) fn interval_asked(&self, slot: u32, flag: &FlagId) -> Option<u32> {
-        let device = self.records.get(slot)?.birth.device;
+        let device = self.records.get(slot)?.factory.device;
         let key = self.wanting(&device, OperationKind::Throttle, *flag)?;
         let rung = self.reactions.climbs.get(&key)?.rung;
         let interval = self.policy(&key.1)?.ladder.get(usize::from(rung))?.interval_ms;
@@ -90,7 +90,7 @@ impl State {
         }
         let of_device = |device: &DeviceId| {
             let slot = self.slot_of(device)?;
-            let lot = FlagSubject::Lot(self.records.get(slot)?.birth.lot);
+            let lot = FlagSubject::Lot(self.records.get(slot)?.factory.lot);
             let source = self.sources.get(self.rows.get(slot)?.source).map(|source| source.name.clone());
             let source = source.is_some_and(|source| allowed.contains_key(&FlagSubject::Source(source)));
             Some(source || allowed.contains_key(&lot))

@@ -14,7 +14,7 @@ impl Step<'_> {
     /// Flags the device as cloned, with these entries as evidence.
     pub(crate) fn flag_clone(&mut self, slot: Slot, evidence: &[LogIndex]) {
         let Some(record) = self.state.records.get(slot) else { return };
-        let device = record.birth.device;
+        let device = record.factory.device;
         self.suspect(slot);
         if self.raise(FlagKind::Clone, FlagSubject::Device(device), evidence, 1) {
             let wanted = decide::wanted_for(self.state, &FlagSubject::Device(device));

@@ -3,7 +3,7 @@
 
 use crate::apply::step::Step;
 use crate::state::State;
-use crate::state::license::Fate;
+use crate::state::license::CodeStatus;
 use crate::view::FlagSubject;
 use events::ids::{CodeDigest, Slot};
 use events::time::Timestamp;
@@ -31,15 +31,15 @@ impl State {
         let codes =
             record.incidents.refused.iter().filter(|refused| refused.reason == RejectionReason::CodeRefused);
         let at = codes.map(|refused| refused.last).max()?.plus_millis(WAIT_MILLIS);
-        let device = FlagSubject::Device(record.birth.device);
+        let device = FlagSubject::Device(record.factory.device);
         let flag = self.open_flag(FlagKind::CodeBruteforce, &device)?;
         (at > self.stamp && !flag.reports_only() && !self.is_let_alone(&device)).then_some(at)
     }
 
     /// The code of the device's own license never waits: otherwise a copy could guess to keep the owner from his proof.
     pub(crate) fn code_must_wait(&self, slot: Slot, code: &CodeDigest) -> bool {
-        let own = self.records.get(slot).and_then(|record| record.license).map(Fate::Used);
-        let is_own = own.is_some() && self.code(code).map(|code| code.fate) == own;
+        let own = self.records.get(slot).and_then(|record| record.license).map(CodeStatus::Used);
+        let is_own = own.is_some() && self.code(code).map(|code| code.status) == own;
         !is_own && self.next_code_at(slot).is_some()
     }
 }

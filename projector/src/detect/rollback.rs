@@ -4,7 +4,7 @@
 
 use crate::apply::step::Step;
 use crate::signal::{Signal, SignalKind};
-use crate::state::update::Trial;
+use crate::state::update::UpdateResult;
 use crate::view::FlagSubject;
 use events::ids::{LogIndex, Slot};
 use events::vocabulary::shared::FlagKind;
@@ -14,7 +14,7 @@ pub(crate) fn runs(step: &mut Step<'_>, slot: Slot, before: u32, firmware: u32) 
     if firmware >= before || before == 0 {
         return;
     }
-    let Some(device) = step.state.records.get(slot).map(|record| record.birth.device) else { return };
+    let Some(device) = step.state.records.get(slot).map(|record| record.factory.device) else { return };
     step.signal(Signal {
         firmware: Some(firmware),
         ..Signal::of_device(SignalKind::FirmwareLowered, device)
@@ -32,8 +32,13 @@ pub(crate) fn runs(step: &mut Step<'_>, slot: Slot, before: u32, firmware: u32) 
 
 /// The installed rollout whose floor is above this firmware.
 fn installed_above(step: &Step<'_>, slot: Slot, firmware: u32) -> Option<LogIndex> {
-    let tried =
-        step.state.records.get(slot)?.incidents.tried.filter(|tried| tried.result == Trial::Installed)?;
+    let tried = step
+        .state
+        .records
+        .get(slot)?
+        .incidents
+        .tried
+        .filter(|tried| tried.result == UpdateResult::Installed)?;
     let rollout = step.state.rollouts.get(tried.rollout)?;
     (firmware < rollout.offer()?.floor).then_some(rollout.created)
 }

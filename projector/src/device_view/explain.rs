@@ -1,9 +1,9 @@
 //! Explains in one sentence a device's state and its reason, and what a person can do next.
 
 use super::DeviceView;
-use super::taken::{NumberedCase, Taken};
-use crate::state::holder::Judged;
-use crate::state::incidents::Refused;
+use super::taken::{NumberedCase, OrderInForce};
+use crate::state::holder::ChallengeResult;
+use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
 use crate::view::{BanView, Explanation, FlagSubject, LicenseMove, LicenseState, RefusedView};
 use events::case_number::CaseNumber;
@@ -13,7 +13,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Factor, FlagKind, Legitimacy};
 
-type Said = (String, Option<String>);
+type Sentences = (String, Option<String>);
 
 impl DeviceView<'_> {
     #[must_use]
@@ -51,7 +51,7 @@ impl DeviceView<'_> {
     }
 
     /// Whether the device was refused a session, and got one later.
-    fn was_followed_by_a_session(&self, refused: &Refused) -> bool {
+    fn was_followed_by_a_session(&self, refused: &RefusalCount) -> bool {
         let asked_for_session = matches!(
             refused.reason,
             RejectionReason::NotLicensed
@@ -63,7 +63,7 @@ impl DeviceView<'_> {
         asked_for_session && granted.is_some_and(|granted| granted > refused.last)
     }
 
-    fn standing(&self) -> Said {
+    fn standing(&self) -> Sentences {
         match self.legitimacy() {
             Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
             Legitimacy::Suspect => self.suspect(),
@@ -88,7 +88,7 @@ impl DeviceView<'_> {
         }
     }
 
-    fn legitimate(&self) -> Said {
+    fn legitimate(&self) -> Sentences {
         let license = self.record.license.and_then(|at| self.state.licenses.get(at));
         let id = self.license().map(|license| license.to_string()).unwrap_or_default();
         match license.map(|license| (license.state, license.expires)) {
@@ -139,7 +139,7 @@ impl DeviceView<'_> {
         }
     }
 
-    fn suspect(&self) -> Said {
+    fn suspect(&self) -> Sentences {
         if self.open_clone() {
             return self.cloned();
         }
@@ -175,16 +175,16 @@ impl DeviceView<'_> {
         let factors: Vec<_> = challenge.factors.iter().map(Factor::as_str).collect();
         let result = match challenge.judged {
             _ if contest.proof.is_complete() => "has proven it",
-            Judged::NotYet => "has not answered yet",
-            Judged::ForPeople => "its software answers no challenges",
-            Judged::ForOne | Judged::Undecided => "did not prove it in time",
+            ChallengeResult::NotYet => "has not answered yet",
+            ChallengeResult::ForPeople => "its software answers no challenges",
+            ChallengeResult::ForOne | ChallengeResult::Undecided => "did not prove it in time",
         };
         let (factors, why) = (factors.join(", "), self.why(&order.cause));
         Some(format!("it was asked at {} to prove {factors} ({why}), and {result}", challenge.asked_at))
     }
 
     /// Its `clone` finding is open, and nothing is taken yet.
-    fn cloned(&self) -> Said {
+    fn cloned(&self) -> Sentences {
         let (device, sentence) = (self.id(), "suspect: two terminals use its identity");
         let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
         if let Some((from, (case, _))) = self.state.undecided(&FlagSubject::Device(device)).zip(asking) {
@@ -209,7 +209,7 @@ impl DeviceView<'_> {
     }
 
     /// Restricted or revoked by an order.
-    fn bound(&self) -> Said {
+    fn bound(&self) -> Sentences {
         let (device, standing) = (self.id(), self.legitimacy());
         let sentence = match self.taken() {
             Some(taken) => format!("{standing} {}", self.why_and_until(&taken)),
@@ -229,13 +229,13 @@ impl DeviceView<'_> {
         (sentence, Some(next))
     }
 
-    fn why_and_until(&self, taken: &Taken<'_>) -> String {
-        let Taken { order, case } = taken;
+    fn why_and_until(&self, taken: &OrderInForce<'_>) -> String {
+        let OrderInForce { order, case } = taken;
         time_and_reason(order.ordered_at, order.directive.expires, *case, &self.why(&order.cause))
     }
 
     /// Messages of the device do not arrive, so nothing else that the cluster does reaches it.
-    fn cut_off(&self, ban: &BanView) -> Said {
+    fn cut_off(&self, ban: &BanView) -> Sentences {
         let (besides, next) = self.standing();
         let (source, case) = (&ban.source, self.case_of_ban(ban));
         let why = time_and_reason(ban.at, ban.until, case, &self.why(&ban.cause));

@@ -19,7 +19,7 @@ pub(crate) type NumberedCase<'a> = (u32, &'a Case);
 
 /// An order that restricts a terminal, or suspends its license, and is in force.
 #[derive(Clone, Copy)]
-pub(crate) struct Taken<'a> {
+pub(crate) struct OrderInForce<'a> {
     pub order: &'a OperationView,
     /// None if automation had no part in it.
     pub case: Option<NumberedCase<'a>>,
@@ -29,7 +29,7 @@ impl State {
     /// A terminal that is restricted gets no license token either, so its restriction counts before the suspension of
     /// its license.
     #[must_use]
-    pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<Taken<'_>> {
+    pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<OrderInForce<'_>> {
         let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
         let incidents = &record.incidents;
         let (legitimacy, bound_by) =
@@ -44,7 +44,7 @@ impl State {
             }
         };
         let order = self.operations.get(order?)?;
-        Some(Taken { order, case: self.case_of_order(order) })
+        Some(OrderInForce { order, case: self.case_of_order(order) })
     }
 
     /// The order by which automation suspended the device's license.
@@ -69,7 +69,7 @@ impl State {
 }
 
 impl<'a> DeviceView<'a> {
-    pub(crate) fn taken(&self) -> Option<Taken<'a>> {
+    pub(crate) fn taken(&self) -> Option<OrderInForce<'a>> {
         self.state.taken(self.slot, self.epoch())
     }
 
@@ -105,7 +105,7 @@ impl Projector {
     /// What the screen of the terminal with this epoch shows while something that automation took is not given back.
     #[must_use]
     pub fn case_notice(&self, slot: Slot, epoch: Epoch) -> Option<CaseNotice> {
-        let Taken { order, case } = self.state.taken(slot, epoch)?;
+        let OrderInForce { order, case } = self.state.taken(slot, epoch)?;
         let (at, case) = case?;
         let kind = self.state.flags.get(case.flag).and_then(FlagView::shown_kind);
         Some(CaseNotice { case: CaseNumber::of(at), kind, until: order.directive.expires })

@@ -1,6 +1,6 @@
 //! Finds names in spite of typing errors: how many the words may have.
 
-use crate::typing_errors::Typed;
+use crate::typing_errors::TypedWord;
 
 /// Letters that search words need for one tolerated error, and for two.
 const LETTERS_FOR_ONE: usize = 4;
@@ -8,11 +8,11 @@ const LETTERS_FOR_TWO: usize = 8;
 
 /// Search words that also find names with typing errors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Misspelled(Typed);
+pub(super) struct FuzzyWords(TypedWord);
 
-impl Misspelled {
+impl FuzzyWords {
     pub(super) fn new(words: &str) -> Self {
-        Misspelled(Typed::new(words.chars()))
+        FuzzyWords(TypedWord::new(words.chars()))
     }
 
     fn errors_max(&self) -> u8 {
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_part_of_a_name_is_found_in_spite_of_typing_errors_and_another_name_is_not() {
-        let errors = |words: &str, name| Misspelled::new(words).errors_in(name);
+        let errors = |words: &str, name| FuzzyWords::new(words).errors_in(name);
         assert_eq!(errors("007011", "sn007011"), Some(0));
         for typed in ["007012", "00711", "0070111", "070011", "070111", "0o7011"] {
             assert_eq!(errors(typed, "sn007011"), Some(1), "{typed}");

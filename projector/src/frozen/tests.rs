@@ -1,8 +1,8 @@
 use super::*;
-use crate::state::device::{Birth, Record};
+use crate::state::device::{FactoryData, Record};
 use crate::state::row::Row;
 use crate::state::session::{Link, Origin};
-use crate::state::story::Happening;
+use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use events::ids::{BootId, DeviceId, LotId, RecordDigest, StationId};
 use events::time::Timestamp;
@@ -22,7 +22,7 @@ fn numbered<const N: usize>(number: u32) -> [u8; N] {
 
 pub(crate) fn record(number: u32) -> Record {
     let component = ComponentDigest { kind: ComponentKind::SocSerial, digest: numbered(number) };
-    let birth = Birth {
+    let factory = FactoryData {
         device: DeviceId::from_bytes(numbered(number)),
         lot: LotId::from_bytes([1; 4]),
         station: StationId::from_bytes([2; 4]),
@@ -35,7 +35,7 @@ pub(crate) fn record(number: u32) -> Record {
         burned_at: Timestamp::from_millis(1),
         imported: 1,
     };
-    let mut record = Record::new(birth);
+    let mut record = Record::new(factory);
     record.session.current = Some(Link {
         epoch: 1,
         parent: 0,
@@ -57,7 +57,7 @@ pub(crate) fn record(number: u32) -> Record {
         abilities: 0,
     });
     for index in 1..=4 {
-        record.story.tell(index, Timestamp::from_millis(index), Happening::Imported);
+        record.story.add_history(index, Timestamp::from_millis(index), HistoryEvent::Imported);
     }
     record
 }
@@ -140,7 +140,7 @@ fn a_million_devices_are_frozen_in_this_time() {
     });
     timed("the digest after that", &mut || assert_ne!(projector.digest().0, [0; 32]));
     timed("encoded, off the apply path", &mut || {
-        let bytes = frozen.as_ref().map(Frozen::to_snapshot).map_or(0, |bytes| bytes.len());
+        let bytes = frozen.as_ref().map(FrozenState::to_snapshot).map_or(0, |bytes| bytes.len());
         println!("  {bytes} bytes");
     });
     timed("dropped, off the apply path", &mut || drop(frozen.take()));

@@ -4,9 +4,9 @@ use super::{INTERVAL_MS_MAX, Policy, Rung, takes};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
 /// An error of a single policy comes with the number of the step that is wrong.
-pub(super) type Checked = Result<(), (usize, String)>;
+pub(super) type CheckResult = Result<(), (usize, String)>;
 
-pub(super) fn alone(policy: &Policy) -> Checked {
+pub(super) fn alone(policy: &Policy) -> CheckResult {
     let everything =
         policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.scenarios.is_none();
     if everything && let Some((at, rung)) = policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes()) {
@@ -42,7 +42,7 @@ pub(super) fn alone(policy: &Policy) -> Checked {
 }
 
 /// Limits that older texts may exceed.
-pub(super) fn limits(policy: &Policy) -> Checked {
+pub(super) fn limits(policy: &Policy) -> CheckResult {
     let longest = |rung: &Rung| u64::from(INTERVAL_MS_MAX).min(rung.lasts_ms);
     let is_wrong = |rung: &Rung| u64::from(rung.interval_ms) > longest(rung);
     match policy.ladder.iter().enumerate().find(|(_, rung)| is_wrong(rung)) {

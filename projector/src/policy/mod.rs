@@ -11,7 +11,7 @@ mod read;
 mod select;
 
 pub use read::{read, read_adopted};
-pub use select::{Finds, PROVEN, Selectable};
+pub use select::{FindingType, PROVEN, PolicyTargets};
 
 use events::ids::LotId;
 use events::vocabulary::shared::{FlagKind, OperationKind};

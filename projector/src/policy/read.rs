@@ -11,8 +11,8 @@ use toml::de::DeTable;
 
 const POLICY_FIELDS: [&str; 4] = ["when", "ladder", "quiet", "simulate"];
 const WHEN_FIELDS: [&str; 3] = ["flag", "scenario", "lot"];
-const WHEN_SUCH: &str = "{ flag = \"clone\" }";
-const LADDER_SUCH: &str = "[{ notify = true, wait = \"1d\" }, { restrict = \"24h\" }]";
+const WHEN_EXAMPLE: &str = "{ flag = \"clone\" }";
+const LADDER_EXAMPLE: &str = "[{ notify = true, wait = \"1d\" }, { restrict = \"24h\" }]";
 /// The steps by name, with their operation and further fields.
 const STEPS: [(&str, OperationKind, &[&str]); 7] = [
     ("notify", OperationKind::Notify, &["wait"]),
@@ -51,7 +51,7 @@ pub fn read_adopted(text: &str) -> Read<Vec<Policy>> {
 }
 
 fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
-    let limits: fn(&Policy) -> check::Checked = if is_adopted { |_| Ok(()) } else { check::limits };
+    let limits: fn(&Policy) -> check::CheckResult = if is_adopted { |_| Ok(()) } else { check::limits };
     let refuse = |offset: usize, what: String| Err(RuleError::at(text, Some(offset..offset), what));
     if text.len() > TEXT_BYTES_MAX {
         let what = format!(
@@ -79,7 +79,7 @@ fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
 }
 
 /// Which findings a policy answers.
-struct When {
+struct Selector {
     flags: Vec<FlagKind>,
     scenarios: Option<Vec<String>>,
     lots: Option<Vec<LotId>>,
@@ -90,7 +90,7 @@ impl Reader<'_> {
         &self,
         key: &Name<'_>,
         value: &Item<'_>,
-        limits: fn(&Policy) -> check::Checked,
+        limits: fn(&Policy) -> check::CheckResult,
     ) -> Read<Policy> {
         let (name, table) = self.rule(("policy", key, NAME_CHARS_MAX), value)?;
         let mut wrong = Mistakes::default();
@@ -103,14 +103,14 @@ impl Reader<'_> {
             }
             item => item,
         };
-        let (when, ladder) = (need("when", WHEN_SUCH), need("ladder", LADDER_SUCH));
+        let (when, ladder) = (need("when", WHEN_EXAMPLE), need("ladder", LADDER_EXAMPLE));
         let when = when.and_then(|item| wrong.keep(self.when(item)));
         let steps = ladder.and_then(|item| wrong.keep(self.ladder(item)));
         let quiet_ms = table.get("quiet").map_or(Ok(QUIET_MS), |item| self.lasts(item, "quiet"));
         let simulate = table.get("simulate").map_or(Ok(false), |item| self.yes_or_no(item, "simulate"));
         let (quiet_ms, simulate) = (wrong.keep(quiet_ms), wrong.keep(simulate));
         let policy = || {
-            let When { flags, scenarios, lots } = when?;
+            let Selector { flags, scenarios, lots } = when?;
             let (name, ladder) = (name.to_owned(), steps?);
             Some(Policy { name, flags, scenarios, lots, ladder, quiet_ms: quiet_ms?, simulate: simulate? })
         };
@@ -123,14 +123,14 @@ impl Reader<'_> {
         Ok(policy)
     }
 
-    fn when(&self, item: &Item<'_>) -> Read<When> {
-        let table = self.table(item, "when", WHEN_SUCH)?;
+    fn when(&self, item: &Item<'_>) -> Read<Selector> {
+        let table = self.table(item, "when", WHEN_EXAMPLE)?;
         self.known(table, "`when`", &WHEN_FIELDS)?;
         let scenarios = table.get("scenario").map(|names| self.list(names, "scenario", scenario_named));
         let scenarios = scenarios.transpose()?;
         let Some(flags) = table.get("flag") else {
             if scenarios.is_some() {
-                return Ok(When { flags: FlagKind::ALL.to_vec(), scenarios, lots: self.lots(table)? });
+                return Ok(Selector { flags: FlagKind::ALL.to_vec(), scenarios, lots: self.lots(table)? });
             }
             let what = format!(
                 "`when` names no flag, and an empty selection selects nothing; name some of {}, or write flag = \"all\"",
@@ -140,7 +140,7 @@ impl Reader<'_> {
         };
         let all = flags.get_ref().as_str() == Some("all");
         let flags = if all { FlagKind::ALL.to_vec() } else { self.list(flags, "flag", flag_named)? };
-        Ok(When { flags, scenarios, lots: self.lots(table)? })
+        Ok(Selector { flags, scenarios, lots: self.lots(table)? })
     }
 
     fn lots(&self, when: &DeTable<'_>) -> Read<Option<Vec<LotId>>> {
@@ -173,11 +173,11 @@ impl Reader<'_> {
 
     fn ladder(&self, item: &Item<'_>) -> Read<Vec<Rung>> {
         let Some(steps) = item.get_ref().as_array() else {
-            return self.wrong(item, "ladder", &format!("a list of steps, such as {LADDER_SUCH}"));
+            return self.wrong(item, "ladder", &format!("a list of steps, such as {LADDER_EXAMPLE}"));
         };
         if steps.is_empty() || steps.len() > STEPS_MAX {
             let what =
-                format!("a ladder has 1 to {STEPS_MAX} steps, such as {LADDER_SUCH}; got {}", steps.len());
+                format!("a ladder has 1 to {STEPS_MAX} steps, such as {LADDER_EXAMPLE}; got {}", steps.len());
             return self.refuse(&item.span(), what);
         }
         let mut wrong = Mistakes::default();

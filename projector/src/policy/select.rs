@@ -20,16 +20,16 @@ const LOTS_LISTED: usize = 8;
 
 /// What policies can select.
 #[derive(Clone, Debug, Default)]
-pub struct Selectable {
+pub struct PolicyTargets {
     /// The scenarios in force.
-    pub scenarios: BTreeMap<String, Finds>,
+    pub scenarios: BTreeMap<String, FindingType>,
     /// The lots that the cluster knows; none if that is not known here.
     pub lots: Option<BTreeSet<LotId>>,
 }
 
 /// The findings of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Finds {
+pub struct FindingType {
     pub kind: FlagKind,
     /// Whom they are about; none if that is not known here.
     pub about: Option<Field>,
@@ -38,16 +38,16 @@ pub struct Finds {
 impl Projector {
     /// What policies can select now.
     #[must_use]
-    pub fn selectable(&self) -> Selectable {
-        let scenarios = self.scenarios().map(Selectable::scenarios_of).unwrap_or_default();
-        Selectable { scenarios, lots: Some(self.lots().map(|lot| lot.lot).collect()) }
+    pub fn selectable(&self) -> PolicyTargets {
+        let scenarios = self.scenarios().map(PolicyTargets::scenarios_of).unwrap_or_default();
+        PolicyTargets { scenarios, lots: Some(self.lots().map(|lot| lot.lot).collect()) }
     }
 }
 
-impl Selectable {
+impl PolicyTargets {
     #[must_use]
-    pub fn scenarios_of(set: &ScenarioSet) -> BTreeMap<String, Finds> {
-        let finds = |one: &Scenario| Finds { kind: one.raises, about: Some(one.group_by) };
+    pub fn scenarios_of(set: &ScenarioSet) -> BTreeMap<String, FindingType> {
+        let finds = |one: &Scenario| FindingType { kind: one.raises, about: Some(one.group_by) };
         set.iter().map(|scenario| (scenario.name.clone(), finds(scenario))).collect()
     }
 
@@ -98,7 +98,7 @@ impl Selectable {
     fn check_ladder(&self, reader: &Reader<'_>, policy: &DeTable<'_>, when: &DeTable<'_>) -> Read<()> {
         let texts = |key| values(when, key).iter().filter_map(|item| item.get_ref().as_str());
         let (names, kinds): (Vec<_>, Vec<_>) = (texts("scenario").collect(), texts("flag").collect());
-        let is_meant = |(name, finds): &(&String, &Finds)| match names.is_empty() {
+        let is_meant = |(name, finds): &(&String, &FindingType)| match names.is_empty() {
             true => kinds.contains(&finds.kind.as_str()),
             false => names.contains(&name.as_str()),
         };
@@ -182,10 +182,13 @@ mod tests {
     fn checked(when: &str) -> Result<(), (usize, String)> {
         let text = format!("[policy.own]\nladder = [{{ notify = true }}]\nwhen = {{ {when} }}\n");
         assert!(policy::read(&text).is_ok(), "{when}");
-        let there = Selectable {
+        let there = PolicyTargets {
             scenarios: [
-                ("card-farm".to_owned(), Finds { kind: FlagKind::Simulator, about: Some(Field::Address) }),
-                ("old-farm".to_owned(), Finds { kind: FlagKind::Flood, about: None }),
+                (
+                    "card-farm".to_owned(),
+                    FindingType { kind: FlagKind::Simulator, about: Some(Field::Address) },
+                ),
+                ("old-farm".to_owned(), FindingType { kind: FlagKind::Flood, about: None }),
             ]
             .into(),
             lots: Some([LotId::from_bytes([1, 2, 3, 4])].into()),
@@ -216,7 +219,7 @@ mod tests {
         assert!(line == 3 && what.contains(&format!("did you mean `{lot}`?")), "{what}");
         let (line, what) = checked("scenario = \"card-farm\", flag = \"clone\"").unwrap_err();
         assert!(line == 3 && what.contains("raise only simulator"), "{what}");
-        let nothing = Selectable::default()
+        let nothing = PolicyTargets::default()
             .check("[policy.own]\nwhen = { scenario = \"card-farm\" }\nladder = [{ notify = true }]");
         assert!(nothing.unwrap_err().what.contains("none is adopted yet"));
     }
@@ -228,8 +231,8 @@ mod tests {
         let set = ["address", "device", "source"]
             .map(|group| set.replace("SCENARIO", &format!("by-{group}")).replace("GROUP", group));
         let there = |set: &[String]| {
-            let scenarios = Selectable::scenarios_of(&ScenarioSet::read_adopted(&set.concat()).unwrap());
-            Selectable { scenarios, lots: None }
+            let scenarios = PolicyTargets::scenarios_of(&ScenarioSet::read_adopted(&set.concat()).unwrap());
+            PolicyTargets { scenarios, lots: None }
         };
         let policy =
             |when: &str, step: &str| format!("[policy.own]\nwhen = {{ {when} }}\nladder = [{{ {step} }}]\n");
@@ -264,7 +267,7 @@ mod tests {
         let policy = |name: &str| {
             format!("[policy.{name}]\nwhen = {{ scenario = \"{name}\" }}\nladder = [{{ notify = true }}]\n")
         };
-        let wrong = Selectable::default().check(&[policy("a"), policy("b")].concat()).unwrap_err();
+        let wrong = PolicyTargets::default().check(&[policy("a"), policy("b")].concat()).unwrap_err();
         assert_eq!(wrong.lines().map(|(line, _)| line).collect::<Vec<_>>(), [2, 5]);
     }
 }

@@ -1,7 +1,7 @@
 //! The adopted scenarios, their buckets, and exceptions.
 
 use super::counts::Groups;
-use super::noted::Noted;
+use super::noted::Note;
 use super::view::{AdoptionView, AllowanceView};
 use super::{ScenarioSet, limits};
 use crate::apply::step::Step;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// Empty before the first adoption; until then the fold behaves as in older levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Detection {
-    pub adopted: Option<Adopted>,
+    pub adopted: Option<Adoption>,
     /// By scenario.
     pub counts: BTreeMap<String, Groups>,
     pub allowed: BTreeMap<FlagSubject, Allowance>,
@@ -28,7 +28,7 @@ pub(crate) struct Detection {
 
 /// Scenarios or policies that a person adopted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Adopted {
+pub(crate) struct Adoption {
     /// Read back into the index.
     pub text: String,
     pub index: LogIndex,
@@ -136,7 +136,7 @@ impl Step<'_> {
         }
         // From now on counting detectors are scenarios.
         self.state.buckets.empty_all();
-        self.state.detection.adopted = Some(Adopted {
+        self.state.detection.adopted = Some(Adoption {
             text,
             index: self.index,
             at: self.now,
@@ -144,7 +144,7 @@ impl Step<'_> {
             reason: clip(&event.reason),
         });
         self.state.index.scenarios = Some(Arc::new(set));
-        self.note(|| Noted::ScenariosAdopted { text: event.text.clone() });
+        self.note(|| Note::ScenariosAdopted { text: event.text.clone() });
         Outcome::Accepted
     }
 
@@ -170,7 +170,7 @@ impl Step<'_> {
         let allowance = Allowance { since: self.index, until, by: clip(by), reason: clip(reason) };
         let before = allowed.insert(subject.clone(), allowance);
         let same = before.is_some_and(|before| before.until == until && before.reason == clip(reason));
-        self.note(|| Noted::Allowed { subject, until });
+        self.note(|| Note::Allowed { subject, until });
         if same { Outcome::Duplicate } else { Outcome::Accepted }
     }
 
@@ -207,7 +207,7 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         self.end_allowances(|allowed, _| *allowed == subject);
-        self.note(|| Noted::AllowanceEnded { subject });
+        self.note(|| Note::AllowanceEnded { subject });
         Outcome::Accepted
     }
 }

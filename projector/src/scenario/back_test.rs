@@ -1,11 +1,11 @@
 //! Compares what other scenarios and policies would have done with a log with what was done.
 //!
-//! It needs only notes ([`Noted`]), so that a year of heartbeats is not folded for each try. Decisions of people
+//! It needs only notes ([`Note`]), so that a year of heartbeats is not folded for each try. Decisions of people
 //! count here too. How a device would have behaved after another step is unknown; it behaves as it did.
 
 use super::known::Tally;
-use super::noted::Noted;
-use super::reactions::{Compared, Reactions, Steps};
+use super::noted::Note;
+use super::reactions::{Comparison, Reactions, Steps};
 use super::{ScenarioSet, Status};
 use crate::projector::Projector;
 use crate::signal::Field;
@@ -21,45 +21,45 @@ pub(super) const LISTED_MAX: usize = 1_000;
 
 /// From when on the other rules apply. Before that the log's own rules apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Since {
+pub enum TrialStart {
     Index(LogIndex),
     Time(Timestamp),
 }
 
 /// The rules to try; where there are none, those that the log adopted apply.
 #[derive(Clone, Debug, Default)]
-pub struct Instead {
+pub struct TrialRules {
     pub scenarios: Option<ScenarioSet>,
     /// The scenarios stand beside those that the log adopted, instead of replacing them.
     pub beside: bool,
     /// Text of policies, read before.
     pub policies: Option<String>,
     /// None means from the first entry on.
-    pub since: Option<Since>,
+    pub since: Option<TrialStart>,
 }
 
 /// A back-test in progress.
 pub struct BackTest {
     judged: Projector,
-    instead: Instead,
+    instead: TrialRules,
     /// When the trial began.
     from: Option<Timestamp>,
     signals: u64,
-    was: Found,
-    would: Found,
+    was: Side,
+    would: Side,
 }
 
 /// Flags and reactions of one side.
 #[derive(Default)]
-struct Found {
-    flags: BTreeMap<(FlagKind, FlagSubject), Raised>,
+struct Side {
+    flags: BTreeMap<(FlagKind, FlagSubject), RaisedFlag>,
     steps: Steps,
 }
 
 /// A flag as it was raised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Raised {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Raised))]
+pub struct RaisedFlag {
     pub kind: FlagKind,
     pub subject: FlagSubject,
     pub index: LogIndex,
@@ -68,8 +68,8 @@ pub struct Raised {
 
 /// What one scenario would have done.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Hits {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Hits))]
+pub struct ScenarioHits {
     pub scenario: String,
     pub status: Status,
     pub raises: FlagKind,
@@ -106,43 +106,43 @@ pub struct BackTestReport {
     pub from: Timestamp,
     pub until: Timestamp,
     pub signals: u64,
-    pub scenarios: Vec<Hits>,
+    pub scenarios: Vec<ScenarioHits>,
     /// Flags that would have been raised and were not: how many, and the first of them.
     pub gained_count: u32,
     pub gained: Vec<FlagView>,
     /// Flags that were raised and would not be.
     pub lost_count: u32,
-    pub lost: Vec<Raised>,
+    pub lost: Vec<RaisedFlag>,
     /// Raised then and now.
     pub same_count: u32,
     /// Subjects with flags, by kind.
     #[serde(default)]
-    pub flags: BTreeMap<FlagKind, Compared>,
+    pub flags: BTreeMap<FlagKind, Comparison>,
     #[serde(default)]
     pub reactions: Reactions,
 }
 
 impl BackTest {
     #[must_use]
-    pub fn new(instead: Instead) -> BackTest {
+    pub fn new(instead: TrialRules) -> BackTest {
         BackTest {
             judged: Projector::without_log(),
             instead,
             from: None,
             signals: 0,
-            was: Found::default(),
-            would: Found::default(),
+            was: Side::default(),
+            would: Side::default(),
         }
     }
 
     /// Takes the notes of the next entry. Entries without notes may be left out.
-    pub fn take(&mut self, index: LogIndex, stamp: Timestamp, mut notes: Vec<Noted>) {
+    pub fn take(&mut self, index: LogIndex, stamp: Timestamp, mut notes: Vec<Note>) {
         let begins = self.from.is_none() && self.begins(index, stamp);
         let tried = self.instead.scenarios.as_ref().filter(|_| begins);
         let in_force = self.judged.scenarios().filter(|_| tried.is_none() || self.instead.beside);
         // Signals that no scenario counts change nothing, and may be missing.
         notes.retain(|noted| match noted {
-            Noted::Signal(signal) => tried.into_iter().chain(in_force).any(|set| set.listens_to(signal.kind)),
+            Note::Signal(signal) => tried.into_iter().chain(in_force).any(|set| set.listens_to(signal.kind)),
             _ => true,
         });
         if notes.is_empty() {
@@ -153,7 +153,7 @@ impl BackTest {
         }
         if self.from.is_some() {
             for noted in &notes {
-                self.signals += u64::from(matches!(noted, Noted::Signal(_)));
+                self.signals += u64::from(matches!(noted, Note::Signal(_)));
                 self.was.take(index, stamp, noted);
             }
         }
@@ -166,14 +166,14 @@ impl BackTest {
     /// Puts the new rules in force, at the time that was asked for.
     fn begin(&mut self, index: LogIndex, stamp: Timestamp) {
         let at = match self.instead.since {
-            Some(Since::Time(since)) => since.max(self.judged.stamp()).min(stamp),
-            Some(Since::Index(_)) | None => stamp,
+            Some(TrialStart::Time(since)) => since.max(self.judged.stamp()).min(stamp),
+            Some(TrialStart::Index(_)) | None => stamp,
         };
         let _ = self.judged.pass_until(at);
-        let Instead { scenarios, beside, policies, .. } = &self.instead;
+        let TrialRules { scenarios, beside, policies, .. } = &self.instead;
         let came = match scenarios.as_ref().filter(|_| *beside) {
             Some(more) => self.judged.try_beside(index, at, more, policies.as_deref()),
-            None => self.judged.try_instead(index, at, scenarios.as_ref(), policies.as_deref()),
+            None => self.judged.try_rules(index, at, scenarios.as_ref(), policies.as_deref()),
         };
         self.from = Some(at);
         self.would.take_all(came);
@@ -182,8 +182,8 @@ impl BackTest {
     fn begins(&self, index: LogIndex, stamp: Timestamp) -> bool {
         match self.instead.since {
             None => true,
-            Some(Since::Index(since)) => index >= since,
-            Some(Since::Time(since)) => stamp >= since,
+            Some(TrialStart::Index(since)) => index >= since,
+            Some(TrialStart::Time(since)) => stamp >= since,
         }
     }
 
@@ -207,7 +207,7 @@ impl BackTest {
         let from = self.from.unwrap_or(until);
         // A short history says nothing about a whole day.
         let days = (until.millis_since(from) as f64 / 86_400_000.0).max(1.0);
-        let first = |found: &Found, flag: &FlagView| {
+        let first = |found: &Side, flag: &FlagView| {
             let raised = found.flags.get(&(flag.kind, flag.subject.clone()));
             raised.is_some_and(|raised| raised.index == flag.raised && raised.at == flag.raised_at)
         };
@@ -237,17 +237,21 @@ impl BackTest {
         }
     }
 
-    fn by_kind(&self) -> BTreeMap<FlagKind, Compared> {
-        let of = |found: &Found, kind: FlagKind| -> BTreeSet<FlagSubject> {
+    fn by_kind(&self) -> BTreeMap<FlagKind, Comparison> {
+        let of = |found: &Side, kind: FlagKind| -> BTreeSet<FlagSubject> {
             found.flags.keys().filter(|(of, _)| *of == kind).map(|(_, subject)| subject.clone()).collect()
         };
         let compared =
-            |kind: &FlagKind| (*kind, Compared::of(&of(&self.was, *kind), &of(&self.would, *kind)));
-        FlagKind::ALL.iter().map(compared).filter(|(_, compared)| *compared != Compared::default()).collect()
+            |kind: &FlagKind| (*kind, Comparison::of(&of(&self.was, *kind), &of(&self.would, *kind)));
+        FlagKind::ALL
+            .iter()
+            .map(compared)
+            .filter(|(_, compared)| *compared != Comparison::default())
+            .collect()
     }
 
     /// What each scenario in force found.
-    fn hits(&self, from: Timestamp, days: f64) -> Vec<Hits> {
+    fn hits(&self, from: Timestamp, days: f64) -> Vec<ScenarioHits> {
         let mut flags = BTreeMap::<&str, Vec<&FlagView>>::new();
         for flag in self.judged.flags().filter(|flag| flag.raised_at >= from) {
             if let Some(found) = &flag.found {
@@ -259,7 +263,7 @@ impl BackTest {
             let flags = flags.get(scenario.name.as_str()).map(Vec::as_slice).unwrap_or_default();
             let devices: BTreeSet<_> = flags.iter().flat_map(|flag| flag.devices()).collect();
             let raised = count(flags.len());
-            Hits {
+            ScenarioHits {
                 scenario: scenario.name.clone(),
                 status: scenario.status,
                 raises: scenario.raises,
@@ -278,17 +282,17 @@ impl BackTest {
     }
 }
 
-impl Found {
-    fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Noted) {
-        if let Noted::Flagged { kind, subject } = noted {
+impl Side {
+    fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
+        if let Note::Flagged { kind, subject } = noted {
             let (kind, subject) = (*kind, subject.clone());
-            let raised = || Raised { kind, subject: subject.clone(), index, at };
+            let raised = || RaisedFlag { kind, subject: subject.clone(), index, at };
             self.flags.entry((kind, subject.clone())).or_insert_with(raised);
         }
         self.steps.take(index, at, noted);
     }
 
-    fn take_all(&mut self, came: Vec<(LogIndex, Timestamp, Noted)>) {
+    fn take_all(&mut self, came: Vec<(LogIndex, Timestamp, Note)>) {
         came.iter().for_each(|(index, at, noted)| self.take(*index, *at, noted));
     }
 }

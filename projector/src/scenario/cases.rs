@@ -12,7 +12,7 @@
 //! An id may be any word; the same word is the same id, and `*` is a new one each time.
 
 use super::limits::LEAK_MILLIS_MAX;
-use super::noted::Noted;
+use super::noted::Note;
 use super::read::has_no;
 use super::{Scenario, ScenarioSet};
 use crate::projector::Projector;
@@ -36,7 +36,7 @@ const NOTHING: &str = "nothing";
 
 /// The fields of a case, and of its signals beside those that each signal has.
 const CASE_FIELDS: [&str; 5] = ["name", "raises", "on", "scenario", "signals"];
-const SIGNALS_SUCH: &str =
+const SIGNALS_EXAMPLE: &str =
     "[{ signal = \"code_refused\", times = 12, every = \"1m\", source = \"eu.shop-7\", device = \"*\" }]";
 
 /// One test case.
@@ -48,7 +48,7 @@ pub struct Case {
     on: Option<Subject>,
     /// Which scenario must have raised it.
     scenario: Option<String>,
-    signals: Vec<Told>,
+    signals: Vec<SignalSeries>,
 }
 
 /// Whom the flag must be on, and how the case names him.
@@ -60,7 +60,7 @@ struct Subject {
 
 /// A number of equal signals.
 #[derive(Clone, Debug)]
-struct Told {
+struct SignalSeries {
     kind: SignalKind,
     times: u32,
     /// Between two of them.
@@ -72,7 +72,7 @@ struct Told {
 
 /// The result of a test case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Tried {
+pub struct CaseResult {
     pub name: String,
     pub passed: bool,
     /// The expected and the actual result.
@@ -98,7 +98,7 @@ impl Reader<'_> {
         };
         let name = need("name", "\"a shop tries a dozen codes\"");
         let raises = need("raises", "\"code_bruteforce\", or \"nothing\"");
-        let signals = need("signals", SIGNALS_SUCH);
+        let signals = need("signals", SIGNALS_EXAMPLE);
         let text = |key: &str, item| self.text(item, key, "a text in quotes").map(str::to_owned);
         let name = name.and_then(|item| wrong.keep(text("name", item)));
         let scenario = wrong.keep(table.get("scenario").map(|item| text("scenario", item)).transpose());
@@ -120,16 +120,16 @@ impl Reader<'_> {
         }
     }
 
-    fn signals(&self, item: &Item<'_>) -> Read<Vec<Told>> {
+    fn signals(&self, item: &Item<'_>) -> Read<Vec<SignalSeries>> {
         let Some(items) = item.get_ref().as_array().filter(|items| !items.is_empty()) else {
-            return self.wrong(item, "signals", &format!("a list of signals, such as {SIGNALS_SUCH}"));
+            return self.wrong(item, "signals", &format!("a list of signals, such as {SIGNALS_EXAMPLE}"));
         };
         let mut wrong = Mistakes::default();
-        let told = items.iter().filter_map(|item| wrong.keep(self.told(item))).collect();
-        wrong.none_in(Some(told))
+        let series = items.iter().filter_map(|item| wrong.keep(self.series(item))).collect();
+        wrong.none_in(Some(series))
     }
 
-    fn told(&self, item: &Item<'_>) -> Read<Told> {
+    fn series(&self, item: &Item<'_>) -> Read<SignalSeries> {
         let table = self.table(item, "a signal", "{ signal = \"code_refused\", device = \"*\" }")?;
         let signals: Vec<_> = SignalKind::ALL.iter().map(|kind| kind.as_str()).collect();
         let kind = match table.get("signal") {
@@ -143,7 +143,7 @@ impl Reader<'_> {
             table.get(key).map_or(Ok(0), |item| self.time(item, key, 0..=LEAK_MILLIS_MAX, wanted))
         };
         let times = |item| self.number(item, "times", SIGNALS_MAX, "");
-        let mut told = Told {
+        let mut series = SignalSeries {
             kind,
             times: table.get("times").map_or(Ok(1), times)?,
             every_millis: time("every")?,
@@ -172,29 +172,29 @@ impl Reader<'_> {
             };
             let set = Signal::new(kind).set(field, &text, 1);
             set.or_else(|why| self.refuse(&value.span(), format!("`{name}`: {why}")))?;
-            told.facts.push((field, text));
+            series.facts.push((field, text));
         }
-        Ok(told)
+        Ok(series)
     }
 }
 
 impl Case {
     /// Runs the case with these scenarios.
-    pub fn run(&self, set: &ScenarioSet) -> Result<Tried, String> {
+    pub fn run(&self, set: &ScenarioSet) -> Result<CaseResult, String> {
         let mut fold = Projector::judging_by(set);
         let (mut now, mut index) = (BEGINNING, 0);
-        for told in &self.signals {
-            now = now.plus_millis(told.after_millis);
-            for time in 0..told.times {
+        for series in &self.signals {
+            now = now.plus_millis(series.after_millis);
+            for time in 0..series.times {
                 index += 1;
-                now = if time == 0 { now } else { now.plus_millis(told.every_millis) };
-                let _ = fold.take_noted(index, now, vec![Noted::Signal(Box::new(told.signal(index)?))]);
+                now = if time == 0 { now } else { now.plus_millis(series.every_millis) };
+                let _ = fold.take_noted(index, now, vec![Note::Signal(Box::new(series.signal(index)?))]);
             }
         }
         Ok(self.judged(set, &fold))
     }
 
-    fn judged(&self, set: &ScenarioSet, fold: &Projector) -> Tried {
+    fn judged(&self, set: &ScenarioSet, fold: &Projector) -> CaseResult {
         let flags: Vec<FlagView> = fold.flags().cloned().collect();
         let by = |flag: &FlagView| flag.found.as_ref().map_or("", |found| found.scenario.as_str()).to_owned();
         let came = |flag: &FlagView| format!("{} on {} by {}", flag.kind, flag.subject, by(flag));
@@ -215,10 +215,10 @@ impl Case {
         let scenario = self.scenario.as_ref().map_or_else(String::new, |name| format!(" by {name}"));
         let mut why = format!("wanted {raises}{on}{scenario}, raised {came}");
         if !passed && flags.is_empty() {
-            let signals = self.signals.iter().map(|told| u64::from(told.times)).sum();
+            let signals = self.signals.iter().map(|series| u64::from(series.times)).sum();
             set.iter().filter(|one| is_meant(one)).for_each(|one| why.push_str(&nearly(one, fold, signals)));
         }
-        Tried { name: self.name.clone(), passed, why, flags }
+        CaseResult { name: self.name.clone(), passed, why, flags }
     }
 }
 
@@ -258,7 +258,7 @@ fn subject(text: &str) -> Result<FlagSubject, String> {
     }
 }
 
-impl Told {
+impl SignalSeries {
     fn signal(&self, number: u64) -> Result<Signal, String> {
         let mut signal = Signal::new(self.kind);
         for (field, text) in &self.facts {

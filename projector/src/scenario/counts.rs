@@ -50,7 +50,7 @@ pub(crate) struct Overflow {
 }
 
 /// The parts of a signal that a bucket uses.
-pub(crate) struct Poured {
+pub(crate) struct BucketInput {
     pub count: u32,
     pub distinct: Option<Value>,
     /// Who else the signal names.
@@ -65,7 +65,7 @@ impl Groups {
         &mut self,
         scenario: &Scenario,
         group: &FlagSubject,
-        poured: Poured,
+        poured: BucketInput,
     ) -> Option<Overflow> {
         let now = poured.now;
         let mut bucket = self.take(group).unwrap_or_else(|| Group {

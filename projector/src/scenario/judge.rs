@@ -1,12 +1,12 @@
 //! Applies the scenarios in force to the signals of an entry, in the same way live, in replays and in tests.
 
-use super::counts::Poured;
-use super::known::Known;
+use super::counts::BucketInput;
+use super::known::DeviceFacts;
 use super::limits::DISTINCT_MAX;
 use super::{Scenario, Status};
 use crate::apply::step::Step;
 use crate::signal::{Field, Signal, Value};
-use crate::view::{FlagSubject, Found, Member};
+use crate::view::{FlagSubject, Member, ScenarioFinding};
 use events::vocabulary::shared::FlagKind;
 
 impl Step<'_> {
@@ -56,7 +56,7 @@ impl Step<'_> {
         };
         let others = [Field::Device, Field::Source].into_iter().filter(|field| *field != scenario.group_by);
         let with = others.filter_map(|field| signal.value(field)).next();
-        let poured = Poured { count: signal.count, distinct, with, index: self.index, now: self.now };
+        let poured = BucketInput { count: signal.count, distinct, with, index: self.index, now: self.now };
         let groups = self.state.detection.counts.entry(scenario.name.clone()).or_default();
         let overflow = groups.pour(scenario, &group, poured);
         if let Some(trial) = &mut self.state.trial {
@@ -87,7 +87,7 @@ impl Step<'_> {
             }
             Some(_) => (overflow.new, Vec::new()),
         };
-        let found = Found {
+        let found = ScenarioFinding {
             scenario: scenario.name.clone(),
             version: scenario.version,
             reports_only: is_on_trial,
@@ -98,8 +98,8 @@ impl Step<'_> {
             honest: scenario.honest.clone(),
             gave_way: overflow.gave_way,
         };
-        if let (true, Some(known)) = (self.state.trial.is_some(), Known::from_signal(signal)) {
-            self.meet(&known);
+        if let (true, Some(known)) = (self.state.trial.is_some(), DeviceFacts::from_signal(signal)) {
+            self.learn_device(&known);
         }
         self.add_members(scenario.raises, &group, more);
         self.raise_found(scenario.raises, group, &overflow.evidence, count, Some(found));

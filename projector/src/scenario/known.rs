@@ -1,16 +1,16 @@
 //! What a back-test knows besides notes: facts about devices that appear in notes, and the size of the fleet.
 
 use super::ScenarioSet;
-use super::noted::Noted;
+use super::noted::Note;
 use crate::apply::step::Step;
 use crate::decide::ban::SHARED_BY_MAX;
 use crate::decide::parts::FleetPart;
 use crate::projector::Projector;
 use crate::signal::Signal;
 use crate::state::State;
-use crate::state::device::{Birth, Record};
+use crate::state::device::{FactoryData, Record};
 use crate::state::index::Index;
-use crate::state::license::{Code, Fate, License};
+use crate::state::license::{Code, CodeStatus, License};
 use crate::state::places::Places;
 use crate::state::row::{NO_SOURCE, Row, marks};
 use crate::state::source::Source;
@@ -29,7 +29,7 @@ const DAY_MILLIS: u64 = 86_400_000;
 
 /// The facts about a device that policies use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
+pub struct DeviceFacts {
     pub device: DeviceId,
     pub lot: LotId,
     pub station: StationId,
@@ -120,11 +120,11 @@ impl Trial {
     }
 }
 
-impl Known {
+impl DeviceFacts {
     /// The device of a signal, if its lot is known.
     #[must_use]
-    pub(crate) fn from_signal(signal: &Signal) -> Option<Known> {
-        Some(Known {
+    pub(crate) fn from_signal(signal: &Signal) -> Option<DeviceFacts> {
+        Some(DeviceFacts {
             device: signal.device?,
             lot: signal.lot?,
             station: signal.station?,
@@ -193,22 +193,22 @@ pub struct FleetWatch {
 
 impl FleetWatch {
     /// Adds a note of the size before an entry's notes, if it is time. `fold` is the state after that entry.
-    pub fn add_to(&mut self, notes: &mut Vec<Noted>, fold: &Projector) {
+    pub fn add_to(&mut self, notes: &mut Vec<Note>, fold: &Projector) {
         let (now, devices) = (fold.state.stamp, fold.state.fleet_size());
         let is_known = |(at, known): (Timestamp, u32)| {
             now.millis_since(at) < DAY_MILLIS && devices <= known + known / 16
         };
         if !notes.is_empty() && !self.noted.is_some_and(is_known) {
             self.noted = Some((now, devices));
-            notes.insert(0, Noted::Fleet(Box::new(fold.fleet())));
+            notes.insert(0, Note::Fleet(Box::new(fold.fleet())));
         }
     }
 }
 
 impl Step<'_> {
     /// Records facts about a device from a note; newer ones count.
-    pub(super) fn meet(&mut self, known: &Known) {
-        let slot = self.state.slot_of(&known.device).unwrap_or_else(|| self.first_meet(known));
+    pub(super) fn learn_device(&mut self, known: &DeviceFacts) {
+        let slot = self.state.slot_of(&known.device).unwrap_or_else(|| self.add_known_device(known));
         if let Some(source) = &known.source {
             let source = self.source(source);
             if let Some(row) = self.state.rows.get_mut(slot) {
@@ -231,10 +231,10 @@ impl Step<'_> {
         }
     }
 
-    fn first_meet(&mut self, known: &Known) -> Slot {
+    fn add_known_device(&mut self, known: &DeviceFacts) -> Slot {
         let (device, number) = (known.device, u32::try_from(self.state.rows.len()).unwrap_or(u32::MAX));
         // Other data of the factory is not used here.
-        let birth = DeviceProvisioned {
+        let factory = DeviceProvisioned {
             device,
             lot: known.lot,
             station: known.station,
@@ -247,13 +247,13 @@ impl Step<'_> {
             burned_at: Timestamp::ZERO,
         };
         let slot = self.state.rows.push(Row::new(self.state.generation));
-        self.state.records.push(Record::new(Birth::new(birth, self.index)));
+        self.state.records.push(Record::new(FactoryData::new(factory, self.index)));
         self.state.index.add_device(&self.state.records, slot);
         Index::recount(&mut self.state.index.legitimacy, None, Legitimacy::Provisioned);
         slot
     }
 
-    fn give_known_license(&mut self, slot: Slot, known: &Known) {
+    fn give_known_license(&mut self, slot: Slot, known: &DeviceFacts) {
         let batch = match known.batch.and_then(|batch| self.state.index.code_batches.get(&batch)) {
             Some(batch) => *batch,
             None => {
@@ -275,7 +275,7 @@ impl Step<'_> {
         };
         let license = u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX);
         let digest = CodeDigest::from_bytes(*known.device.as_bytes());
-        let code = self.state.codes.push(Code { digest, batch, fate: Fate::Used(license) });
+        let code = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(license) });
         self.state.index.add_code(&self.state.codes, code);
         self.state.licenses.push(License {
             code,

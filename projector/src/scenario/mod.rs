@@ -27,12 +27,12 @@ mod trial;
 mod unknown_names;
 pub(crate) mod view;
 
-pub use back_test::{BackTest, BackTestReport, Hits, Instead, Raised, Since};
+pub use back_test::{BackTest, BackTestReport, RaisedFlag, ScenarioHits, TrialRules, TrialStart};
 pub use changed::Alteration;
-pub use known::{Fleet, FleetWatch, Known, Tally};
-pub use noted::{Noted, Ordered, Proof};
-pub use reactions::{Compared, Hit, Reactions};
-pub use shipped::{SHIPPED, Shipped, shipped};
+pub use known::{DeviceFacts, Fleet, FleetWatch, Tally};
+pub use noted::{Note, OrderNote, ProofNote};
+pub use reactions::{Comparison, Hit, Reactions};
+pub use shipped::{SHIPPED, ShippedFile, shipped};
 
 use crate::signal::{Field, Signal, SignalKind, Value};
 use events::vocabulary::shared::FlagKind;

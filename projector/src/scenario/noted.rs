@@ -3,7 +3,7 @@
 //!
 //! Notes are made only on request ([`Projector::keeping_signals`]). A routine heartbeat gives none.
 
-use super::known::{Fleet, Known};
+use super::known::{DeviceFacts, Fleet};
 use crate::apply::step::Step;
 use crate::changes::Change;
 use crate::decide::POLICY;
@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 
 /// One note.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Noted {
+pub enum Note {
     /// Any kind except `flag`, since flags are raised again.
     Signal(Box<Signal>),
-    Proven(Box<Proof>),
+    Proven(Box<ProofNote>),
     /// A flag was raised.
     Flagged {
         kind: FlagKind,
@@ -40,7 +40,7 @@ pub enum Noted {
     AllowanceEnded {
         subject: FlagSubject,
     },
-    Ordered(Box<Ordered>),
+    Ordered(Box<OrderNote>),
     /// People were told of a finding about which automation does nothing else.
     Reported {
         kind: FlagKind,
@@ -103,11 +103,11 @@ pub enum Noted {
     /// A person decided for somebody, whom automation leaves alone for a while.
     LeftAlone {
         subject: FlagSubject,
-        device: Option<Box<Known>>,
+        device: Option<Box<DeviceFacts>>,
     },
     /// A person suspended the license of a device, or ended its suspension.
     LicenseSwitched {
-        device: Box<Known>,
+        device: Box<DeviceFacts>,
         to: LicenseState,
     },
     /// The rules of this level are in force from now on.
@@ -116,19 +116,19 @@ pub enum Noted {
 
 /// A finding that needs no counting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proof {
+pub struct ProofNote {
     pub kind: FlagKind,
     pub subject: FlagSubject,
     pub evidence: Vec<LogIndex>,
     pub count: u64,
     /// The device that it is about, if it is about one. For a record, the device that it was burned for.
-    pub device: Option<Known>,
+    pub device: Option<DeviceFacts>,
 }
 
 /// An order for a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ordered {
-    pub device: Known,
+pub struct OrderNote {
+    pub device: DeviceFacts,
     pub kind: OperationKind,
     /// Zero is without end.
     pub expires: Timestamp,
@@ -148,7 +148,7 @@ impl Projector {
 }
 
 impl Step<'_> {
-    pub(crate) fn note(&mut self, noted: impl FnOnce() -> Noted) {
+    pub(crate) fn note(&mut self, noted: impl FnOnce() -> Note) {
         if self.state.keeps_signals {
             self.noted.push(noted());
         }
@@ -170,10 +170,10 @@ impl Step<'_> {
                     // The facts that the flag's own signal has.
                     let signal = Signal::new(SignalKind::Flag).with(Detail::Flag(kind));
                     let signal = Signal { subject: Some(subject.clone()), ..signal };
-                    Known::from_signal(&self.state.fill(signal))
+                    DeviceFacts::from_signal(&self.state.fill(signal))
                 }
             };
-            self.noted.push(Noted::Proven(Box::new(Proof { kind, subject, evidence, count, device })));
+            self.noted.push(Note::Proven(Box::new(ProofNote { kind, subject, evidence, count, device })));
         }
     }
 
@@ -181,7 +181,7 @@ impl Step<'_> {
     pub(crate) fn note_challenge(&mut self, subject: &FlagSubject, is_proven: bool) {
         if let FlagSubject::Device(device) = *subject {
             let for_one = self.state.slot_of(&device).is_some_and(|slot| self.state.is_settled(slot));
-            self.note(|| Noted::ChallengeSettled { device, is_proven, for_one });
+            self.note(|| Note::ChallengeSettled { device, is_proven, for_one });
         }
     }
 
@@ -192,26 +192,26 @@ impl Step<'_> {
             return;
         };
         let allowed_by = allowed_by.map(|people| u8::try_from(people).unwrap_or(u8::MAX));
-        self.note(|| Noted::Answered { kind, subject, step, allowed_by });
+        self.note(|| Note::Answered { kind, subject, step, allowed_by });
     }
 
     /// Notes that a person decided for somebody.
     pub(crate) fn note_left_alone(&mut self, subject: &FlagSubject) {
         if self.state.keeps_signals {
             let device = self.state.known_subject(subject).map(Box::new);
-            self.noted.push(Noted::LeftAlone { subject: subject.clone(), device });
+            self.noted.push(Note::LeftAlone { subject: subject.clone(), device });
         }
     }
 
     /// Notes that a person closed a finding. Closings by automation are not noted.
     pub(crate) fn note_cleared(&mut self, kind: FlagKind, subject: &FlagSubject, by: &str) {
         if by != POLICY {
-            self.note(|| Noted::Cleared { kind, subject: subject.clone() });
+            self.note(|| Note::Cleared { kind, subject: subject.clone() });
         }
     }
 
     /// Returns all notes of the applied entry.
-    pub(crate) fn take_notes(&mut self) -> Vec<Noted> {
+    pub(crate) fn take_notes(&mut self) -> Vec<Note> {
         if !self.state.keeps_signals {
             return Vec::new();
         }
@@ -219,7 +219,7 @@ impl Step<'_> {
         let signals = std::mem::take(&mut self.signals).into_iter();
         notes.extend(signals.filter(|signal| signal.kind != SignalKind::Flag).map(|signal| {
             let signal = Box::new(signal);
-            Noted::Signal(signal)
+            Note::Signal(signal)
         }));
         notes.extend(self.changes.iter().filter_map(|change| self.state.note_of(change)));
         notes
@@ -228,34 +228,34 @@ impl Step<'_> {
 
 impl State {
     /// The note of a change, if it needs one.
-    pub(super) fn note_of(&self, change: &Change) -> Option<Noted> {
+    pub(super) fn note_of(&self, change: &Change) -> Option<Note> {
         match change {
             Change::FlagRaised { kind, subject, .. } => {
-                Some(Noted::Flagged { kind: *kind, subject: subject.clone() })
+                Some(Note::Flagged { kind: *kind, subject: subject.clone() })
             }
             Change::OperationOrdered { device, directive, by_person } => {
                 let because = if *by_person { None } else { self.cause_of(directive.id) };
                 let (kind, expires) = (directive.kind, directive.expires);
                 let spares_one = self.slot_of(device).is_some_and(|slot| self.is_spared(slot));
                 let device = self.known(device)?;
-                Some(Noted::Ordered(Box::new(Ordered { device, kind, expires, because, spares_one })))
+                Some(Note::Ordered(Box::new(OrderNote { device, kind, expires, because, spares_one })))
             }
             Change::ApprovalAsked { subject, kind, .. } => {
-                Some(Noted::Asked { subject: subject.clone(), kind: *kind })
+                Some(Note::Asked { subject: subject.clone(), kind: *kind })
             }
             Change::AutomationStopped { .. } if self.breaker.is_tripped() => None,
-            Change::AutomationStopped { .. } | Change::PartStopped { .. } => Some(Noted::Stopped),
+            Change::AutomationStopped { .. } | Change::PartStopped { .. } => Some(Note::Stopped),
             Change::FlagNotified { kind, subject, .. } => {
-                Some(Noted::Reported { kind: *kind, subject: subject.clone() })
+                Some(Note::Reported { kind: *kind, subject: subject.clone() })
             }
             Change::SourceBanned { source, until } => {
                 let (source, until) = (source.clone(), *until);
                 match self.bans.get(&source)?.cause {
-                    Cause::Flag(_) => Some(Noted::Banned { source }),
-                    Cause::Operator { .. } => Some(Noted::BannedByPerson { source, until }),
+                    Cause::Flag(_) => Some(Note::Banned { source }),
+                    Cause::Operator { .. } => Some(Note::BannedByPerson { source, until }),
                 }
             }
-            Change::SourceUnbanned { source, .. } => Some(Noted::Unbanned { source: source.clone() }),
+            Change::SourceUnbanned { source, .. } => Some(Note::Unbanned { source: source.clone() }),
             Change::LicenseMoved(LicenseMoveView { license, what, .. }) => {
                 let to = match what {
                     LicenseMove::Suspended => LicenseState::Suspended,
@@ -265,12 +265,12 @@ impl State {
                     | LicenseMove::Reissued { .. } => return None,
                 };
                 let owner = self.licenses.get(self.license_by_id(license)?)?.slot;
-                let device = self.records.get(owner)?.birth.device;
-                Some(Noted::LicenseSwitched { device: Box::new(self.known(&device)?), to })
+                let device = self.records.get(owner)?.factory.device;
+                Some(Note::LicenseSwitched { device: Box::new(self.known(&device)?), to })
             }
             Change::PoliciesAdopted { .. } => {
                 let adopted = self.reactions.adopted.as_ref()?;
-                Some(Noted::PoliciesAdopted { text: adopted.text.clone() })
+                Some(Note::PoliciesAdopted { text: adopted.text.clone() })
             }
             _ => None,
         }
@@ -287,19 +287,19 @@ impl State {
         self.flags.get(*self.index.flags.get(&flag)?).map(|flag| flag.kind)
     }
 
-    fn known_subject(&self, subject: &FlagSubject) -> Option<Known> {
+    fn known_subject(&self, subject: &FlagSubject) -> Option<DeviceFacts> {
         match subject {
             FlagSubject::Device(device) => self.known(device),
             _ => None,
         }
     }
 
-    fn owner_of(&self, record: &RecordDigest) -> Option<Known> {
+    fn owner_of(&self, record: &RecordDigest) -> Option<DeviceFacts> {
         let slot = self.slot_of_record(record)?;
-        self.known(&self.records.get(slot)?.birth.device)
+        self.known(&self.records.get(slot)?.factory.device)
     }
 
-    fn known(&self, device: &DeviceId) -> Option<Known> {
-        Known::from_signal(&self.fill(Signal::of_device(SignalKind::Resumed, *device)))
+    fn known(&self, device: &DeviceId) -> Option<DeviceFacts> {
+        DeviceFacts::from_signal(&self.fill(Signal::of_device(SignalKind::Resumed, *device)))
     }
 }

@@ -1,7 +1,7 @@
 //! Compares what automation did to devices with what it would have done.
 
 use super::back_test::LISTED_MAX;
-use super::noted::Noted;
+use super::noted::Note;
 use crate::policy::takes;
 use crate::view::FlagSubject;
 use events::ids::{DeviceId, LogIndex, SourceId};
@@ -27,17 +27,17 @@ pub(super) struct Steps {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Reactions {
     /// Devices, by step.
-    pub steps: BTreeMap<OperationKind, Compared>,
+    pub steps: BTreeMap<OperationKind, Comparison>,
     /// Devices with a license that were restricted.
-    pub paying: Compared,
+    pub paying: Comparison,
     /// Findings that people were told of, without any step.
-    pub reported: Compared,
+    pub reported: Comparison,
     /// Sources that were banned.
-    pub banned: Compared,
+    pub banned: Comparison,
     /// Steps that people were asked to allow.
-    pub asked: Compared,
+    pub asked: Comparison,
     /// How often the breaker stopped automation.
-    pub stopped: Compared,
+    pub stopped: Comparison,
     /// The most steps that would have waited for the breaker at the same time.
     pub held_most: u32,
     /// Devices that would have been challenged if their software answered challenges.
@@ -54,8 +54,8 @@ pub struct Reactions {
 
 /// A number as it was, and as it would have been. For things with names also how many are new, and how many are gone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Compared {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Compared))]
+pub struct Comparison {
     pub was: u32,
     pub would: u32,
     pub more: u32,
@@ -77,28 +77,28 @@ pub struct Hit {
 }
 
 impl Steps {
-    pub(super) fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Noted) {
+    pub(super) fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
         match noted {
-            Noted::Ordered(ordered) => {
+            Note::Ordered(ordered) => {
                 let Some(because) = ordered.because else { return };
                 let (device, step) = (ordered.device.device, ordered.kind);
                 let licensed = ordered.device.licensed && !ordered.spares_one;
                 let hit = Hit { device, step, because, index, at, licensed };
                 self.taken.entry((step, device)).or_insert(hit);
             }
-            Noted::Asked { subject, kind } => {
+            Note::Asked { subject, kind } => {
                 self.asked.insert((*kind, subject.clone()));
             }
-            Noted::Reported { kind, subject } => {
+            Note::Reported { kind, subject } => {
                 self.reported.insert((*kind, subject.clone()));
             }
-            Noted::Banned { source } => {
+            Note::Banned { source } => {
                 self.banned.insert(source.clone());
             }
-            Noted::ChallengeSettled { device, .. } => {
+            Note::ChallengeSettled { device, .. } => {
                 self.answered.insert(*device);
             }
-            Noted::Stopped => self.stopped += 1,
+            Note::Stopped => self.stopped += 1,
             _ => {}
         }
     }
@@ -125,9 +125,9 @@ impl Steps {
     }
 }
 
-impl Compared {
-    pub(super) fn of<T: Ord>(was: &BTreeSet<T>, would: &BTreeSet<T>) -> Compared {
-        Compared {
+impl Comparison {
+    pub(super) fn of<T: Ord>(was: &BTreeSet<T>, would: &BTreeSet<T>) -> Comparison {
+        Comparison {
             was: count(was.len()),
             would: count(would.len()),
             more: count(would.difference(was).count()),
@@ -136,8 +136,8 @@ impl Compared {
     }
 
     /// For things without names.
-    fn numbers(was: u32, would: u32) -> Compared {
-        Compared { was, would, more: would.saturating_sub(was), fewer: was.saturating_sub(would) }
+    fn numbers(was: u32, would: u32) -> Comparison {
+        Comparison { was, would, more: would.saturating_sub(was), fewer: was.saturating_sub(would) }
     }
 }
 
@@ -146,19 +146,19 @@ impl Reactions {
         let kinds = OperationKind::ALL.iter().copied();
         let steps = kinds.filter_map(|kind| {
             let of = |steps: &Steps| steps.devices(|hit| hit.step == kind);
-            let compared = Compared::of(&of(was), &of(would));
-            (compared != Compared::default()).then_some((kind, compared))
+            let compared = Comparison::of(&of(was), &of(would));
+            (compared != Comparison::default()).then_some((kind, compared))
         });
         let paying = |steps: &Steps| steps.devices(|hit| hit.licensed && takes(hit.step));
         let (more, fewer) = (would.not_in(was), was.not_in(would));
         let listed = |hits: &[&Hit]| hits.iter().take(LISTED_MAX).map(|hit| (*hit).clone()).collect();
         Reactions {
             steps: steps.collect(),
-            paying: Compared::of(&paying(was), &paying(would)),
-            reported: Compared::of(&was.reported, &would.reported),
-            banned: Compared::of(&was.banned, &would.banned),
-            asked: Compared::of(&was.asked, &would.asked),
-            stopped: Compared::numbers(was.stopped, would.stopped),
+            paying: Comparison::of(&paying(was), &paying(would)),
+            reported: Comparison::of(&was.reported, &would.reported),
+            banned: Comparison::of(&was.banned, &would.banned),
+            asked: Comparison::of(&was.asked, &would.asked),
+            stopped: Comparison::numbers(was.stopped, would.stopped),
             held_most: count(held_most),
             unable: count(unable),
             more_count: count(more.len()),

@@ -2,7 +2,7 @@
 //! an honest one is played to it, by the code that nodes judge by. Only what people hand in is checked, so that nodes
 //! read each set that was adopted.
 
-use super::{Conditions, Noted, Scenario, ScenarioSet};
+use super::{Conditions, Note, Scenario, ScenarioSet};
 use crate::projector::Projector;
 use crate::signal::{Field, Signal, SignalKind, Value};
 use crate::view::FlagSubject;
@@ -134,7 +134,7 @@ fn day_of_flag(set: &ScenarioSet, on: SignalKind, (terminals, days): (u8, u64), 
             // New customers and others fall silent.
             let used = (on == SignalKind::Silent).then_some(number);
             let signal = Signal { minutes: signal.minutes.or(used), ..signal };
-            let _ = fold.take_noted(fold.applied() + 1, now, vec![Noted::Signal(Box::new(signal))]);
+            let _ = fold.take_noted(fold.applied() + 1, now, vec![Note::Signal(Box::new(signal))]);
             if fold.flags().next().is_some() {
                 return Some(time / 2 + 1);
             }

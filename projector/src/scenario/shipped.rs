@@ -4,7 +4,7 @@ use super::ScenarioSet;
 
 /// One file of scenarios.
 #[derive(Clone, Copy, Debug)]
-pub struct Shipped {
+pub struct ShippedFile {
     pub name: &'static str,
     pub text: &'static str,
     pub cases: &'static str,
@@ -13,7 +13,7 @@ pub struct Shipped {
 macro_rules! shipped {
     ($($name:literal),+ $(,)?) => {
         /// All files, by name.
-        pub const SHIPPED: &[Shipped] = &[$(Shipped {
+        pub const SHIPPED: &[ShippedFile] = &[$(ShippedFile {
             name: $name,
             text: include_str!(concat!("../../scenarios/", $name, ".toml")),
             cases: include_str!(concat!("../../scenarios/", $name, ".cases.toml")),

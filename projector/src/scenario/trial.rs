@@ -4,8 +4,8 @@
 //! ordered at once, devices obey, and a challenge is answered only if it was answered in the log.
 
 use super::ScenarioSet;
-use super::known::{Known, Tally};
-use super::noted::{Noted, Ordered, Proof};
+use super::known::{DeviceFacts, Tally};
+use super::noted::{Note, OrderNote, ProofNote};
 use crate::apply::step::Step;
 use crate::changes::Change;
 use crate::decide::climb::{Climb, ClimbKey, Phase};
@@ -24,15 +24,15 @@ use events::vocabulary::{
 };
 
 /// The name of people in a back-test, since notes do not contain names.
-const SOMEBODY: &str = "a person";
-const WHY: &str = "a back-test";
+const TRIAL_PERSON: &str = "a person";
+const TRIAL_REASON: &str = "a back-test";
 /// While automation is stopped, how often it is checked whether it continues, in milliseconds.
-const LOOKS_AGAIN_MILLIS: u64 = 5 * 60_000;
+const BREAKER_CHECK_MILLIS: u64 = 5 * 60_000;
 /// The most steps at one moment; more would mean an endless loop.
 const STEPS_AT_ONCE_MAX: usize = 100_000;
 
 /// The notes that one entry, or the time before it, caused.
-pub(crate) type Came = Vec<(LogIndex, Timestamp, Noted)>;
+pub(crate) type TimedNotes = Vec<(LogIndex, Timestamp, Note)>;
 
 impl Projector {
     /// A fold that gets notes. At first it uses the rules that the log adopted.
@@ -47,20 +47,20 @@ impl Projector {
     #[must_use]
     pub fn judging_by(set: &ScenarioSet) -> Projector {
         let mut projector = Projector::without_log();
-        projector.try_instead(0, Timestamp::ZERO, Some(set), None);
+        projector.try_rules(0, Timestamp::ZERO, Some(set), None);
         projector
     }
 
     /// Uses these rules from now on, and ignores the log's adoptions.
-    pub(crate) fn try_instead(
+    pub(crate) fn try_rules(
         &mut self,
         index: LogIndex,
         now: Timestamp,
         scenarios: Option<&ScenarioSet>,
         policies: Option<&str>,
-    ) -> Came {
+    ) -> TimedNotes {
         let mut step = Step::begin(&mut self.state, index, now);
-        let words = || (SOMEBODY.to_owned(), WHY.to_owned());
+        let words = || (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
         if let Some(set) = scenarios {
             let (by, reason) = words();
             let _ = step.scenarios_adopted(&ScenariosAdopted { text: set.text(), by, reason });
@@ -84,9 +84,9 @@ impl Projector {
         now: Timestamp,
         more: &ScenarioSet,
         policies: Option<&str>,
-    ) -> Came {
+    ) -> TimedNotes {
         let all = self.scenarios().map_or_else(|| more.clone(), |known| known.with(more));
-        let came = self.try_instead(index, now, Some(&all), policies);
+        let came = self.try_rules(index, now, Some(&all), policies);
         if let Some(trial) = &mut self.state.trial {
             (trial.scenarios_are_given, trial.beside) = (false, Some(more.clone()));
         }
@@ -94,7 +94,7 @@ impl Projector {
     }
 
     /// Applies the notes of one entry.
-    pub fn take_noted(&mut self, index: LogIndex, stamp: Timestamp, notes: Vec<Noted>) -> Came {
+    pub fn take_noted(&mut self, index: LogIndex, stamp: Timestamp, notes: Vec<Note>) -> TimedNotes {
         let mut came = self.pass_until(stamp);
         let mut step = Step::begin(&mut self.state, index, stamp);
         notes.into_iter().for_each(|noted| step.take(noted));
@@ -104,8 +104,8 @@ impl Projector {
     }
 
     /// Lets time pass up to an entry, since nodes check timers with each entry.
-    pub(crate) fn pass_until(&mut self, stamp: Timestamp) -> Came {
-        let mut came = Came::new();
+    pub(crate) fn pass_until(&mut self, stamp: Timestamp) -> TimedNotes {
+        let mut came = TimedNotes::new();
         while let Some(due) = self.state.next_due().filter(|due| *due < stamp) {
             let index = self.state.applied;
             came.extend(Step::begin(&mut self.state, index, due).end_trial());
@@ -136,33 +136,33 @@ impl Projector {
 }
 
 impl Step<'_> {
-    fn take(&mut self, noted: Noted) {
+    fn take(&mut self, noted: Note) {
         match noted {
-            Noted::Signal(signal) => {
+            Note::Signal(signal) => {
                 // Facts about a device that was met before may be older than the signal.
-                let known = Known::from_signal(&signal);
+                let known = DeviceFacts::from_signal(&signal);
                 if let Some(known) = known.filter(|known| self.state.slot_of(&known.device).is_some()) {
-                    self.meet(&known);
+                    self.learn_device(&known);
                 }
                 if let Some(trial) = &mut self.state.trial {
                     trial.note_source(&signal);
                 }
                 self.signal(*signal);
             }
-            Noted::Proven(proof) => self.take_proof(*proof),
-            Noted::Cleared { kind, subject } => {
+            Note::Proven(proof) => self.take_proof(*proof),
+            Note::Cleared { kind, subject } => {
                 if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
-                    self.close_finding(at, SOMEBODY, WHY);
+                    self.close_finding(at, TRIAL_PERSON, TRIAL_REASON);
                 }
             }
-            Noted::Allowed { subject, until } => {
-                let _ = self.allow(subject, until, SOMEBODY, WHY);
+            Note::Allowed { subject, until } => {
+                let _ = self.allow(subject, until, TRIAL_PERSON, TRIAL_REASON);
             }
-            Noted::AllowanceEnded { subject } => {
+            Note::AllowanceEnded { subject } => {
                 let _ = self.end_allowance(subject);
             }
-            Noted::Ordered(ordered) => self.take_order(&ordered),
-            Noted::ChallengeSettled { device, is_proven, for_one } => {
+            Note::Ordered(ordered) => self.take_order(&ordered),
+            Note::ChallengeSettled { device, is_proven, for_one } => {
                 if let Some(trial) = &mut self.state.trial {
                     trial.challenged.remove(&device);
                 }
@@ -173,58 +173,59 @@ impl Step<'_> {
                 }
                 self.challenge_settled(&FlagSubject::Device(device), is_proven);
             }
-            Noted::ScenariosAdopted { text } => {
-                let (by, reason) = (SOMEBODY.to_owned(), WHY.to_owned());
+            Note::ScenariosAdopted { text } => {
+                let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
                 let _ = self.scenarios_adopted(&ScenariosAdopted { text, by, reason });
             }
-            Noted::PoliciesAdopted { text } => {
+            Note::PoliciesAdopted { text } => {
                 if !self.state.trial.as_ref().is_some_and(|trial| trial.policies_are_given) {
-                    let (by, reason) = (SOMEBODY.to_owned(), WHY.to_owned());
+                    let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
                     let _ = self.policies_adopted(PoliciesAdopted { text, by, reason });
                 }
             }
-            Noted::HeldStepAllowed { kind, subject } => {
+            Note::HeldStepAllowed { kind, subject } => {
                 if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
                     self.allow_held(at, None);
                 }
             }
-            Noted::Answered { kind, subject, step, allowed_by } => {
+            Note::Answered { kind, subject, step, allowed_by } => {
                 if let Some(case) = self.state.case_asking(kind, &subject, step) {
                     self.answer_ask(case, allowed_by);
                 }
             }
-            Noted::BannedByPerson { source, until } => {
-                let cause = Cause::Operator { name: SOMEBODY.to_owned(), reason: WHY.to_owned() };
+            Note::BannedByPerson { source, until } => {
+                let cause =
+                    Cause::Operator { name: TRIAL_PERSON.to_owned(), reason: TRIAL_REASON.to_owned() };
                 let _ = self.source_banned(SourceBanned { source, until, cause });
             }
-            Noted::Unbanned { source } => {
-                let (by, reason) = (SOMEBODY.to_owned(), WHY.to_owned());
+            Note::Unbanned { source } => {
+                let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
                 let _ = self.source_unbanned(&SourceUnbanned { source, by, reason });
             }
-            Noted::LeftAlone { subject, device } => {
+            Note::LeftAlone { subject, device } => {
                 if let Some(known) = device {
-                    self.meet(&known);
+                    self.learn_device(&known);
                 }
                 self.leave_alone(&subject);
             }
-            Noted::LicenseSwitched { device, to } => {
-                self.meet(&device);
+            Note::LicenseSwitched { device, to } => {
+                self.learn_device(&device);
                 self.switch_known_license(&device.device, to);
             }
-            Noted::LevelRaised(level) => self.state.raised_level = self.state.raised_level.max(level),
-            Noted::BreakerReset => drop(self.breaker_reset()),
-            Noted::BreakerTripped => drop(self.breaker_tripped()),
-            Noted::Restored => {
+            Note::LevelRaised(level) => self.state.raised_level = self.state.raised_level.max(level),
+            Note::BreakerReset => drop(self.breaker_reset()),
+            Note::BreakerTripped => drop(self.breaker_tripped()),
+            Note::Restored => {
                 self.state.buckets.empty_all();
                 self.state.detection.empty_all();
             }
-            Noted::Fleet(fleet) => {
+            Note::Fleet(fleet) => {
                 if let Some(trial) = &mut self.state.trial {
                     trial.fleet = *fleet;
                 }
             }
             // Terminals could not answer, so that the challenge was left to people.
-            Noted::Reported { kind, subject: FlagSubject::Device(device) } => {
+            Note::Reported { kind, subject: FlagSubject::Device(device) } => {
                 let challenged = self.state.trial.as_mut().map(|trial| &mut trial.challenged);
                 if challenged
                     .is_some_and(|known| known.get(&device) == Some(&kind) && known.remove(&device).is_some())
@@ -233,20 +234,20 @@ impl Step<'_> {
                 }
             }
             // These were results in the log; here they are computed again.
-            Noted::Flagged { .. }
-            | Noted::Reported { .. }
-            | Noted::Banned { .. }
-            | Noted::Asked { .. }
-            | Noted::Stopped => {}
+            Note::Flagged { .. }
+            | Note::Reported { .. }
+            | Note::Banned { .. }
+            | Note::Asked { .. }
+            | Note::Stopped => {}
         }
     }
 
     /// A person answers what people are asked in a case; notes contain no names, so that each gets a number.
     fn answer_ask(&mut self, case: u32, allowed_by: Option<u8>) {
-        let (by, reason) = (SOMEBODY.to_owned(), WHY.to_owned());
+        let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
         let _ = match allowed_by {
             Some(number) => {
-                let approver = format!("{SOMEBODY} {number}");
+                let approver = format!("{TRIAL_PERSON} {number}");
                 self.step_approved(&StepApproved { case, approver, by, reason })
             }
             None => self.step_rejected(&StepRejected { case, by, reason }),
@@ -256,7 +257,9 @@ impl Step<'_> {
     fn switch_known_license(&mut self, device: &DeviceId, to: LicenseState) {
         let record = self.state.slot_of(device).and_then(|slot| self.state.records.get(slot));
         let license = record.and_then(|record| self.state.id_of_license(record.license?));
-        let (Some(license), by, reason) = (license, SOMEBODY.to_owned(), WHY.to_owned()) else { return };
+        let (Some(license), by, reason) = (license, TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned()) else {
+            return;
+        };
         let _ = match to {
             LicenseState::Suspended => self.license_suspended(&LicenseSuspended { license, by, reason }),
             LicenseState::Active => self.license_resumed(&LicenseResumed { license, by, reason }),
@@ -264,8 +267,8 @@ impl Step<'_> {
         };
     }
 
-    fn take_proof(&mut self, proof: Proof) {
-        let Proof { kind, subject, evidence, count, device } = proof;
+    fn take_proof(&mut self, proof: ProofNote) {
+        let ProofNote { kind, subject, evidence, count, device } = proof;
         let counts = self.state.index.scenarios.is_some();
         let is_flagged = match kind {
             // Scenarios find these, once there are some.
@@ -280,7 +283,7 @@ impl Step<'_> {
             (FlagSubject::Record(record), Some(known), Some(trial)) => {
                 trial.lots.insert(*record, known.lot);
             }
-            (_, Some(known), _) => self.meet(known),
+            (_, Some(known), _) => self.learn_device(known),
             (_, None, _) => {}
         }
         match (&subject, kind) {
@@ -297,7 +300,7 @@ impl Step<'_> {
 
     /// Orders of people are applied; those of automation are computed again. A challenge gets the answer that it got in the
     /// log.
-    fn take_order(&mut self, ordered: &Ordered) {
+    fn take_order(&mut self, ordered: &OrderNote) {
         if let Some(because) = ordered.because {
             if let Some(trial) =
                 self.state.trial.as_mut().filter(|_| ordered.kind == OperationKind::Challenge)
@@ -307,10 +310,10 @@ impl Step<'_> {
             }
             return;
         }
-        self.meet(&ordered.device);
+        self.learn_device(&ordered.device);
         // The entry's index makes equal reasons distinct.
-        let reason = format!("{WHY}, entry {}", self.index);
-        let cause = Cause::Operator { name: SOMEBODY.to_owned(), reason };
+        let reason = format!("{TRIAL_REASON}, entry {}", self.index);
+        let cause = Cause::Operator { name: TRIAL_PERSON.to_owned(), reason };
         let _ = self.order_now(ordered.kind, ordered.device.device, cause, ordered.expires);
     }
 
@@ -352,7 +355,7 @@ impl Step<'_> {
     }
 
     /// Orders what policy wants, as a leader does, and returns the resulting notes.
-    fn end_trial(mut self) -> Came {
+    fn end_trial(mut self) -> TimedNotes {
         let mut ordered = 0;
         let is_wanted = |effect: &Effect| matches!(effect, Effect::Want(_) | Effect::WantBan(_));
         while let Some(at) = self.effects.iter().position(is_wanted) {
@@ -398,7 +401,7 @@ impl State {
     fn next_due(&self) -> Option<Timestamp> {
         let ladder = self.index.reactions.due.first().map(|(until, _)| *until);
         let cool_downs = [self.timers.earliest(), self.bans.cool_downs.next_end()];
-        let look = self.is_stopped().then(|| self.stamp.plus_millis(LOOKS_AGAIN_MILLIS));
+        let look = self.is_stopped().then(|| self.stamp.plus_millis(BREAKER_CHECK_MILLIS));
         let due = [ladder, look].into_iter().chain(cool_downs).flatten();
         due.filter(|due| *due > self.stamp).min()
     }

@@ -10,7 +10,7 @@ use events::ids::SourceId;
 use std::collections::BTreeSet;
 
 /// Unknown names that are told of one scenario, since the search for what was meant reads all names.
-const TOLD_MAX: usize = 4;
+const NAMES_SHOWN_MAX: usize = 4;
 
 impl Projector {
     /// What is unknown about somebody, with the name that was probably meant; none if the cluster knows him. Addresses are
@@ -129,7 +129,7 @@ impl Projector {
             Value::Subject(subject) => self.unknown_name(subject),
             _ => None,
         };
-        named.filter_map(unknown).take(TOLD_MAX).collect()
+        named.filter_map(unknown).take(NAMES_SHOWN_MAX).collect()
     }
 }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 /// The finding of a scenario, kept with its flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Found {
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Found))]
+pub struct ScenarioFinding {
     pub scenario: String,
     pub version: u32,
     /// The scenario is experimental: policy does nothing about the flag.

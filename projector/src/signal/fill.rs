@@ -41,8 +41,8 @@ impl State {
                 FlagSubject::Source(source) => signal.source = signal.source.or(Some(source)),
                 FlagSubject::Record(record) => {
                     signal.record = signal.record.or(Some(record));
-                    let birth = self.slot_of_record(&record).and_then(|slot| self.records.get(slot));
-                    signal.lot = signal.lot.or(birth.map(|record| record.birth.lot));
+                    let factory = self.slot_of_record(&record).and_then(|slot| self.records.get(slot));
+                    signal.lot = signal.lot.or(factory.map(|record| record.factory.lot));
                 }
                 FlagSubject::Lot(lot) => signal.lot = signal.lot.or(Some(lot)),
                 FlagSubject::Station(station) => signal.station = signal.station.or(Some(station)),
@@ -64,8 +64,8 @@ impl State {
 
     fn fill_from_device(&self, slot: Slot, signal: &mut Signal) {
         let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else { return };
-        signal.lot = signal.lot.or(Some(record.birth.lot));
-        signal.station = signal.station.or(Some(record.birth.station));
+        signal.lot = signal.lot.or(Some(record.factory.lot));
+        signal.station = signal.station.or(Some(record.factory.station));
         if signal.source.is_none() && row.source != NO_SOURCE {
             signal.source = self.sources.get(row.source).map(|source| source.name.clone());
         }

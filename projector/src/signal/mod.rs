@@ -12,7 +12,7 @@ mod fill;
 mod kind;
 mod value;
 
-pub use crate::scenario::noted::Noted;
+pub use crate::scenario::noted::Note;
 pub use kind::{Field, SignalKind};
 pub use value::Value;
 

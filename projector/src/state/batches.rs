@@ -21,7 +21,7 @@ pub(crate) struct Batches {
 
 impl Batches {
     /// Whether this batch is a repetition; records it.
-    pub(crate) fn came_before(&mut self, id: BatchId) -> bool {
+    pub(crate) fn is_repetition(&mut self, id: BatchId) -> bool {
         let boots = self.nodes.entry(id.node).or_default();
         if let Some((_, highest)) = boots.iter_mut().find(|(boot, _)| *boot == id.boot) {
             let before = id.counter <= *highest;
@@ -47,26 +47,26 @@ mod tests {
     #[test]
     fn a_repeated_batch_is_recognised() {
         let mut batches = Batches::default();
-        assert!(!batches.came_before(id(7, 1)));
-        assert!(!batches.came_before(id(7, 2)));
-        assert!(batches.came_before(id(7, 2)));
-        assert!(batches.came_before(id(7, 1)));
-        assert!(!batches.came_before(BatchId { node: 2, ..id(7, 1) }));
+        assert!(!batches.is_repetition(id(7, 1)));
+        assert!(!batches.is_repetition(id(7, 2)));
+        assert!(batches.is_repetition(id(7, 2)));
+        assert!(batches.is_repetition(id(7, 1)));
+        assert!(!batches.is_repetition(BatchId { node: 2, ..id(7, 1) }));
     }
 
     #[test]
     fn a_late_batch_of_the_boot_before_is_still_known() {
         let mut batches = Batches::default();
-        assert!(!batches.came_before(id(7, 9)));
-        assert!(!batches.came_before(id(8, 1)));
-        assert!(batches.came_before(id(7, 9)));
-        assert!(batches.came_before(id(8, 1)));
+        assert!(!batches.is_repetition(id(7, 9)));
+        assert!(!batches.is_repetition(id(8, 1)));
+        assert!(batches.is_repetition(id(7, 9)));
+        assert!(batches.is_repetition(id(8, 1)));
     }
 
     #[test]
     fn a_node_that_restarts_for_ever_takes_bounded_space() {
         let mut batches = Batches::default();
-        (0..1000).for_each(|boot| assert!(!batches.came_before(id(boot, 1))));
+        (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1))));
         assert_eq!(batches.nodes[&1].len(), BOOTS_KEPT);
     }
 }

@@ -94,7 +94,7 @@ impl Charts {
     }
 
     /// Ends the hour that is under way with what was found at its end, and begins that of `now`.
-    fn advance(&mut self, now: Timestamp, found: Found) {
+    fn advance(&mut self, now: Timestamp, found: RegionCounts) {
         let (hour, day) = (self.hour, self.hour / HOURS_OF_A_DAY);
         if hour > 0 {
             let regions = self.since_it_began(&found);
@@ -115,7 +115,7 @@ impl Charts {
         self.count(|_| {});
     }
 
-    fn since_it_began(&self, found: &Found) -> BTreeMap<String, RegionBar> {
+    fn since_it_began(&self, found: &RegionCounts) -> BTreeMap<String, RegionBar> {
         let regions = found.heartbeats.iter().map(|(region, counted)| {
             let before = self.counted_before.get(region).copied().unwrap_or_default();
             let silent = found.silent.get(region).copied().unwrap_or_default();
@@ -127,7 +127,7 @@ impl Charts {
 
 /// Counts of the fleet by region.
 #[derive(Default)]
-struct Found {
+struct RegionCounts {
     /// Counted by sources since they were first heard.
     heartbeats: BTreeMap<String, u64>,
     silent: BTreeMap<String, u32>,
@@ -136,7 +136,7 @@ struct Found {
 impl State {
     pub(crate) fn advance_charts(&mut self) {
         let found =
-            Found { heartbeats: self.counted_by_region(), silent: self.silent_by_region(0, u32::MAX) };
+            RegionCounts { heartbeats: self.counted_by_region(), silent: self.silent_by_region(0, u32::MAX) };
         self.charts.advance(self.stamp, found);
     }
 
@@ -170,7 +170,7 @@ impl State {
     #[must_use]
     pub(crate) fn charts_view(&self) -> ChartsView {
         let charts = &self.charts;
-        let found = Found { heartbeats: self.counted_by_region(), silent: BTreeMap::new() };
+        let found = RegionCounts { heartbeats: self.counted_by_region(), silent: BTreeMap::new() };
         let under_way = charts.since_it_began(&found);
         let bar = |bar: &Bar, hours: u64| {
             let mut regions = bar.regions.clone();

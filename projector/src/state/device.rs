@@ -1,8 +1,8 @@
 //! The cold record of a device: factory data, session, license, directives and history.
 
-use super::incidents::{IfAny, Incidents};
+use super::incidents::{Incidents, LazyBox};
 use super::inline_list::InlineList;
-use super::kept::Kept;
+use super::kept::InlineSecret;
 use super::pages::{PAGE_BYTES_MAX, Pages};
 use super::rare_list::RareList;
 use super::row::{Row, marks};
@@ -34,7 +34,7 @@ const _: () = assert!(
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
-    pub birth: Birth,
+    pub factory: FactoryData,
     pub session: Session,
     /// See [`Record::transcripts`]. Empty if there is only that of the current epoch, which knows it.
     other_transcripts: RareList<[u8; 32]>,
@@ -44,16 +44,16 @@ pub(crate) struct Record {
     pub spooled: u64,
     /// Index of the license that the device owns.
     pub license: Option<u32>,
-    pub held: Held,
+    pub held: HeldLease,
     /// Not settled, ascending by id.
-    pub directives: RareList<Directed>,
-    pub incidents: IfAny<Incidents>,
+    pub directives: RareList<OpenDirective>,
+    pub incidents: LazyBox<Incidents>,
     pub story: Story,
 }
 
 /// The last lease whose token surely reached the device, since the device used the epoch that was granted with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct HeldLease {
     /// Index of the license; none if nothing is surely held.
     pub license: Option<u32>,
     pub lease: u32,
@@ -62,7 +62,7 @@ pub(crate) struct Held {
 
 /// A directive on its way to its device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Directed {
+pub(crate) struct OpenDirective {
     pub view: DirectiveView,
     /// The log index since when every verdict names it; 0 while a lower one is named.
     pub named: LogIndex,
@@ -72,14 +72,14 @@ pub(crate) struct Directed {
 
 /// The factory's data. It never changes, except for the key-encryption key of its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Birth {
+pub(crate) struct FactoryData {
     pub device: DeviceId,
     pub lot: LotId,
     pub station: StationId,
     pub unit: u32,
     #[serde(with = "super::octets")]
     pub public_key: InlineList<u8, 97>,
-    pub pre_shared_key: Kept,
+    pub pre_shared_key: InlineSecret,
     pub nats_key: [u8; 32],
     pub components: InlineList<ComponentDigest, 4>,
     pub record: RecordDigest,
@@ -87,10 +87,10 @@ pub(crate) struct Birth {
     pub imported: LogIndex,
 }
 
-impl Birth {
+impl FactoryData {
     #[must_use]
     pub(crate) fn new(event: DeviceProvisioned, imported: LogIndex) -> Self {
-        Birth {
+        FactoryData {
             device: event.device,
             lot: event.lot,
             station: event.station,
@@ -107,7 +107,7 @@ impl Birth {
 
     /// Whether a manifest entry is equal. The wrapped key is not compared, since each import wraps it again.
     #[must_use]
-    pub(crate) fn says(&self, event: &DeviceProvisioned) -> bool {
+    pub(crate) fn matches(&self, event: &DeviceProvisioned) -> bool {
         self.device == event.device
             && self.lot == event.lot
             && self.station == event.station
@@ -121,17 +121,17 @@ impl Birth {
 
 impl Record {
     #[must_use]
-    pub(crate) fn new(birth: Birth) -> Self {
+    pub(crate) fn new(factory: FactoryData) -> Self {
         Record {
-            birth,
+            factory,
             session: Session::default(),
             other_transcripts: RareList::default(),
             numbers: super::numbers::Numbers::default(),
             spooled: 0,
             license: None,
-            held: Held::default(),
+            held: HeldLease::default(),
             directives: RareList::default(),
-            incidents: IfAny::default(),
+            incidents: LazyBox::default(),
             story: Story::default(),
         }
     }
@@ -221,21 +221,21 @@ impl Record {
 /// Serialised with the complete list of transcripts, whichever field holds them.
 impl Serialize for Record {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Record { birth, session, other_transcripts: _, numbers, spooled, .. } = self;
+        let Record { factory, session, other_transcripts: _, numbers, spooled, .. } = self;
         let Record { license, held, directives, incidents, story, .. } = self;
         let transcripts = self.transcripts();
-        (birth, session, transcripts, numbers, spooled, license, held, directives, incidents, story)
+        (factory, session, transcripts, numbers, spooled, license, held, directives, incidents, story)
             .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Record {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (birth, session, transcripts, numbers, spooled, license, held, directives, incidents, story) =
+        let (factory, session, transcripts, numbers, spooled, license, held, directives, incidents, story) =
             Deserialize::deserialize(deserializer)?;
         let (transcripts, other_transcripts): (InlineList<_, 1>, _) = (transcripts, RareList::default());
         let mut record = Record {
-            birth,
+            factory,
             session,
             other_transcripts,
             numbers,
@@ -280,9 +280,9 @@ mod tests {
             assert_eq!(record.transcripts(), model);
 
             let with = |transcripts: &[[u8; 32]]| {
-                let Record { birth, session, numbers, spooled, license, held, .. } = &record;
+                let Record { factory, session, numbers, spooled, license, held, .. } = &record;
                 let (directives, incidents, story) = (&record.directives, &record.incidents, &record.story);
-                let before = (birth, session, transcripts, numbers, spooled, license, held);
+                let before = (factory, session, transcripts, numbers, spooled, license, held);
                 postcard::to_stdvec(&(before, directives, incidents, story)).unwrap()
             };
             let stored = postcard::to_stdvec(&record).unwrap();

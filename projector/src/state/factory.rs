@@ -32,7 +32,7 @@ impl Lot {
 
     /// Whether an event is equal. The wrapped key is not compared, since each proposal wraps it again.
     #[must_use]
-    pub(crate) fn says(&self, event: &LotCreated) -> bool {
+    pub(crate) fn matches(&self, event: &LotCreated) -> bool {
         self.sku == event.sku
             && self.required == event.required
             && self.optional == event.optional

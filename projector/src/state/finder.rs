@@ -21,18 +21,18 @@ pub(crate) trait Key: Copy + Eq {
 
 /// Invariant: each item is in the table and at the hash of its key, and no key occurs twice.
 #[derive(Clone)]
-pub(crate) struct Finder<K> {
+pub(crate) struct HashIndex<K> {
     parts: Vec<HashTable<u32>>,
     keys: PhantomData<K>,
 }
 
-impl<K> Default for Finder<K> {
+impl<K> Default for HashIndex<K> {
     fn default() -> Self {
-        Finder { parts: vec![HashTable::new(); PARTS], keys: PhantomData }
+        HashIndex { parts: vec![HashTable::new(); PARTS], keys: PhantomData }
     }
 }
 
-impl<K> Finder<K> {
+impl<K> HashIndex<K> {
     #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.parts.iter().map(HashTable::len).sum()
@@ -47,25 +47,25 @@ impl<K> Finder<K> {
 }
 
 /// Equal if they contain the same items.
-impl<K> PartialEq for Finder<K> {
+impl<K> PartialEq for HashIndex<K> {
     fn eq(&self, other: &Self) -> bool {
         self.sorted() == other.sorted()
     }
 }
 
-impl<K> Eq for Finder<K> {}
+impl<K> Eq for HashIndex<K> {}
 
-impl<K> std::fmt::Debug for Finder<K> {
+impl<K> std::fmt::Debug for HashIndex<K> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Finder({} items)", self.len())
     }
 }
 
-impl<K: Key> Finder<K> {
+impl<K: Key> HashIndex<K> {
     /// Builds the index of the first `items`; of items with the same key only the first is kept.
     #[must_use]
     pub(crate) fn of(items: usize, key_of: impl Fn(u32) -> Option<K>) -> Self {
-        let mut finder = Finder::default();
+        let mut finder = HashIndex::default();
         (0..items as u32).for_each(|at| {
             finder.insert(at, &key_of);
         });
@@ -148,7 +148,7 @@ mod tests {
             units in prop::collection::vec((0u8..3, prop_oneof![0u32..300, any::<u32>()]), 0..2000),
         ) {
             let mut items: Vec<(StationId, u32)> = Vec::new();
-            let (mut finder, mut model) = (Finder::default(), BTreeMap::new());
+            let (mut finder, mut model) = (HashIndex::default(), BTreeMap::new());
             for (station, unit) in units {
                 let key = (StationId::from_bytes([station; 4]), unit);
                 let at = items.len() as u32;

@@ -32,7 +32,7 @@ impl State {
             Origin::Activation(_) => (0, None),
         };
         Some(Box::new(Grant {
-            device: record.birth.device,
+            device: record.factory.device,
             slot,
             epoch: link.epoch,
             from_epoch,

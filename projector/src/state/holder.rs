@@ -7,8 +7,8 @@
 //! Invariants: there are others only while a `clone` finding is open on the device; no epoch is in two sessions.
 
 use super::State;
-use super::device::{Directed, Held};
-use super::incidents::Unset;
+use super::device::{HeldLease, OpenDirective};
+use super::incidents::EmptyValue;
 use super::index::Index;
 use super::numbers::Numbers;
 use super::rare_list::RareList;
@@ -36,7 +36,7 @@ pub(crate) struct Contest {
 
 static NONE: Contest = Contest { challenge: None, proof: Proof::NONE, holders: RareList::EMPTY, coded: 0 };
 
-impl Unset for Contest {
+impl EmptyValue for Contest {
     fn unset() -> &'static Self {
         &NONE
     }
@@ -51,9 +51,9 @@ pub(crate) struct Holder {
     pub row: Row,
     pub session: Session,
     pub numbers: Numbers,
-    pub held: Held,
+    pub held: HeldLease,
     /// Empty, except while this one is in the device's row.
-    pub directives: RareList<Directed>,
+    pub directives: RareList<OpenDirective>,
     pub bound_by: Option<u32>,
     pub proof: Proof,
 }
@@ -84,11 +84,11 @@ pub(crate) struct Challenge {
     pub since: LogIndex,
     /// The time that a terminal has from when it knew of it, in milliseconds.
     pub within_ms: u64,
-    pub judged: Judged,
+    pub judged: ChallengeResult,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Judged {
+pub(crate) enum ChallengeResult {
     NotYet,
     /// The terminal in the row owns the identity: it proved what no other did, or is the likely owner.
     ForOne,

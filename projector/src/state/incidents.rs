@@ -2,7 +2,7 @@
 
 use super::holder::Contest;
 use super::rare_list::RareList;
-use super::update::Tried;
+use super::update::UpdateAttempt;
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -23,13 +23,13 @@ pub(crate) struct Incidents {
     /// Until then automation leaves the device alone, since a person decided for it.
     pub hands_off_until: Timestamp,
     /// The last rollout of software update that the device was told of.
-    pub tried: Option<Tried>,
+    pub tried: Option<UpdateAttempt>,
     /// What was refused of its own messages, at most [`REFUSED_KEPT`] kinds.
-    pub refused: RareList<Refused>,
+    pub refused: RareList<RefusalCount>,
     /// Index of the operation of automation that suspended the license, while it is.
     pub license_held_by: Option<u32>,
     pub throttle: Option<Throttle>,
-    pub contest: IfAny<Contest>,
+    pub contest: LazyBox<Contest>,
 }
 
 /// A longer heartbeat interval for a while.
@@ -45,7 +45,7 @@ pub(crate) const REFUSED_KEPT: usize = 6;
 
 /// Refused messages with the device's own key, by reason and source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Refused {
+pub(crate) struct RefusalCount {
     pub reason: RejectionReason,
     /// Index of the source.
     pub source: u32,
@@ -54,10 +54,11 @@ pub(crate) struct Refused {
 }
 
 impl Incidents {
-    pub(crate) fn refuse(&mut self, refused: Refused) {
-        let is_same = |kept: &&mut Refused| (kept.reason, kept.source) == (refused.reason, refused.source);
+    pub(crate) fn refuse(&mut self, refused: RefusalCount) {
+        let is_same =
+            |kept: &&mut RefusalCount| (kept.reason, kept.source) == (refused.reason, refused.source);
         if let Some(kept) = self.refused.iter_mut().find(is_same) {
-            *kept = Refused { count: kept.count.saturating_add(refused.count), ..refused };
+            *kept = RefusalCount { count: kept.count.saturating_add(refused.count), ..refused };
             return;
         }
         if self.refused.len() == REFUSED_KEPT {
@@ -79,59 +80,59 @@ static NONE: Incidents = Incidents {
     refused: RareList::EMPTY,
     license_held_by: None,
     throttle: None,
-    contest: IfAny::EMPTY,
+    contest: LazyBox::EMPTY,
 };
 
-impl Unset for Incidents {
+impl EmptyValue for Incidents {
     fn unset() -> &'static Self {
         &NONE
     }
 }
 
 /// The value that is read if none was written.
-pub(crate) trait Unset: Default + PartialEq + 'static {
+pub(crate) trait EmptyValue: Default + PartialEq + 'static {
     fn unset() -> &'static Self;
 }
 
 /// A value that is allocated only when it is written. Reading and serialising it behave as if it were always there.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct IfAny<T>(Option<Box<T>>);
+pub(crate) struct LazyBox<T>(Option<Box<T>>);
 
-impl<T> IfAny<T> {
-    pub(crate) const EMPTY: Self = IfAny(None);
+impl<T> LazyBox<T> {
+    pub(crate) const EMPTY: Self = LazyBox(None);
 }
 
-impl<T: Unset> Deref for IfAny<T> {
+impl<T: EmptyValue> Deref for LazyBox<T> {
     type Target = T;
     fn deref(&self) -> &T {
         self.0.as_deref().unwrap_or(T::unset())
     }
 }
 
-impl<T: Unset> DerefMut for IfAny<T> {
+impl<T: EmptyValue> DerefMut for LazyBox<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.0.get_or_insert_default()
     }
 }
 
-impl<T: Unset> PartialEq for IfAny<T> {
+impl<T: EmptyValue> PartialEq for LazyBox<T> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
 }
 
-impl<T: Unset> Eq for IfAny<T> {}
+impl<T: EmptyValue> Eq for LazyBox<T> {}
 
-impl<T: Unset + Serialize> Serialize for IfAny<T> {
+impl<T: EmptyValue + Serialize> Serialize for LazyBox<T> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (**self).serialize(serializer)
     }
 }
 
-impl<'de, T: Unset + Deserialize<'de>> Deserialize<'de> for IfAny<T> {
+impl<'de, T: EmptyValue + Deserialize<'de>> Deserialize<'de> for LazyBox<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let written = T::deserialize(deserializer)?;
-        Ok(IfAny((written != *T::unset()).then(|| Box::new(written))))
+        Ok(LazyBox((written != *T::unset()).then(|| Box::new(written))))
     }
 }
 
@@ -142,13 +143,13 @@ mod tests {
     #[test]
     fn an_unwritten_value_is_read_and_stored_as_the_default() {
         assert_eq!(NONE, Incidents::default());
-        let mut written: IfAny<Incidents> = IfAny(Some(Box::default()));
-        assert!(written.0.is_some() && written == IfAny::default());
+        let mut written: LazyBox<Incidents> = LazyBox(Some(Box::default()));
+        assert!(written.0.is_some() && written == LazyBox::default());
         let stored = postcard::to_stdvec(&written).unwrap();
         assert_eq!(stored, postcard::to_stdvec(&NONE).unwrap());
-        assert!(postcard::from_bytes::<IfAny<Incidents>>(&stored).unwrap().0.is_none());
+        assert!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap().0.is_none());
         written.bound_by = Some(7);
         let stored = postcard::to_stdvec(&written).unwrap();
-        assert_eq!(postcard::from_bytes::<IfAny<Incidents>>(&stored).unwrap(), written);
+        assert_eq!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap(), written);
     }
 }

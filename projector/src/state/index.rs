@@ -2,11 +2,11 @@
 
 use super::State;
 use super::device::Records;
-use super::finder::Finder;
+use super::finder::HashIndex;
 use super::keyed_writes::KnownWrites;
-use super::license::{Code, Fate, code_of, license_id};
+use super::license::{Code, CodeStatus, code_of, license_id};
 use super::pages::Pages;
-use super::update::Active;
+use super::update::ActiveRollout;
 use crate::decide::climb::ReactionIndex;
 use crate::outcome::DirectiveView;
 use crate::parallel::DoAll;
@@ -23,10 +23,10 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    pub devices: Finder<DeviceId>,
-    pub records: Finder<RecordDigest>,
-    pub units: Finder<(StationId, u32)>,
-    pub codes: Finder<CodeDigest>,
+    pub devices: HashIndex<DeviceId>,
+    pub records: HashIndex<RecordDigest>,
+    pub units: HashIndex<(StationId, u32)>,
+    pub codes: HashIndex<CodeDigest>,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
     pub sources: BTreeMap<SourceId, u32>,
     pub flags: BTreeMap<FlagId, u32>,
@@ -51,7 +51,7 @@ pub(crate) struct Index {
     pub owners_before: BTreeSet<(LicenseId, DeviceId)>,
     pub rollouts: BTreeMap<RolloutId, u32>,
     /// Those that have not ended.
-    pub active_rollouts: BTreeMap<u32, Active>,
+    pub active_rollouts: BTreeMap<u32, ActiveRollout>,
     /// In force; read from the text that was adopted.
     pub scenarios: Option<Arc<ScenarioSet>>,
     pub keyed_writes: KnownWrites,
@@ -64,10 +64,10 @@ impl Index {
     pub(crate) fn of(state: &State, do_all: DoAll<'_>) -> Self {
         let (mut devices, mut records, mut units, mut codes) = Default::default();
         do_all(vec![
-            Box::new(|| devices = Finder::of(state.records.len(), |slot| state.device_at(slot))),
-            Box::new(|| records = Finder::of(state.records.len(), |slot| state.record_at(slot))),
-            Box::new(|| units = Finder::of(state.records.len(), |slot| state.unit_at(slot))),
-            Box::new(|| codes = Finder::of(state.codes.len(), |at| state.code_digest_at(at))),
+            Box::new(|| devices = HashIndex::of(state.records.len(), |slot| state.device_at(slot))),
+            Box::new(|| records = HashIndex::of(state.records.len(), |slot| state.record_at(slot))),
+            Box::new(|| units = HashIndex::of(state.records.len(), |slot| state.unit_at(slot))),
+            Box::new(|| codes = HashIndex::of(state.codes.len(), |at| state.code_digest_at(at))),
         ]);
         let reactions = ReactionIndex::of(state);
         let mut index = Index { devices, records, units, codes, reactions, ..Index::default() };
@@ -96,17 +96,17 @@ impl Index {
         for (at, rollout) in state.rollouts.numbered() {
             index.rollouts.insert(rollout.id(), at);
             if let Some(offer) = rollout.offer().filter(|_| rollout.is_active()) {
-                index.active_rollouts.insert(at, Active { offer, without: rollout.without.clone() });
+                index.active_rollouts.insert(at, ActiveRollout { offer, without: rollout.without.clone() });
             }
         }
         index
     }
 
     pub(crate) fn add_device(&mut self, records: &Records, slot: Slot) {
-        let birth = |slot| records.get(slot).map(|record| &record.birth);
-        self.devices.insert(slot, |slot| birth(slot).map(|birth| birth.device));
-        self.records.insert(slot, |slot| birth(slot).map(|birth| birth.record));
-        self.units.insert(slot, |slot| birth(slot).map(|birth| (birth.station, birth.unit)));
+        let factory = |slot| records.get(slot).map(|record| &record.factory);
+        self.devices.insert(slot, |slot| factory(slot).map(|factory| factory.device));
+        self.records.insert(slot, |slot| factory(slot).map(|factory| factory.record));
+        self.units.insert(slot, |slot| factory(slot).map(|factory| (factory.station, factory.unit)));
     }
 
     pub(crate) fn add_code(&mut self, codes: &Pages<Code>, at: u32) {
@@ -216,15 +216,15 @@ impl State {
     }
 
     fn device_at(&self, slot: Slot) -> Option<DeviceId> {
-        self.records.get(slot).map(|record| record.birth.device)
+        self.records.get(slot).map(|record| record.factory.device)
     }
 
     fn record_at(&self, slot: Slot) -> Option<RecordDigest> {
-        self.records.get(slot).map(|record| record.birth.record)
+        self.records.get(slot).map(|record| record.factory.record)
     }
 
     fn unit_at(&self, slot: Slot) -> Option<(StationId, u32)> {
-        self.records.get(slot).map(|record| (record.birth.station, record.birth.unit))
+        self.records.get(slot).map(|record| (record.factory.station, record.factory.unit))
     }
 
     fn code_digest_at(&self, at: u32) -> Option<CodeDigest> {
@@ -240,9 +240,9 @@ impl State {
     #[must_use]
     pub(crate) fn license_by_id(&self, license: &LicenseId) -> Option<u32> {
         let code = self.code_at(&code_of(license))?;
-        let at = match self.codes.get(code)?.fate {
-            Fate::Used(at) | Fate::Replaced(at) => at,
-            Fate::Unused | Fate::Void => return None,
+        let at = match self.codes.get(code)?.status {
+            CodeStatus::Used(at) | CodeStatus::Replaced(at) => at,
+            CodeStatus::Unused | CodeStatus::Void => return None,
         };
         // A license is named by its first code only.
         self.licenses.get(at).filter(|license| license.code == code).map(|_| at)
@@ -257,11 +257,11 @@ impl State {
     /// The code that was sold: for a reissued code the one that created the license, else the code itself.
     #[must_use]
     pub(crate) fn code_sold(&self, code: u32) -> u32 {
-        match self.codes.get(code).map(|code| code.fate) {
-            Some(Fate::Used(license) | Fate::Replaced(license)) => {
+        match self.codes.get(code).map(|code| code.status) {
+            Some(CodeStatus::Used(license) | CodeStatus::Replaced(license)) => {
                 self.licenses.get(license).map_or(code, |license| license.code)
             }
-            Some(Fate::Unused | Fate::Void) | None => code,
+            Some(CodeStatus::Unused | CodeStatus::Void) | None => code,
         }
     }
 
@@ -281,7 +281,7 @@ impl State {
     #[must_use]
     pub(crate) fn was_its_own(&self, slot: Slot, at: u32) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
-        let before = |id| self.index.owned_before(&id, &record.birth.device);
+        let before = |id| self.index.owned_before(&id, &record.factory.device);
         record.license == Some(at) || self.id_of_license(at).is_some_and(before)
     }
 }

@@ -8,7 +8,7 @@ const SEALED_BYTES: usize = 48 + 16;
 
 /// Serialised like [`Wrapped`].
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum InlineSecret {
     Here {
         key: u32,
         salt: [u8; 16],
@@ -20,60 +20,60 @@ pub(crate) enum Kept {
 
 /// What is stored, borrowed.
 #[derive(Serialize, Deserialize)]
-struct Stored<'a>(u32, [u8; 16], #[serde(borrow, with = "super::octets")] &'a [u8]);
+struct SecretParts<'a>(u32, [u8; 16], #[serde(borrow, with = "super::octets")] &'a [u8]);
 
-impl Kept {
+impl InlineSecret {
     /// Number of the key-encryption key.
     #[must_use]
     pub(crate) fn key(&self) -> u32 {
         self.stored().0
     }
 
-    fn stored(&self) -> Stored<'_> {
+    fn stored(&self) -> SecretParts<'_> {
         match self {
-            Kept::Here { key, salt, sealed } => Stored(*key, *salt, sealed),
-            Kept::Other(wrapped) => Stored(wrapped.key, wrapped.salt, &wrapped.sealed),
+            InlineSecret::Here { key, salt, sealed } => SecretParts(*key, *salt, sealed),
+            InlineSecret::Other(wrapped) => SecretParts(wrapped.key, wrapped.salt, &wrapped.sealed),
         }
     }
 }
 
-impl From<Stored<'_>> for Kept {
-    fn from(Stored(key, salt, sealed): Stored<'_>) -> Self {
+impl From<SecretParts<'_>> for InlineSecret {
+    fn from(SecretParts(key, salt, sealed): SecretParts<'_>) -> Self {
         match sealed.try_into() {
-            Ok(sealed) => Kept::Here { key, salt, sealed },
-            Err(_) => Kept::Other(Box::new(Wrapped { key, salt, sealed: sealed.to_vec() })),
+            Ok(sealed) => InlineSecret::Here { key, salt, sealed },
+            Err(_) => InlineSecret::Other(Box::new(Wrapped { key, salt, sealed: sealed.to_vec() })),
         }
     }
 }
 
-impl From<Wrapped> for Kept {
+impl From<Wrapped> for InlineSecret {
     fn from(Wrapped { key, salt, sealed }: Wrapped) -> Self {
-        Stored(key, salt, &sealed).into()
+        SecretParts(key, salt, &sealed).into()
     }
 }
 
-impl From<&Kept> for Wrapped {
-    fn from(kept: &Kept) -> Self {
-        let Stored(key, salt, sealed) = kept.stored();
+impl From<&InlineSecret> for Wrapped {
+    fn from(kept: &InlineSecret) -> Self {
+        let SecretParts(key, salt, sealed) = kept.stored();
         Wrapped { key, salt, sealed: sealed.to_vec() }
     }
 }
 
-impl Serialize for Kept {
+impl Serialize for InlineSecret {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.stored().serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Kept {
+impl<'de> Deserialize<'de> for InlineSecret {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Stored::deserialize(deserializer).map(Kept::from)
+        SecretParts::deserialize(deserializer).map(InlineSecret::from)
     }
 }
 
-impl std::fmt::Debug for Kept {
+impl std::fmt::Debug for InlineSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Stored(key, _, sealed) = self.stored();
+        let SecretParts(key, _, sealed) = self.stored();
         write!(f, "Kept(key {key}, {} bytes)", sealed.len())
     }
 }
@@ -86,11 +86,11 @@ mod tests {
     fn a_secret_of_any_length_comes_back_and_is_stored_as_it_was() {
         for length in [0, 1, 63, 64, 65, 300] {
             let wrapped = Wrapped { key: 300, salt: [7; 16], sealed: (0..length).map(|n| n as u8).collect() };
-            let kept = Kept::from(wrapped.clone());
+            let kept = InlineSecret::from(wrapped.clone());
             assert_eq!(Wrapped::from(&kept), wrapped);
             let stored = postcard::to_stdvec(&wrapped).unwrap();
             assert_eq!(postcard::to_stdvec(&kept).unwrap(), stored);
-            assert_eq!(postcard::from_bytes::<Kept>(&stored).unwrap(), kept);
+            assert_eq!(postcard::from_bytes::<InlineSecret>(&stored).unwrap(), kept);
         }
     }
 }

@@ -14,9 +14,9 @@ use triomphe::Arc;
 /// How long a key is remembered, in milliseconds of log time.
 pub(crate) const KEPT_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// The most keys of one caller: 1.5 writes a second for a day.
-pub(crate) const PER_CALLER: usize = 131_072;
+pub(crate) const KEYS_PER_CALLER_MAX: usize = 131_072;
 /// The most keys of all callers: about 100 MB.
-pub(crate) const OF_ALL: usize = 1_048_576;
+pub(crate) const KEYS_MAX: usize = 1_048_576;
 /// A new part begins after this many keys, or after this time.
 const PART_KEYS: usize = 4_096;
 const PART_MILLIS: u64 = 60 * 60 * 1_000;
@@ -38,11 +38,11 @@ struct Part {
     /// A digest of all its keys in order, so that a digest of the state need not read them.
     sum: [u8; 32],
     #[serde(with = "shared")]
-    writes: Arc<Vec<Written>>,
+    writes: Arc<Vec<KeyedWrite>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Written {
+struct KeyedWrite {
     key: [u8; 16],
     content: [u8; 16],
     index: LogIndex,
@@ -63,7 +63,7 @@ impl KeyedWrites {
         now: Timestamp,
         known: &mut KnownWrites,
     ) {
-        let written = Written { key, content, index };
+        let written = KeyedWrite { key, content, index };
         let parts = self.callers.entry(caller).or_default();
         match parts.back_mut().filter(|part| part.takes_more(now)) {
             Some(part) => part.push(written, now),
@@ -73,10 +73,10 @@ impl KeyedWrites {
             }
         }
         known.insert(key, (content, index));
-        while self.count_of(&caller) > PER_CALLER {
+        while self.count_of(&caller) > KEYS_PER_CALLER_MAX {
             self.forget_part(&caller, known);
         }
-        while known.len() > OF_ALL {
+        while known.len() > KEYS_MAX {
             let most = self.callers.keys().copied().max_by_key(|caller| self.count_of(caller));
             let Some(most) = most else { return };
             self.forget_part(&most, known);
@@ -131,7 +131,7 @@ impl KeyedWrites {
 }
 
 impl Part {
-    fn beginning_with(written: Written, now: Timestamp) -> Self {
+    fn beginning_with(written: KeyedWrite, now: Timestamp) -> Self {
         Part { began: now, last: now, sum: add(&[0; 32], &written), writes: Arc::new(vec![written]) }
     }
 
@@ -139,25 +139,25 @@ impl Part {
         self.writes.len() < PART_KEYS && now.millis_since(self.began) < PART_MILLIS
     }
 
-    fn push(&mut self, written: Written, now: Timestamp) {
+    fn push(&mut self, written: KeyedWrite, now: Timestamp) {
         self.last = now;
         self.sum = add(&self.sum, &written);
         Arc::make_mut(&mut self.writes).push(written);
     }
 }
 
-fn add(sum: &[u8; 32], Written { key, content, index }: &Written) -> [u8; 32] {
+fn add(sum: &[u8; 32], KeyedWrite { key, content, index }: &KeyedWrite) -> [u8; 32] {
     let hash = Sha256::new().chain_update(sum).chain_update(key).chain_update(content);
     hash.chain_update(index.to_le_bytes()).finalize().into()
 }
 
 /// A shared list as a plain one.
 mod shared {
-    use super::{Arc, Written};
+    use super::{Arc, KeyedWrite};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     pub(super) fn serialize<S: Serializer>(
-        writes: &Arc<Vec<Written>>,
+        writes: &Arc<Vec<KeyedWrite>>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         writes.as_slice().serialize(serializer)
@@ -165,7 +165,7 @@ mod shared {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
-    ) -> Result<Arc<Vec<Written>>, D::Error> {
+    ) -> Result<Arc<Vec<KeyedWrite>>, D::Error> {
         Vec::deserialize(deserializer).map(Arc::new)
     }
 }
@@ -209,7 +209,7 @@ mod tests {
     fn a_busy_caller_loses_only_its_own_oldest_keys() {
         let mut bench = a_bench();
         let (other, first) = (bench.write(2, 0), bench.write(1, 0));
-        let last = (0..PER_CALLER).map(|_| bench.write(1, 1)).last().unwrap();
+        let last = (0..KEYS_PER_CALLER_MAX).map(|_| bench.write(1, 1)).last().unwrap();
         let knows = [other, first, last].map(|key| bench.known.contains_key(&key));
         assert_eq!(knows, [true, false, true]);
         assert!(bench.writes.is_sound(&bench.known) && bench.known == bench.writes.known());

@@ -12,12 +12,12 @@ pub(crate) struct Code {
     pub digest: CodeDigest,
     /// Index of its issue.
     pub batch: u32,
-    pub fate: Fate,
+    pub status: CodeStatus,
 }
 
 /// The state of a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Fate {
+pub(crate) enum CodeStatus {
     Unused,
     /// Index of the license that it created.
     Used(u32),

@@ -21,7 +21,7 @@ pub(crate) const RANGES_KEPT: usize = 8;
 pub(crate) struct Numbers {
     boots: InlineList<Boot, 1>,
     /// The last heartbeat of the current epoch that came as an event; later rows are numbered from it.
-    said: Option<Said>,
+    last_event: Option<NumberedHeartbeat>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ struct Boot {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Said {
+struct NumberedHeartbeat {
     /// Sequences are never 0, so the `Option` around this needs no extra byte.
     sequence: NonZero<Sequence>,
     number: u32,
@@ -50,17 +50,23 @@ impl Numbers {
     /// The epoch of `boot` is over, whose highest sequence was `highest`.
     pub(crate) fn end_epoch(&mut self, boot: u32, highest: Sequence) {
         self.count_rows(boot, highest);
-        self.said = None;
+        self.last_event = None;
     }
 
     /// Records body `number`, which was sent directly under `sequence`; `highest` was the highest sequence before.
     /// True if it is new.
-    pub(crate) fn say(&mut self, boot: u32, sequence: Sequence, number: u32, highest: Sequence) -> bool {
+    pub(crate) fn take_direct(
+        &mut self,
+        boot: u32,
+        sequence: Sequence,
+        number: u32,
+        highest: Sequence,
+    ) -> bool {
         self.count_rows(boot, highest);
         if let Some(sequence) = NonZero::new(sequence)
-            && self.said.is_none_or(|said| said.sequence < sequence)
+            && self.last_event.is_none_or(|last_event| last_event.sequence < sequence)
         {
-            self.said = Some(Said { sequence, number });
+            self.last_event = Some(NumberedHeartbeat { sequence, number });
         }
         self.take(boot, number)
     }
@@ -76,15 +82,15 @@ impl Numbers {
     }
 
     fn count_rows(&mut self, boot: u32, highest: Sequence) {
-        let Some(said) = &mut self.said else { return };
-        let rows = NonZero::new(highest).filter(|highest| *highest > said.sequence);
-        let Some((sequence, rows)) = rows.map(|highest| (highest, highest.get() - said.sequence.get()))
+        let Some(last_event) = &mut self.last_event else { return };
+        let rows = NonZero::new(highest).filter(|highest| *highest > last_event.sequence);
+        let Some((sequence, rows)) = rows.map(|highest| (highest, highest.get() - last_event.sequence.get()))
         else {
             return;
         };
-        let first = said.number.saturating_add(1);
-        let last = said.number.saturating_add(rows);
-        *said = Said { sequence, number: last };
+        let first = last_event.number.saturating_add(1);
+        let last = last_event.number.saturating_add(rows);
+        *last_event = NumberedHeartbeat { sequence, number: last };
         if let Some(boot) = self.boot(boot) {
             boot.add(first, last);
         }
@@ -162,12 +168,12 @@ mod tests {
     fn a_body_counts_once_whether_it_came_by_itself_as_a_row_or_from_the_spool() {
         let mut numbers = Numbers::default();
         numbers.begin_boot(3);
-        assert!(numbers.say(3, 1, 1, 0));
+        assert!(numbers.take_direct(3, 1, 1, 0));
         // Rows 2 to 9 arrived, then the epoch ended.
         numbers.end_epoch(3, 9);
         assert!(!numbers.take(3, 9), "the row that was not answered comes from the spool");
         assert!(numbers.take(3, 10) && !numbers.take(3, 10));
-        assert!(numbers.say(3, 1, 12, 0), "another epoch of the same boot");
+        assert!(numbers.take_direct(3, 1, 12, 0), "another epoch of the same boot");
         assert!(numbers.take(3, 11));
     }
 

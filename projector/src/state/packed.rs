@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
 /// Bytes that are stored inline. The history of a device that was imported, activated and heard has about 65.
-const HERE: usize = 69;
+const INLINE_BYTES: usize = 69;
 
 /// An item of a packed list.
-pub(crate) trait Chained: Serialize + DeserializeOwned {
-    /// The difference to the previous item, from which [`Chained::after`] restores it.
+pub(crate) trait DeltaEncoded: Serialize + DeserializeOwned {
+    /// The difference to the previous item, from which [`DeltaEncoded::after`] restores it.
     fn since(self, before: &Self) -> Self;
     /// The item of which this is the difference.
     fn after(self, before: &Self) -> Self;
@@ -22,19 +22,22 @@ pub(crate) trait Chained: Serialize + DeserializeOwned {
 /// not fit inline are on the heap.
 #[derive(Clone, PartialEq, Eq)]
 enum Bytes {
-    Here { count: u8, length: u8, bytes: [u8; HERE] },
+    Here { count: u8, length: u8, bytes: [u8; INLINE_BYTES] },
     Elsewhere { count: u32, bytes: Box<[u8]> },
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Packed<T> {
+pub(crate) struct PackedList<T> {
     bytes: Bytes,
     items: PhantomData<T>,
 }
 
-impl<T> Default for Packed<T> {
+impl<T> Default for PackedList<T> {
     fn default() -> Self {
-        Packed { bytes: Bytes::Here { count: 0, length: 0, bytes: [0; HERE] }, items: PhantomData }
+        PackedList {
+            bytes: Bytes::Here { count: 0, length: 0, bytes: [0; INLINE_BYTES] },
+            items: PhantomData,
+        }
     }
 }
 
@@ -71,7 +74,7 @@ impl Bytes {
     }
 }
 
-impl<T> Packed<T> {
+impl<T> PackedList<T> {
     #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.bytes.count() as usize
@@ -83,7 +86,7 @@ impl<T> Packed<T> {
     }
 }
 
-impl<T: Chained + Copy> Packed<T> {
+impl<T: DeltaEncoded + Copy> PackedList<T> {
     pub(crate) fn iter(&self) -> impl Iterator<Item = T> + '_ {
         let (mut left, mut before) = (self.bytes.all(), None);
         std::iter::from_fn(move || {
@@ -116,9 +119,9 @@ impl<T: Chained + Copy> Packed<T> {
     }
 }
 
-impl<T: Chained + Copy> FromIterator<T> for Packed<T> {
+impl<T: DeltaEncoded + Copy> FromIterator<T> for PackedList<T> {
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
-        let (mut packed, mut before) = (Packed::default(), None);
+        let (mut packed, mut before) = (PackedList::default(), None);
         for item in items {
             packed.bytes.push(&before.map_or(item, |before| item.since(&before)));
             before = Some(item);
@@ -127,13 +130,13 @@ impl<T: Chained + Copy> FromIterator<T> for Packed<T> {
     }
 }
 
-impl<T: Chained + Copy + std::fmt::Debug> std::fmt::Debug for Packed<T> {
+impl<T: DeltaEncoded + Copy + std::fmt::Debug> std::fmt::Debug for PackedList<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
 }
 
-impl<T: Chained + Copy> Serialize for Packed<T> {
+impl<T: DeltaEncoded + Copy> Serialize for PackedList<T> {
     /// Serialised as a list.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.len()))?;
@@ -142,7 +145,7 @@ impl<T: Chained + Copy> Serialize for Packed<T> {
     }
 }
 
-impl<'de, T: Chained + Copy> Deserialize<'de> for Packed<T> {
+impl<'de, T: DeltaEncoded + Copy> Deserialize<'de> for PackedList<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(Vec::<T>::deserialize(deserializer)?.into_iter().collect())
     }
@@ -153,7 +156,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    impl Chained for u64 {
+    impl DeltaEncoded for u64 {
         fn since(self, before: &u64) -> u64 {
             self.wrapping_sub(*before)
         }
@@ -166,7 +169,7 @@ mod tests {
     proptest! {
         #[test]
         fn it_behaves_and_is_stored_like_a_list(changes in prop::collection::vec((0u8..4, any::<u64>()), 0..60)) {
-            let (mut packed, mut list) = (Packed::default(), Vec::new());
+            let (mut packed, mut list) = (PackedList::default(), Vec::new());
             for (change, item) in changes {
                 match change {
                     0 => {
@@ -187,7 +190,7 @@ mod tests {
                 prop_assert!(packed.iter().eq(list.iter().copied()));
                 let stored = postcard::to_stdvec(&packed).unwrap();
                 prop_assert_eq!(&stored, &postcard::to_stdvec(&list).unwrap());
-                prop_assert_eq!(&postcard::from_bytes::<Packed<u64>>(&stored).unwrap(), &packed);
+                prop_assert_eq!(&postcard::from_bytes::<PackedList<u64>>(&stored).unwrap(), &packed);
             }
         }
     }

@@ -71,7 +71,7 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
     /// As [`Pages::get`], but also reads the page's reference count, so that everything that [`Pages::get_mut`] needs
     /// is in the cache.
     #[inline]
-    pub(crate) fn look_at(&self, index: u32) -> Option<(&T, bool)> {
+    pub(crate) fn prefetch(&self, index: u32) -> Option<(&T, bool)> {
         let (page, at) = Self::place(index);
         match self.full.get(page) {
             Some(items) => Some((&items[at], items.is_unique())),

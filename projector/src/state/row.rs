@@ -117,7 +117,7 @@ impl Row {
 
 /// The fields of a heartbeat's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct HeardHeader {
     pub epoch: Epoch,
     pub sequence: Sequence,
     /// First 4 bytes of SHA-384 of the sealed message.

@@ -14,7 +14,7 @@
 //! Invariants: numbers are unique and below the row's `next_epoch`; the row's `epoch` is `current`'s number. An
 //! evicted successor is never granted again: for each parent the highest evicted ticket is kept.
 
-use super::kept::Kept;
+use super::kept::InlineSecret;
 use super::rare_list::RareList;
 use super::window::Window;
 use events::ids::{BootId, Epoch, Generation, LogIndex};
@@ -41,16 +41,16 @@ pub(crate) struct Session {
     pub current: Option<Link>,
     pub pending: RareList<Link>,
     /// Oldest first.
-    pub superseded: RareList<Superseded>,
+    pub superseded: RareList<SupersededEpoch>,
     pub forks: RareList<Fork>,
     /// At most one for each parent that is kept.
-    pub evicted: RareList<Evicted>,
+    pub evicted: RareList<EvictedSuccessor>,
 }
 
 /// A successor was evicted by those with newer tickets. Its nonce is forgotten, so its ticket must not be accepted
 /// again. Otherwise an attacker could evict the honest epoch by replaying captured resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Evicted {
+pub(crate) struct EvictedSuccessor {
     pub parent: Epoch,
     /// The highest ticket among the evicted ones.
     pub ticket: LogIndex,
@@ -71,7 +71,7 @@ pub(crate) struct Link {
     pub ticket: LogIndex,
     pub origin: Origin,
     pub server_nonce: [u8; 32],
-    pub resumption: Kept,
+    pub resumption: InlineSecret,
     pub suite: Suite,
     pub generation: Generation,
     pub granted: LogIndex,
@@ -98,7 +98,7 @@ pub(crate) enum Origin {
 
 /// An epoch that a confirmed successor replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Superseded {
+pub(crate) struct SupersededEpoch {
     pub link: Link,
     pub window: Window,
     /// The log index at which its successor was confirmed, or at which it was resumed last. Earlier requests are
@@ -109,7 +109,7 @@ pub(crate) struct Superseded {
     pub confirmed: bool,
 }
 
-impl Superseded {
+impl SupersededEpoch {
     /// The last epoch that its holder shares with the branch that goes on.
     pub(crate) fn left_at(&self) -> Epoch {
         if self.confirmed { self.link.epoch } else { self.link.parent }
@@ -144,7 +144,7 @@ impl Fork {
 pub(crate) enum Standing<'a> {
     Current(&'a Link),
     Pending(&'a Link),
-    Superseded(&'a Superseded),
+    Superseded(&'a SupersededEpoch),
 }
 
 impl<'a> Standing<'a> {
@@ -210,7 +210,9 @@ impl Session {
             let is_kept = gone.parent == 0 || self.find(gone.parent).is_some();
             match self.evicted.iter_mut().find(|evicted| evicted.parent == gone.parent) {
                 Some(evicted) => evicted.ticket = evicted.ticket.max(gone.ticket),
-                None if is_kept => self.evicted.push(Evicted { parent: gone.parent, ticket: gone.ticket }),
+                None if is_kept => {
+                    self.evicted.push(EvictedSuccessor { parent: gone.parent, ticket: gone.ticket })
+                }
                 None => {}
             }
         }
@@ -237,7 +239,7 @@ impl Session {
         let confirmed = self.pending.remove(position);
         let parent = confirmed.parent;
         if let Some(link) = self.current.replace(confirmed) {
-            let superseded = Superseded { link, window, at, generation, confirmed: true };
+            let superseded = SupersededEpoch { link, window, at, generation, confirmed: true };
             match self.superseded_to_drop(&superseded.link) {
                 Some(gone) => {
                     // Done in place, since this happens at every boot of every device.
@@ -263,7 +265,7 @@ impl Session {
         for link in links.into_iter().take(room) {
             let link = Link { branch: link.epoch, ..link };
             let window = Window::default();
-            self.superseded.push(Superseded { link, window, at, generation, confirmed: false });
+            self.superseded.push(SupersededEpoch { link, window, at, generation, confirmed: false });
         }
     }
 
@@ -271,7 +273,7 @@ impl Session {
     pub(crate) fn forget_unconfirmed(&mut self, now: Timestamp) {
         let pending = &self.pending;
         let is_used = |epoch: Epoch| pending.iter().any(|link| link.parent == epoch);
-        let is_over = |old: &Superseded| {
+        let is_over = |old: &SupersededEpoch| {
             !old.confirmed
                 && now.millis_since(old.link.granted_at) > UNCONFIRMED_KEPT_MILLIS
                 && !is_used(old.link.epoch)

@@ -10,31 +10,31 @@ const RUN_MAX: usize = 256;
 
 /// Invariants: items ascend within and across runs, none comes twice, no run is empty.
 #[derive(Clone, Debug)]
-pub(crate) struct Sorted<T> {
+pub(crate) struct SortedSet<T> {
     runs: VecDeque<Arc<Vec<T>>>,
 }
 
-impl<T> Default for Sorted<T> {
+impl<T> Default for SortedSet<T> {
     fn default() -> Self {
-        Sorted { runs: VecDeque::new() }
+        SortedSet { runs: VecDeque::new() }
     }
 }
 
-impl<T: PartialEq> PartialEq for Sorted<T> {
+impl<T: PartialEq> PartialEq for SortedSet<T> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl<T: Eq> Eq for Sorted<T> {}
+impl<T: Eq> Eq for SortedSet<T> {}
 
-impl<T> Sorted<T> {
+impl<T> SortedSet<T> {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> + '_ {
         self.runs.iter().flat_map(|run| run.iter())
     }
 }
 
-impl<T: Ord + Clone> Sorted<T> {
+impl<T: Ord + Clone> SortedSet<T> {
     pub(crate) fn insert(&mut self, item: T) {
         let at = self.runs.partition_point(|run| run.last() < Some(&item));
         let at = at.min(self.runs.len().saturating_sub(1));
@@ -72,7 +72,7 @@ impl<T: Ord + Clone> Sorted<T> {
     }
 }
 
-impl<T: Serialize> Serialize for Sorted<T> {
+impl<T: Serialize> Serialize for SortedSet<T> {
     /// Serialised as one list, independent of the runs.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = self.runs.iter().map(|run| run.len()).sum();
@@ -82,10 +82,10 @@ impl<T: Serialize> Serialize for Sorted<T> {
     }
 }
 
-impl<'de, T: Deserialize<'de> + Ord + Clone> Deserialize<'de> for Sorted<T> {
+impl<'de, T: Deserialize<'de> + Ord + Clone> Deserialize<'de> for SortedSet<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let items: Vec<T> = BTreeSet::deserialize(deserializer)?.into_iter().collect();
-        Ok(Sorted { runs: items.chunks(RUN_MAX / 2).map(|run| Arc::new(run.to_vec())).collect() })
+        Ok(SortedSet { runs: items.chunks(RUN_MAX / 2).map(|run| Arc::new(run.to_vec())).collect() })
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
         fn it_behaves_and_is_stored_like_an_ordered_set(
             changes in prop::collection::vec(prop::option::weighted(0.8, 0u16..2000), 0..3000),
         ) {
-            let (mut sorted, mut model) = (Sorted::default(), BTreeSet::new());
+            let (mut sorted, mut model) = (SortedSet::default(), BTreeSet::new());
             let mut copies = Vec::new();
             for change in changes {
                 match change {
@@ -122,7 +122,7 @@ mod tests {
                 prop_assert!(sorted.runs.iter().all(|run| (1..=RUN_MAX).contains(&run.len())));
                 let stored = postcard::to_stdvec(&sorted).unwrap();
                 prop_assert_eq!(&stored, &postcard::to_stdvec(&model).unwrap());
-                prop_assert_eq!(postcard::from_bytes::<Sorted<u16>>(&stored).unwrap(), sorted);
+                prop_assert_eq!(postcard::from_bytes::<SortedSet<u16>>(&stored).unwrap(), sorted);
             }
         }
     }

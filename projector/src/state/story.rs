@@ -1,6 +1,6 @@
 //! A device's history in bounded space: its first and its latest lines.
 
-use super::packed::{Chained, Packed};
+use super::packed::{DeltaEncoded, PackedList};
 use crate::view::{ReasonIn, StoryLine};
 use events::ids::{DeviceId, Epoch, FlagId, LicenseId, LogIndex, StationId};
 use events::time::Timestamp;
@@ -20,14 +20,14 @@ const EVIDENCE: u8 = condition::RESTRICTED | condition::CLOCK_ROLLBACK;
 /// Stored as its three parts: first lines, last lines, and how many were dropped between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Story {
-    first: Packed<Line>,
+    first: PackedList<Line>,
     /// None for most devices, which have only first lines.
     end: Option<Box<End>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct End {
-    last: Packed<Line>,
+    last: PackedList<Line>,
     /// Lines dropped between the first and the last.
     dropped: u64,
 }
@@ -36,11 +36,11 @@ struct End {
 struct Line {
     index: LogIndex,
     stamp: Timestamp,
-    what: Happening,
+    what: HistoryEvent,
 }
 
 /// Consecutive lines are mostly close in time, so their differences are small numbers.
-impl Chained for Line {
+impl DeltaEncoded for Line {
     fn since(self, before: &Line) -> Line {
         let stamp = self.stamp.as_millis().wrapping_sub(before.stamp.as_millis());
         let index = self.index.wrapping_sub(before.index);
@@ -56,7 +56,7 @@ impl Chained for Line {
 
 /// The events in a device's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Happening {
+pub(crate) enum HistoryEvent {
     Burned {
         at: Timestamp,
         station: StationId,
@@ -129,7 +129,7 @@ pub(crate) enum Happening {
     LicenseReissued {
         license: LicenseId,
     },
-    Brought(Brought),
+    Brought(SpoolSummary),
     /// A simulated policy would have done this.
     Simulated {
         kind: OperationKind,
@@ -148,7 +148,7 @@ pub(crate) enum Happening {
 
 /// Heartbeat bodies from a spool. The times are the terminal's claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Brought {
+pub(crate) struct SpoolSummary {
     pub bodies: u32,
     pub from: Timestamp,
     pub until: Timestamp,
@@ -156,13 +156,13 @@ pub(crate) struct Brought {
     pub conditions: u8,
 }
 
-impl Brought {
+impl SpoolSummary {
     pub(crate) fn one(body: &SpooledBody) -> Self {
-        Brought { bodies: 1, from: body.made, until: body.made, conditions: body.condition & EVIDENCE }
+        SpoolSummary { bodies: 1, from: body.made, until: body.made, conditions: body.condition & EVIDENCE }
     }
 
-    pub(crate) fn and(self, other: Brought) -> Self {
-        Brought {
+    pub(crate) fn and(self, other: SpoolSummary) -> Self {
+        SpoolSummary {
             bodies: self.bodies.saturating_add(other.bodies),
             from: self.from.min(other.from),
             until: self.until.max(other.until),
@@ -171,77 +171,80 @@ impl Brought {
     }
 }
 
-impl Happening {
+impl HistoryEvent {
     const fn is_routine(&self) -> bool {
-        matches!(self, Happening::Rekeyed { .. } | Happening::Resumed { .. } | Happening::Confirmed { .. })
+        matches!(
+            self,
+            HistoryEvent::Rekeyed { .. } | HistoryEvent::Resumed { .. } | HistoryEvent::Confirmed { .. }
+        )
     }
 
     fn reason(&self) -> Option<ReasonIn> {
         match *self {
-            Happening::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
-            Happening::Ordered { kind, .. } => Some(ReasonIn::Order(kind)),
-            Happening::LicenseSuspended { license }
-            | Happening::LicenseResumed { license }
-            | Happening::LicenseGone { license, .. }
-            | Happening::LicenseCame { license, .. }
-            | Happening::LicenseRenewed { license, .. }
-            | Happening::LicenseReissued { license } => Some(ReasonIn::License(license)),
+            HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
+            HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Order(kind)),
+            HistoryEvent::LicenseSuspended { license }
+            | HistoryEvent::LicenseResumed { license }
+            | HistoryEvent::LicenseGone { license, .. }
+            | HistoryEvent::LicenseCame { license, .. }
+            | HistoryEvent::LicenseRenewed { license, .. }
+            | HistoryEvent::LicenseReissued { license } => Some(ReasonIn::License(license)),
             _ => None,
         }
     }
 }
 
-impl std::fmt::Display for Happening {
+impl std::fmt::Display for HistoryEvent {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match *self {
-            Happening::Burned { at, station, unit } => {
+            HistoryEvent::Burned { at, station, unit } => {
                 write!(f, "burned at {at} by {station} as unit {unit}")
             }
-            Happening::Imported => write!(f, "imported"),
-            Happening::Activated { epoch, license } => {
+            HistoryEvent::Imported => write!(f, "imported"),
+            HistoryEvent::Activated { epoch, license } => {
                 write!(f, "activated: epoch {epoch}, license {license}")
             }
-            Happening::Rekeyed { epoch } => write!(f, "re-keyed: epoch {epoch}"),
-            Happening::Resumed { from, epoch } => write!(f, "resumed from epoch {from}: epoch {epoch}"),
-            Happening::Forked { from, current } => {
+            HistoryEvent::Rekeyed { epoch } => write!(f, "re-keyed: epoch {epoch}"),
+            HistoryEvent::Resumed { from, epoch } => write!(f, "resumed from epoch {from}: epoch {epoch}"),
+            HistoryEvent::Forked { from, current } => {
                 write!(f, "fork: epoch {from} was resumed although epoch {current} was confirmed")
             }
-            Happening::Confirmed { epoch } => write!(f, "spoke under epoch {epoch}"),
-            Happening::Legitimacy { from, to } => write!(f, "{from} → {to}"),
-            Happening::LicenseSuspended { license } => write!(f, "license {license} suspended"),
-            Happening::LicenseResumed { license } => write!(f, "license {license} resumed"),
-            Happening::LicenseExpired { license } => write!(f, "license {license} expired"),
-            Happening::BootCheck { restricted: true } => write!(f, "reports a restricted boot check"),
-            Happening::BootCheck { restricted: false } => write!(f, "reports a full boot check again"),
-            Happening::Flagged { kind, flag } => write!(f, "flag {kind} raised ({flag})"),
-            Happening::FlagCleared { kind, flag } => write!(f, "flag {kind} cleared ({flag})"),
-            Happening::Ordered { kind, by_person: true } => write!(f, "{kind} ordered by a person"),
-            Happening::Ordered { kind, by_person: false } => write!(f, "{kind} ordered by policy"),
-            Happening::Settled { kind, settlement } => write!(f, "{kind} {settlement}"),
-            Happening::LicenseGone { license, to } => write!(f, "license {license} transferred to {to}"),
-            Happening::LicenseCame { license, from } => {
+            HistoryEvent::Confirmed { epoch } => write!(f, "spoke under epoch {epoch}"),
+            HistoryEvent::Legitimacy { from, to } => write!(f, "{from} → {to}"),
+            HistoryEvent::LicenseSuspended { license } => write!(f, "license {license} suspended"),
+            HistoryEvent::LicenseResumed { license } => write!(f, "license {license} resumed"),
+            HistoryEvent::LicenseExpired { license } => write!(f, "license {license} expired"),
+            HistoryEvent::BootCheck { restricted: true } => write!(f, "reports a restricted boot check"),
+            HistoryEvent::BootCheck { restricted: false } => write!(f, "reports a full boot check again"),
+            HistoryEvent::Flagged { kind, flag } => write!(f, "flag {kind} raised ({flag})"),
+            HistoryEvent::FlagCleared { kind, flag } => write!(f, "flag {kind} cleared ({flag})"),
+            HistoryEvent::Ordered { kind, by_person: true } => write!(f, "{kind} ordered by a person"),
+            HistoryEvent::Ordered { kind, by_person: false } => write!(f, "{kind} ordered by policy"),
+            HistoryEvent::Settled { kind, settlement } => write!(f, "{kind} {settlement}"),
+            HistoryEvent::LicenseGone { license, to } => write!(f, "license {license} transferred to {to}"),
+            HistoryEvent::LicenseCame { license, from } => {
                 write!(f, "license {license} transferred from {from}")
             }
-            Happening::LicenseRenewed { license, expires: Timestamp::ZERO } => {
+            HistoryEvent::LicenseRenewed { license, expires: Timestamp::ZERO } => {
                 write!(f, "license {license} renewed without end")
             }
-            Happening::LicenseRenewed { license, expires } => {
+            HistoryEvent::LicenseRenewed { license, expires } => {
                 write!(f, "license {license} renewed until {expires}")
             }
-            Happening::LicenseReissued { license } => {
+            HistoryEvent::LicenseReissued { license } => {
                 write!(f, "license {license} reissued: another code opens it")
             }
-            Happening::Simulated { kind } => {
+            HistoryEvent::Simulated { kind } => {
                 write!(f, "{kind} would have been ordered: the policy is simulated")
             }
-            Happening::Proved { epoch, factors } => {
+            HistoryEvent::Proved { epoch, factors } => {
                 let factors: Vec<_> = factors.iter().map(|factor| factor.as_str()).collect();
                 write!(f, "epoch {epoch} proved {}", factors.join(", "))
             }
-            Happening::OtherStands { epoch, to } => {
+            HistoryEvent::OtherStands { epoch, to } => {
                 write!(f, "the other terminal with its identity, of epoch {epoch} → {to}")
             }
-            Happening::Brought(Brought { bodies, from, until, conditions }) => {
+            HistoryEvent::Brought(SpoolSummary { bodies, from, until, conditions }) => {
                 let noun = if bodies == 1 { "heartbeat" } else { "heartbeats" };
                 write!(f, "brought {bodies} {noun} of an outage, by its own clock of {from} to {until}")?;
                 if conditions & condition::RESTRICTED != 0 {
@@ -270,7 +273,7 @@ impl From<Line> for StoryLine {
 }
 
 impl Story {
-    pub(crate) fn tell(&mut self, index: LogIndex, stamp: Timestamp, what: Happening) {
+    pub(crate) fn add_history(&mut self, index: LogIndex, stamp: Timestamp, what: HistoryEvent) {
         let line = Line { index, stamp, what };
         if self.first.len() < FIRST_KEPT {
             self.first.push(line);
@@ -287,17 +290,17 @@ impl Story {
     /// How many lines there were so far, dropped ones included.
     #[must_use]
     pub(crate) fn told(&self) -> u64 {
-        self.first.len() as u64 + self.dropped() + self.last().map_or(0, Packed::len) as u64
+        self.first.len() as u64 + self.dropped() + self.last().map_or(0, PackedList::len) as u64
     }
 
     /// A spool comes in many heartbeats, which share one line until something else happens.
-    pub(crate) fn tell_brought(&mut self, index: LogIndex, stamp: Timestamp, brought: Brought) {
+    pub(crate) fn add_spool(&mut self, index: LogIndex, stamp: Timestamp, brought: SpoolSummary) {
         let lines = self.end.as_mut().map_or(&mut self.first, |end| &mut end.last);
         match lines.last() {
-            Some(Line { index, stamp, what: Happening::Brought(before) }) => {
-                lines.replace_last(Line { index, stamp, what: Happening::Brought(before.and(brought)) });
+            Some(Line { index, stamp, what: HistoryEvent::Brought(before) }) => {
+                lines.replace_last(Line { index, stamp, what: HistoryEvent::Brought(before.and(brought)) });
             }
-            Some(_) | None => self.tell(index, stamp, Happening::Brought(brought)),
+            Some(_) | None => self.add_history(index, stamp, HistoryEvent::Brought(brought)),
         }
     }
 
@@ -312,18 +315,18 @@ impl Story {
             routine: false,
             reason: None,
         });
-        let last = self.last().into_iter().flat_map(Packed::iter);
+        let last = self.last().into_iter().flat_map(PackedList::iter);
         self.first.iter().map(StoryLine::from).chain(gap).chain(last.map(StoryLine::from)).collect()
     }
 
     /// The epochs that an entry granted, or found in use beside the granted one, as far as its lines are kept.
     pub(crate) fn epochs_at(&self, index: LogIndex) -> impl Iterator<Item = Epoch> + '_ {
-        let all = self.first.iter().chain(self.last().into_iter().flat_map(Packed::iter));
+        let all = self.first.iter().chain(self.last().into_iter().flat_map(PackedList::iter));
         all.filter(move |line| line.index == index).filter_map(|line| match line.what {
-            Happening::Activated { epoch, .. }
-            | Happening::Rekeyed { epoch }
-            | Happening::Resumed { epoch, .. }
-            | Happening::Forked { current: epoch, .. } => Some(epoch),
+            HistoryEvent::Activated { epoch, .. }
+            | HistoryEvent::Rekeyed { epoch }
+            | HistoryEvent::Resumed { epoch, .. }
+            | HistoryEvent::Forked { current: epoch, .. } => Some(epoch),
             _ => None,
         })
     }
@@ -335,7 +338,7 @@ impl Story {
         Some(line.into())
     }
 
-    fn last(&self) -> Option<&Packed<Line>> {
+    fn last(&self) -> Option<&PackedList<Line>> {
         self.end.as_ref().map(|end| &end.last)
     }
 
@@ -346,14 +349,14 @@ impl Story {
 
 impl Serialize for Story {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let none = Packed::default();
+        let none = PackedList::default();
         (&self.first, self.last().unwrap_or(&none), self.dropped()).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Story {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (first, last, dropped): (_, Packed<Line>, _) = Deserialize::deserialize(deserializer)?;
+        let (first, last, dropped): (_, PackedList<Line>, _) = Deserialize::deserialize(deserializer)?;
         let is_short = last.is_empty() && dropped == 0;
         Ok(Story { first, end: (!is_short).then(|| Box::new(End { last, dropped })) })
     }
@@ -372,7 +375,7 @@ mod tests {
             let parts: (Vec<Line>, Vec<Line>, u64) = postcard::from_bytes(&stored).unwrap();
             let kept = (index as usize).min(FIRST_KEPT + LAST_KEPT);
             assert_eq!((parts.0.len() + parts.1.len(), parts.2), (kept, index - kept as u64));
-            story.tell(index, Timestamp::ZERO, Happening::Imported);
+            story.add_history(index, Timestamp::ZERO, HistoryEvent::Imported);
         }
     }
 
@@ -380,7 +383,7 @@ mod tests {
     fn a_long_story_keeps_its_beginning_and_its_end() {
         let mut story = Story::default();
         for index in 1..=100 {
-            story.tell(index, Timestamp::ZERO, Happening::Imported);
+            story.add_history(index, Timestamp::ZERO, HistoryEvent::Imported);
         }
         let lines = story.lines();
         assert_eq!(lines.len(), FIRST_KEPT + 1 + LAST_KEPT);

@@ -1,6 +1,6 @@
 //! Timers run on stamped log time. A timer only triggers a check of the state, so an outdated timer does nothing.
 
-use super::sorted::Sorted;
+use super::sorted::SortedSet;
 use events::ids::Slot;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ pub(crate) enum Timer {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timers {
-    due: Sorted<(Timestamp, Timer, Slot)>,
+    due: SortedSet<(Timestamp, Timer, Slot)>,
 }
 
 impl Timers {

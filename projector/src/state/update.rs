@@ -51,17 +51,17 @@ pub(crate) struct Rollout {
 
 /// The result of the last rollout that a device was offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Tried {
+pub(crate) struct UpdateAttempt {
     /// Index of the rollout.
     pub rollout: u32,
-    pub result: Trial,
+    pub result: UpdateResult,
     /// Index of an earlier rollout that the device was offered and has not finished. An agent without plans finishes
     /// that one first, so its next failure belongs to it.
     pub after: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Trial {
+pub(crate) enum UpdateResult {
     /// Offered; no result yet.
     Open,
     Installed,
@@ -71,13 +71,13 @@ pub(crate) enum Trial {
 
 /// The fields of an offer that are read often; derived from `signed` and kept in the index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Active {
+pub(crate) struct ActiveRollout {
     pub offer: Offer,
     /// As [`Rollout::without`].
     pub without: Vec<LotId>,
 }
 
-impl Active {
+impl ActiveRollout {
     pub(crate) fn covers(&self, lot: &LotId, sku: &str) -> bool {
         self.offer.scope.covers(lot, sku) && !self.without.contains(lot)
     }
@@ -183,11 +183,11 @@ impl Rollout {
     }
 
     /// Replaces a device's result in the counts.
-    pub(crate) fn recount(&mut self, before: Trial, after: Trial) {
+    pub(crate) fn recount(&mut self, before: UpdateResult, after: UpdateResult) {
         match before {
-            Trial::Open => {}
-            Trial::Installed => self.installed = self.installed.saturating_sub(1),
-            Trial::Failed(code) => {
+            UpdateResult::Open => {}
+            UpdateResult::Installed => self.installed = self.installed.saturating_sub(1),
+            UpdateResult::Failed(code) => {
                 if let Some(count) = self.failed.get_mut(&code) {
                     *count -= 1;
                     if *count == 0 {
@@ -197,9 +197,9 @@ impl Rollout {
             }
         }
         match after {
-            Trial::Open => {}
-            Trial::Installed => self.installed += 1,
-            Trial::Failed(code) => *self.failed.entry(code).or_default() += 1,
+            UpdateResult::Open => {}
+            UpdateResult::Installed => self.installed += 1,
+            UpdateResult::Failed(code) => *self.failed.entry(code).or_default() += 1,
         }
     }
 }

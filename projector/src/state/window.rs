@@ -20,7 +20,7 @@ pub(crate) struct Window {
 
 /// The result of checking a sequence and its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum SequenceStatus {
     /// Not heard yet.
     New,
     /// Heard with the same content, not known to be answered: a retry.
@@ -38,39 +38,39 @@ pub(crate) enum Place {
 impl Window {
     /// Checks a sequence without a change.
     #[must_use]
-    pub(crate) fn place(&self, sequence: Sequence, digest: u32) -> Place {
+    pub(crate) fn place(&self, sequence: Sequence, digest: u32) -> SequenceStatus {
         if sequence > self.highest {
-            return Place::New;
+            return SequenceStatus::New;
         }
         let age = self.highest - sequence;
         let forgotten = match (1..=self.acked).contains(&sequence) {
-            true => Place::AnsweredLongAgo,
-            false => Place::TooOld,
+            true => SequenceStatus::AnsweredLongAgo,
+            false => SequenceStatus::TooOld,
         };
         if sequence == 0 || age >= WINDOW_WIDTH {
             return forgotten;
         }
         if self.seen >> age & 1 == 0 {
-            return Place::New;
+            return SequenceStatus::New;
         }
         if age as usize >= CONTENT_DIGESTS_MAX {
             return forgotten;
         }
         match (self.digests[Self::home(sequence)] == digest, sequence > self.acked) {
-            (true, true) => Place::Repeated,
-            (true, false) => Place::Answered,
-            (false, _) => Place::Contradicted,
+            (true, true) => SequenceStatus::Repeated,
+            (true, false) => SequenceStatus::Answered,
+            (false, _) => SequenceStatus::Contradicted,
         }
     }
 
-    /// Records a sequence if it is [`Place::New`]. Its tag must have been verified. `acked` counts only below the
+    /// Records a sequence if it is [`SequenceStatus::New`]. Its tag must have been verified. `acked` counts only below the
     /// sequence.
-    pub(crate) fn accept(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> Place {
+    pub(crate) fn accept(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> SequenceStatus {
         if self.advance(sequence, digest, acked) {
-            return Place::New;
+            return SequenceStatus::New;
         }
         let place = self.place(sequence, digest);
-        if place == Place::New {
+        if place == SequenceStatus::New {
             self.seen |= 1 << (self.highest - sequence);
             if ((self.highest - sequence) as usize) < CONTENT_DIGESTS_MAX {
                 self.digests[Self::home(sequence)] = digest;
@@ -132,23 +132,24 @@ mod tests {
     }
 
     impl Everything {
-        fn accept(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> Place {
+        fn accept(&mut self, sequence: Sequence, digest: u32, acked: Sequence) -> SequenceStatus {
             let highest = self.heard.last_key_value().map_or(0, |(&sequence, _)| sequence);
             let is_answered = sequence > 0 && sequence <= self.acked;
-            let forgotten = if is_answered { Place::AnsweredLongAgo } else { Place::TooOld };
+            let forgotten =
+                if is_answered { SequenceStatus::AnsweredLongAgo } else { SequenceStatus::TooOld };
             if sequence == 0 || u64::from(sequence) + 64 <= u64::from(highest) {
                 return forgotten;
             }
             let Some(&before) = self.heard.get(&sequence) else {
                 self.heard.insert(sequence, digest);
                 self.acked = self.acked.max(acked.min(sequence - 1));
-                return Place::New;
+                return SequenceStatus::New;
             };
             match u64::from(sequence) + 8 <= u64::from(highest) {
                 true => forgotten,
-                false if before != digest => Place::Contradicted,
-                false if sequence > self.acked => Place::Repeated,
-                false => Place::Answered,
+                false if before != digest => SequenceStatus::Contradicted,
+                false if sequence > self.acked => SequenceStatus::Repeated,
+                false => SequenceStatus::Answered,
             }
         }
     }
@@ -176,9 +177,9 @@ mod tests {
     #[test]
     fn a_jump_beyond_the_window_forgets_all_that_was_below() {
         let mut window = Window::default();
-        assert_eq!(window.accept(1, 7, 0), Place::New);
-        assert_eq!(window.accept(u32::MAX, 7, 0), Place::New);
-        assert_eq!(window.place(1, 7), Place::TooOld);
-        assert_eq!(window.place(u32::MAX - 63, 7), Place::New);
+        assert_eq!(window.accept(1, 7, 0), SequenceStatus::New);
+        assert_eq!(window.accept(u32::MAX, 7, 0), SequenceStatus::New);
+        assert_eq!(window.place(1, 7), SequenceStatus::TooOld);
+        assert_eq!(window.place(u32::MAX - 63, 7), SequenceStatus::New);
     }
 }

@@ -313,7 +313,7 @@ fn rule_20_a_lease_is_renewed_by_verdicts_long_before_it_ends_and_counts_up() {
     for _ in 0..72 {
         world.wait(3_600_000);
         terminal.sequence += 1;
-        let heard = projector::Heard {
+        let heard = projector::HeardHeader {
             epoch: terminal.epoch,
             sequence: terminal.sequence,
             digest: terminal.sequence,

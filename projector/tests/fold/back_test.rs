@@ -16,13 +16,14 @@ use events::vocabulary::{
 };
 use projector::policy::SHIPPED;
 use projector::scenario::{
-    BackTest, BackTestReport, Compared, FleetWatch, Instead, Reactions, ScenarioSet, Since, cases, shipped,
+    BackTest, BackTestReport, Comparison, FleetWatch, Reactions, ScenarioSet, TrialRules, TrialStart, cases,
+    shipped,
 };
 use projector::view::FlagSubject;
 use projector::{Outcome, Projector};
 
 /// Folds the log once more for what its entries give, and judges that.
-fn tried(world: &World, instead: Instead) -> BackTestReport {
+fn tried(world: &World, instead: TrialRules) -> BackTestReport {
     let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(instead));
     let mut fleet = FleetWatch::default();
     for (index, payload) in &world.log {
@@ -35,8 +36,8 @@ fn tried(world: &World, instead: Instead) -> BackTestReport {
     test.report(fold.applied(), fold.stamp())
 }
 
-fn policies(text: &str) -> Instead {
-    Instead { policies: Some(text.to_owned()), ..Instead::default() }
+fn policies(text: &str) -> TrialRules {
+    TrialRules { policies: Some(text.to_owned()), ..TrialRules::default() }
 }
 
 fn clones(ladder: &str) -> String {
@@ -57,8 +58,8 @@ fn be_cloned(world: &mut World, terminal: &mut Terminal) {
     let _ = world.obey_wants();
 }
 
-fn devices(was: u32, would: u32, more: u32, fewer: u32) -> Compared {
-    Compared { was, would, more, fewer }
+fn devices(was: u32, would: u32, more: u32, fewer: u32) -> Comparison {
+    Comparison { was, would, more, fewer }
 }
 
 #[test]
@@ -91,7 +92,7 @@ fn by_what_was_in_force_everything_comes_out_as_it_was() {
     world.wait(2 * HOUR);
     let _ = world.obey_wants();
 
-    let report = tried(&world, Instead::default());
+    let report = tried(&world, TrialRules::default());
     assert!(report.same_count > 10 && report.signals == 2, "{report:?}");
     assert_eq!((report.gained_count, report.lost_count), (0, 0), "{report:#?}");
     let steps = &report.reactions.steps;
@@ -164,7 +165,7 @@ fn rules_that_are_adopted_at_a_moment_leave_what_came_before() {
     adopt(&mut world, &clones("{ restrict = \"1h\" }"));
     be_cloned(&mut world, &mut fleet[0]);
     world.wait(2 * HOUR);
-    let since = Some(Since::Time(world.now()));
+    let since = Some(TrialStart::Time(world.now()));
     world.refuse("garage-9", RejectionReason::Replayed, None, 5);
     be_cloned(&mut world, &mut fleet[1]);
     let set = "[scenario.replay]\nstatus = \"stable\"\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 3\n\
@@ -172,7 +173,7 @@ fn rules_that_are_adopted_at_a_moment_leave_what_came_before() {
     let scenarios = Some(ScenarioSet::read(set).unwrap());
     let report = tried(
         &world,
-        Instead { scenarios, since, policies: Some(clones("{ notify = true }")), beside: false },
+        TrialRules { scenarios, since, policies: Some(clones("{ notify = true }")), beside: false },
     );
     assert_eq!(report.reactions.steps[&OperationKind::Restrict], devices(1, 0, 0, 1), "{report:#?}");
     assert_eq!(report.gained.len(), 1, "{report:#?}");
@@ -236,7 +237,7 @@ fn what_people_answered_banned_and_let_in_comes_out_as_it_was() {
     world.wait(HOUR / 2);
 
     let Reactions { steps, asked, banned, more, fewer, not_known, .. } =
-        tried(&world, Instead::default()).reactions;
+        tried(&world, TrialRules::default()).reactions;
     assert_eq!(steps[&OperationKind::Revoke], devices(1, 1, 0, 0));
     assert_eq!((asked, banned), (devices(3, 3, 0, 0), devices(2, 2, 0, 0)));
     assert_eq!((more, fewer, not_known), (vec![], vec![], vec![]));
@@ -255,13 +256,13 @@ fn a_challenge_gets_the_answer_that_it_got_in_the_log_however_late() {
     honest.rekey(&mut world);
     assert_eq!(honest.beat(&mut world), COMMITTED);
     world.wait(20 * MINUTE);
-    let report = tried(&world, Instead::default()).reactions;
+    let report = tried(&world, TrialRules::default()).reactions;
     assert_eq!(report.steps.get(&OperationKind::Restrict), None, "it proved itself: {report:#?}");
     assert_eq!((report.more, report.fewer, report.not_known), (vec![], vec![], vec![]));
 
     let _ = lose_a_challenge(&mut world, &mut honest);
     let _ = world.obey_wants();
-    let report = tried(&world, Instead::default()).reactions;
+    let report = tried(&world, TrialRules::default()).reactions;
     assert_eq!(report.steps[&OperationKind::Restrict], devices(1, 1, 0, 0), "the copy, {report:#?}");
     let never_asked = after_a_challenge("clone", restrict).text.replace("15m", "1m");
     let report = tried(&world, policies(&never_asked)).reactions;
@@ -282,7 +283,7 @@ fn a_challenge_that_was_left_to_people_is_left_to_them_in_a_back_test_too() {
     honest.rekey(&mut world);
     both_speak(&mut world, &mut honest, &mut copy, 2);
     world.wait(HOUR);
-    let report = tried(&world, Instead::default()).reactions;
+    let report = tried(&world, TrialRules::default()).reactions;
     assert_eq!(report.reported, devices(1, 1, 0, 0), "{report:#?}");
     assert_eq!((report.more, report.fewer), (vec![], vec![]));
 }
@@ -298,7 +299,7 @@ fn a_scenario_on_flags_of_records_finds_their_lot_in_a_back_test_too() {
         world.accept(TamperReported { lot: LOT, record, reason, mismatched: 2, source: source("garage-9") });
     }
     let _ = world.the_flag(FlagKind::LotLeak, &FlagSubject::Lot(LOT));
-    let report = tried(&world, Instead::default());
+    let report = tried(&world, TrialRules::default());
     assert_eq!((report.gained_count, report.lost_count), (0, 0), "{report:#?}");
 }
 
@@ -316,7 +317,7 @@ fn a_license_that_came_after_a_device_was_met_counts() {
                  capacity = 0\nleak_every = \"1d\"\nraises = \"code_reuse\"\n";
     let moved = moved.replace("WHERE", &format!("where = {{ lot = \"{LOT}\" }}"));
     let scenarios = Some(ScenarioSet::read(&moved).unwrap());
-    let report = tried(&world, Instead { scenarios, ..Instead::default() });
+    let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
     assert_eq!((report.scenarios[0].devices, report.scenarios[0].licensed), (1, 1), "{report:#?}");
 }
 
@@ -328,7 +329,7 @@ fn a_scenario_that_finds_nothing_tells_how_near_it_came() {
     let quiet = "[scenario.quiet]\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 5\nleak_every = \"1d\"\n\
                  raises = \"replay\"\n";
     let scenarios = Some(ScenarioSet::read(quiet).unwrap());
-    let report = tried(&world, Instead { scenarios, ..Instead::default() });
+    let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
     let quiet = &report.scenarios[0];
     assert_eq!((quiet.raised, quiet.capacity, quiet.counted.signals, quiet.counted.most), (0, 5, 5, 3));
     assert_eq!(quiet.counted.most_of, Some(FlagSubject::Source(source("garage-9"))));
@@ -347,7 +348,7 @@ fn a_license_that_a_person_suspends_counts_once_live_and_in_a_back_test() {
         world.accept(LicenseSuspended { license, by: by.clone(), reason: reason.clone() });
         assert_eq!(world.flags().len(), flags);
         let scenarios = Some(ScenarioSet::read(rule).unwrap());
-        let report = tried(&world, Instead { scenarios, ..Instead::default() });
+        let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
         assert_eq!(
             (report.scenarios[0].raised, report.gained_count, report.lost_count),
             (flags as u32, 0, 0)

@@ -5,7 +5,7 @@ use crate::world::{HOUR, World, code};
 use events::batch::{Batch, BatchError, BatchId, EncodedEvent, stamped};
 use events::time::Timestamp;
 use events::vocabulary::{Event, EventError, Tick};
-use projector::{ApplyError, Heard, HeartbeatStatus, Outcome, Projector};
+use projector::{ApplyError, HeardHeader, HeartbeatStatus, Outcome, Projector};
 
 #[test]
 fn a_batch_that_comes_twice_changes_nothing_and_is_answered_from_what_was_kept() {
@@ -14,7 +14,7 @@ fn a_batch_that_comes_twice_changes_nothing_and_is_answered_from_what_was_kept()
     let mut newcomer = Terminal::burned(&mut world, 2);
     let resumption = terminal.resumption(&world);
     let activation = newcomer.activation(&world, Some(code(2)));
-    let heard = Heard { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
+    let heard = HeardHeader { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
     let events: Vec<Event> = vec![activation.into(), resumption.into(), crate::world::codes(0..3).into()];
     let batch = world.batch(&events, &[terminal.row(&heard)]);
     let first = world.commit_batch(&batch).outcomes;

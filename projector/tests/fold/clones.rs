@@ -102,7 +102,8 @@ fn rule_2_one_sequence_with_two_contents_convicts_in_an_epoch_that_was_just_supe
 fn two_nodes_admit_the_same_sequence_with_two_contents_and_the_second_row_is_asked_again() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
-    let heard = |digest| projector::Heard { epoch: 1, sequence: 2, digest, acked: 1, seen: terminal.seen };
+    let heard =
+        |digest| projector::HeardHeader { epoch: 1, sequence: 2, digest, acked: 1, seen: terminal.seen };
     assert_eq!(world.row(terminal.row(&heard(7))).status, HeartbeatStatus::Committed);
     assert_eq!(world.row(terminal.row(&heard(8))).status, HeartbeatStatus::Again);
     let judged = world.fold.judge(terminal.slot, &heard(8));

@@ -5,12 +5,12 @@ use crate::world::{HOUR, INTERVAL, World, source};
 use events::batch::HeartbeatRow;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use projector::{Heard, HeartbeatOutcome, HeartbeatStatus, Judgement, Outcome};
+use projector::{HeardHeader, HeartbeatOutcome, HeartbeatStatus, Judgement, Outcome};
 
 const RETRIED: Heartbeat = Heartbeat::Judged(HeartbeatStatus::Retried);
 
-fn heard(terminal: &Terminal, sequence: u32) -> Heard {
-    Heard { epoch: terminal.epoch, sequence, digest: sequence, acked: 0, seen: terminal.seen }
+fn heard(terminal: &Terminal, sequence: u32) -> HeardHeader {
+    HeardHeader { epoch: terminal.epoch, sequence, digest: sequence, acked: 0, seen: terminal.seen }
 }
 
 #[test]
@@ -117,10 +117,10 @@ fn heartbeats_out_of_order_are_all_committed_within_the_window() {
 fn rule_9_a_heartbeat_that_has_seen_more_than_this_node_is_not_judged_here() {
     let world = &mut World::new();
     let terminal = Terminal::alive(world, 1);
-    let ahead = Heard { seen: world.applied() + 1, ..heard(&terminal, 2) };
+    let ahead = HeardHeader { seen: world.applied() + 1, ..heard(&terminal, 2) };
     assert_eq!(world.fold.judge(terminal.slot, &ahead), Judgement::BehindSeen);
     assert_eq!(world.fold.judge_regardless(terminal.slot, &ahead), Judgement::Routine);
-    let lacking = Heard { epoch: 9, ..heard(&terminal, 2) };
+    let lacking = HeardHeader { epoch: 9, ..heard(&terminal, 2) };
     assert_eq!(world.fold.judge(terminal.slot, &lacking), Judgement::UnknownEpoch);
 }
 
@@ -128,8 +128,9 @@ fn rule_9_a_heartbeat_that_has_seen_more_than_this_node_is_not_judged_here() {
 fn what_does_not_fit_a_row_is_an_event() {
     let world = &mut World::new();
     let terminal = Terminal::alive(world, 1);
-    let judge =
-        |sequence, acked| world.fold.judge(terminal.slot, &Heard { acked, ..heard(&terminal, sequence) });
+    let judge = |sequence, acked| {
+        world.fold.judge(terminal.slot, &HeardHeader { acked, ..heard(&terminal, sequence) })
+    };
     assert_eq!(judge(300, 45), Judgement::Routine);
     assert_eq!(judge(300, 44), Judgement::Irregular, "more than 255 are not answered");
     assert_eq!(judge(300, 300), Judgement::Irregular, "no message knows of its own answer");

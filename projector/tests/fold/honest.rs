@@ -7,7 +7,7 @@ use events::ids::DeviceId;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{Event, HeartbeatObserved};
 use projector::view::FlagSubject;
-use projector::{Heard, Judgement, Outcome};
+use projector::{HeardHeader, Judgement, Outcome};
 use proptest::prelude::*;
 
 /// What can happen to a terminal and its messages.
@@ -106,7 +106,7 @@ impl Life {
             self.terminal.sequence += 1;
             (self.terminal.sequence, self.terminal.random())
         });
-        let heard = Heard {
+        let heard = HeardHeader {
             epoch: self.terminal.epoch,
             sequence,
             digest,
@@ -164,7 +164,7 @@ fn demand_rekey(world: &mut World, device: DeviceId) {
 
 fn is_proposed(world: &World, slot: u32, event: &HeartbeatObserved) -> bool {
     let HeartbeatObserved { epoch, sequence, digest, acked, seen, .. } = *event;
-    let judged = world.fold.judge(slot, &Heard { epoch, sequence, digest, acked, seen });
+    let judged = world.fold.judge(slot, &HeardHeader { epoch, sequence, digest, acked, seen });
     matches!(judged, Judgement::Routine | Judgement::Irregular | Judgement::CloneEvidence)
 }
 

@@ -4,7 +4,7 @@ use crate::terminal::Terminal;
 use crate::world::{World, code, device_id};
 use events::vocabulary::naming::UnitLabel;
 use events::vocabulary::{ReferenceSet, UnitsLabelled};
-use projector::find::Sought;
+use projector::find::SearchWords;
 use projector::{Decline, Outcome};
 
 fn labelled(units: &[(u32, &str)]) -> UnitsLabelled {
@@ -20,13 +20,13 @@ fn a_unit_is_found_by_what_is_printed_on_its_case_until_that_is_erased() {
     });
     world.accept(labelled(&[(1, "SN 0001"), (3, "SN 0003")]));
     let found = |world: &World, words: &str| {
-        let hits = world.fold.devices_like(&Sought::new(words).unwrap(), 0, 100).unwrap();
+        let hits = world.fold.devices_like(&SearchWords::new(words).unwrap(), 0, 100).unwrap();
         hits.iter().map(|hit| (hit.what, hit.by_id, hit.whole)).collect::<Vec<_>>()
     };
     assert_eq!(found(&world, "sn-0003"), [(2, false, true)]);
     assert_eq!(found(&world, "000"), [(0, false, false), (2, false, false)]);
     assert_eq!(found(&world, &device_id(2).to_string()[..12]), [(1, true, false)]);
-    let almost = world.fold.devices_almost_like(&Sought::new("sn 0013").unwrap(), 0, 100).unwrap();
+    let almost = world.fold.devices_almost_like(&SearchWords::new("sn 0013").unwrap(), 0, 100).unwrap();
     assert_eq!(almost.iter().map(|(errors, hit)| (*errors, hit.what)).collect::<Vec<_>>(), [(1, 2)]);
     assert_eq!(world.tell(labelled(&[(3, "SN 0003")])), Outcome::Duplicate);
     world.accept(labelled(&[(3, "")]));
@@ -57,9 +57,9 @@ fn a_license_keeps_the_reference_of_the_code_that_it_was_sold_as() {
     let terminal = Terminal::alive(&mut world, 1);
     let license = world.fold.device(terminal.slot).unwrap().license().unwrap();
     assert_eq!(world.fold.license(&license).unwrap().reference.as_deref(), Some("order 4711"));
-    let hits = world.fold.references_like(&Sought::new("4711").unwrap(), 0, 100).unwrap();
+    let hits = world.fold.references_like(&SearchWords::new("4711").unwrap(), 0, 100).unwrap();
     assert_eq!(hits.iter().map(|hit| hit.what).collect::<Vec<_>>(), [license]);
-    let almost = world.fold.references_almost_like(&Sought::new("order 4771").unwrap(), 0, 100).unwrap();
+    let almost = world.fold.references_almost_like(&SearchWords::new("order 4771").unwrap(), 0, 100).unwrap();
     assert_eq!(almost.iter().map(|(errors, hit)| (*errors, hit.what)).collect::<Vec<_>>(), [(1, license)]);
     world.accept(set(1, ""));
     assert_eq!(world.fold.license(&license).unwrap().reference, None);

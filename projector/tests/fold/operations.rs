@@ -52,7 +52,7 @@ fn routine_heartbeats_of_a_restricted_device_carry_its_directive_too() {
     let mut world = World::new();
     let terminal = Terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
-    let heard = projector::Heard { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
+    let heard = projector::HeardHeader { epoch: 1, sequence: 2, digest: 2, acked: 1, seen: terminal.seen };
     let outcome = world.row(terminal.row(&heard));
     assert_eq!((outcome.status, outcome.legitimacy), (HeartbeatStatus::Committed, Legitimacy::Restricted));
     assert_eq!(outcome.directive.unwrap().kind, OperationKind::Restrict);
@@ -312,7 +312,8 @@ fn routine_heartbeats_that_heed_no_directive_count_as_refusals_too() {
     world.by_hand(OperationKind::Rekey, terminal.id, "not for this firmware");
     let mut seen = terminal.seen;
     for sequence in 2..=5 {
-        let heard = projector::Heard { epoch: 1, sequence, digest: sequence, acked: sequence - 1, seen };
+        let heard =
+            projector::HeardHeader { epoch: 1, sequence, digest: sequence, acked: sequence - 1, seen };
         assert_eq!(world.row(terminal.row(&heard)).status, HeartbeatStatus::Committed);
         seen = world.applied();
     }

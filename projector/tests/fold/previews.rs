@@ -9,7 +9,7 @@ use events::vocabulary::{BreakerTripped, PoliciesAdopted, ScenariosAdopted};
 use projector::policy::{self, Policy};
 use projector::scenario::ScenarioSet;
 use projector::view::FlagSubject;
-use projector::{AdoptionPreview, StepBegins};
+use projector::{AdoptionPreview, StepStart};
 
 const DAY_OF_RESTRICTION: &str = "{ restrict = \"24h\" }";
 const GUESSES: &str = "[scenario.guesses]\non = \"code_refused\"\ngroup_by = \"device\"\ncapacity = 2\nleak_every = \"1h\"\n\
@@ -37,7 +37,7 @@ fn cloned(world: &mut World, unit: u32) -> DeviceId {
     terminal.id
 }
 
-fn only_step(preview: &AdoptionPreview) -> (OperationKind, StepBegins, u32, u32) {
+fn only_step(preview: &AdoptionPreview) -> (OperationKind, StepStart, u32, u32) {
     let [step] = &preview.steps[..] else { panic!("{preview:?}") };
     (step.step, step.how, step.count, step.licensed)
 }
@@ -51,7 +51,7 @@ fn a_preview_names_who_would_lose_something_at_once_and_an_adoption_hits_these()
     let restrict = policies("clone", DAY_OF_RESTRICTION);
     let preview = world.fold.trial_copy().with_policies(&read(&restrict));
     assert_eq!((preview.devices, preview.licensed, preview.findings["own"]), (2, 2, 2));
-    assert_eq!(only_step(&preview), (OperationKind::Restrict, StepBegins::Taken, 2, 2));
+    assert_eq!(only_step(&preview), (OperationKind::Restrict, StepStart::Taken, 2, 2));
     let named: Vec<_> = preview.steps[0].subjects.clone();
     assert!(devices.iter().all(|device| named.contains(&FlagSubject::Device(*device))), "{named:?}");
     assert_eq!(world.fold.wanted_operations(), [], "a preview changes nothing");
@@ -67,9 +67,9 @@ fn a_preview_tells_what_is_asked_and_what_is_only_simulated_from_what_is_taken()
     adopt(&mut world, policies("tamper", "{ notify = true }"));
     cloned(&mut world, 1);
     for (ladder, more, expected) in [
-        ("{ restrict = \"24h\", approvals = 1 }", "", (OperationKind::Restrict, StepBegins::Asked)),
-        (DAY_OF_RESTRICTION, "simulate = true\n", (OperationKind::Restrict, StepBegins::Simulated)),
-        ("{ challenge = [\"otp\"] }", "", (OperationKind::Challenge, StepBegins::LeftToPeople)),
+        ("{ restrict = \"24h\", approvals = 1 }", "", (OperationKind::Restrict, StepStart::Asked)),
+        (DAY_OF_RESTRICTION, "simulate = true\n", (OperationKind::Restrict, StepStart::Simulated)),
+        ("{ challenge = [\"otp\"] }", "", (OperationKind::Challenge, StepStart::LeftToPeople)),
     ] {
         let text = policies("clone", ladder) + more;
         let preview = world.fold.trial_copy().with_policies(&read(&text));
@@ -101,7 +101,7 @@ fn a_scenario_that_is_armed_leads_to_reactions_to_what_it_found_on_trial() {
     let stable = GUESSES.replace("on =", "status = \"stable\"\non =");
     let preview = |text: &str| world.fold.trial_copy().with_scenarios(&ScenarioSet::read(text).unwrap());
     assert_eq!(preview(GUESSES).steps, []);
-    assert_eq!(only_step(&preview(&stable)), (OperationKind::Restrict, StepBegins::Taken, 1, 1));
+    assert_eq!(only_step(&preview(&stable)), (OperationKind::Restrict, StepStart::Taken, 1, 1));
 
     world.accept(arm(&stable));
     assert_eq!(world.obey_wants(), [], "its next signal decides");

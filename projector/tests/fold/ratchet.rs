@@ -266,7 +266,7 @@ fn rule_4_a_resume_of_lying_flash_that_the_network_held_back_makes_no_second_for
 fn while_a_fork_is_open_no_row_is_routine() {
     let mut world = World::new();
     let mut terminal = Terminal::alive(&mut world, 1);
-    let heard = |terminal: &Terminal, sequence| projector::Heard {
+    let heard = |terminal: &Terminal, sequence| projector::HeardHeader {
         epoch: terminal.epoch,
         sequence,
         digest: sequence,

@@ -8,7 +8,7 @@ use events::time::Timestamp;
 use events::vocabulary::heartbeat::{SpooledBody, condition};
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{Event, SpoolDrained};
-use projector::{Heard, HeartbeatStatus, Judgement, Outcome};
+use projector::{HeardHeader, HeartbeatStatus, Judgement, Outcome};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ fn bodies(boot_count: u32, numbers: std::ops::RangeInclusive<u32>) -> Vec<Spoole
 fn bringing(terminal: &mut Terminal, spooled: Vec<SpooledBody>) -> SpoolDrained {
     terminal.sequence += 1;
     terminal.number += 1;
-    let heard = Heard {
+    let heard = HeardHeader {
         epoch: terminal.epoch,
         sequence: terminal.sequence,
         digest: terminal.random(),
@@ -263,8 +263,9 @@ fn is_proposed(world: &World, slot: u32, event: &Event) -> bool {
         other => panic!("no heartbeat: {other:?}"),
     };
     let (epoch, sequence, digest) = (heard.epoch, heard.sequence, heard.digest);
-    let judged =
-        world.fold.judge(slot, &Heard { epoch, sequence, digest, acked: heard.acked, seen: heard.seen });
+    let judged = world
+        .fold
+        .judge(slot, &HeardHeader { epoch, sequence, digest, acked: heard.acked, seen: heard.seen });
     matches!(judged, Judgement::Routine | Judgement::Irregular | Judgement::CloneEvidence)
 }
 

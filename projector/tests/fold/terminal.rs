@@ -11,7 +11,7 @@ use events::vocabulary::{
     AbilitiesSeen, DeviceActivated, Event, HeartbeatObserved, PoliciesAdopted, ScenariosAdopted,
     SessionResumed,
 };
-use projector::{DirectiveView, Grant, Heard, HeartbeatStatus, Judgement, Outcome};
+use projector::{DirectiveView, Grant, HeardHeader, HeartbeatStatus, Judgement, Outcome};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Terminal {
@@ -203,7 +203,7 @@ impl Terminal {
 
     /// Delivers a heartbeat as a node would: judge, then row, event or refusal.
     pub(crate) fn deliver(&mut self, world: &mut World, sequence: Sequence, digest: u32) -> Heartbeat {
-        let heard = Heard { epoch: self.epoch, sequence, digest, acked: self.acked, seen: self.seen };
+        let heard = HeardHeader { epoch: self.epoch, sequence, digest, acked: self.acked, seen: self.seen };
         let judgement = world.fold.judge(self.slot, &heard);
         let device = world.fold.device(self.slot).unwrap();
         let says_news = device.source() != Some(&self.source) || self.directive.is_some();
@@ -232,7 +232,7 @@ impl Terminal {
         Heartbeat::Judged(outcome.status)
     }
 
-    pub(crate) fn row(&self, heard: &Heard) -> HeartbeatRow {
+    pub(crate) fn row(&self, heard: &HeardHeader) -> HeartbeatRow {
         HeartbeatRow {
             slot: self.slot,
             epoch_low: heard.epoch as u16,
@@ -244,7 +244,7 @@ impl Terminal {
         }
     }
 
-    pub(crate) fn observed(&self, heard: &Heard) -> HeartbeatObserved {
+    pub(crate) fn observed(&self, heard: &HeardHeader) -> HeartbeatObserved {
         HeartbeatObserved {
             device: self.id,
             epoch: heard.epoch,

@@ -15,7 +15,7 @@ use events::vocabulary::{
     ScenariosAdopted, StationCertified, Tick,
 };
 use projector::view::{FlagSubject, FlagView};
-use projector::{Applied, Change, Effect, HeartbeatOutcome, Outcome, Projector, WantOperation};
+use projector::{AppliedEntry, Change, Effect, HeartbeatOutcome, Outcome, Projector, WantOperation};
 use sha2::{Digest, Sha384};
 
 pub(crate) const HOUR: u64 = 3_600_000;
@@ -86,7 +86,7 @@ impl World {
     }
 
     /// Commits a batch ten milliseconds after the last one.
-    pub(crate) fn commit_batch(&mut self, batch: &Batch) -> Applied {
+    pub(crate) fn commit_batch(&mut self, batch: &Batch) -> AppliedEntry {
         self.now += 10;
         let payload = stamped(self.now(), &batch.encode().unwrap());
         let index = self.applied() + 1;

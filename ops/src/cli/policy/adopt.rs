@@ -13,8 +13,8 @@ use clap::Args;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText};
 use projector::AdoptionPreview;
-use projector::policy::{Finds, Policy, Selectable};
-use projector::scenario::{BackTestReport, Hits, ScenarioSet, Status};
+use projector::policy::{FindingType, Policy, PolicyTargets};
+use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, Status};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -110,25 +110,25 @@ fn planned(
 
 /// Refuses policies for scenarios or lots that do not exist, with file and line. Nodes refuse them, too.
 async fn refuse_idle(api: &Api, scenarios: &ScenarioSet, file: &Path, text: &str) -> Result<()> {
-    let scenarios = Selectable::scenarios_of(scenarios);
+    let scenarios = PolicyTargets::scenarios_of(scenarios);
     let lots = Some(lot::all(api).await?.lots.into_iter().map(|lot| lot.lot).collect());
-    Selectable { scenarios, lots }.check(text).map_err(|error| at(file, &error))
+    PolicyTargets { scenarios, lots }.check(text).map_err(|error| at(file, &error))
 }
 
 /// As [`refuse_idle`], for the scenarios that judged a log.
 pub(in crate::cli) fn refuse_idle_in(tested: &BackTestReport, file: &Path, text: &str) -> Result<()> {
-    let finds = |hits: &Hits| Finds { kind: hits.raises, about: hits.group_by };
+    let finds = |hits: &ScenarioHits| FindingType { kind: hits.raises, about: hits.group_by };
     let scenarios = tested.scenarios.iter().map(|hits| (hits.scenario.clone(), finds(hits))).collect();
     refuse_idle_among(scenarios, file, text)
 }
 
 /// As [`refuse_idle`], for these scenarios.
 pub(in crate::cli) fn refuse_idle_among(
-    scenarios: BTreeMap<String, Finds>,
+    scenarios: BTreeMap<String, FindingType>,
     file: &Path,
     text: &str,
 ) -> Result<()> {
-    Selectable { scenarios, lots: None }.check(text).map_err(|error| at(file, &error))
+    PolicyTargets { scenarios, lots: None }.check(text).map_err(|error| at(file, &error))
 }
 
 /// The policies by name, with their fields in words.

@@ -11,8 +11,8 @@ use crate::output::say;
 use crate::scenarios;
 use anyhow::Result;
 use clap::Args;
-use projector::policy::Selectable;
-use projector::scenario::{BackTestReport, Instead, ScenarioSet, shipped};
+use projector::policy::PolicyTargets;
+use projector::scenario::{BackTestReport, ScenarioSet, TrialRules, shipped};
 use std::path::{Path, PathBuf};
 
 /// The argument for the rules of this version instead of a file.
@@ -61,7 +61,7 @@ pub(crate) struct Kept {
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -> Result<()> {
     let WhatIfArguments { scenarios, add, policy, since: from, until, kept } = arguments;
-    let instead = Instead {
+    let instead = TrialRules {
         scenarios: match scenarios {
             Some(path) => Some(scenarios_at(path)?),
             None => policy.is_none().then(shipped),
@@ -73,7 +73,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
     let policies = policy.as_ref().zip(instead.policies.clone());
     // What can be refused at once is not tried on a year of entries first.
     if let (Some((file, text)), Some(set), false) = (&policies, &instead.scenarios, *add) {
-        policy::refuse_idle_among(Selectable::scenarios_of(set), file, text)?;
+        policy::refuse_idle_among(PolicyTargets::scenarios_of(set), file, text)?;
     }
     let report = back_test(global, files, kept, instead, until.unwrap_or(Moment::END))?;
     if let Some((file, text)) = &policies {
@@ -117,7 +117,7 @@ pub(crate) fn back_test(
     global: &Global,
     files: &Files,
     kept: &Kept,
-    instead: Instead,
+    instead: TrialRules,
     until: Moment,
 ) -> Result<BackTestReport> {
     let keyring = read_keyring(&files.keyring(global)?)?;

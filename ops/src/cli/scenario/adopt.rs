@@ -16,7 +16,7 @@ use nodes::api::shapes::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
     TryScenarios, UNTESTED,
 };
-use projector::scenario::{Alteration, BackTestReport, Instead, Scenario, ScenarioSet, Status};
+use projector::scenario::{Alteration, BackTestReport, Scenario, ScenarioSet, Status, TrialRules};
 use projector::view::FlagView;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -142,7 +142,7 @@ async fn test(
     must: bool,
 ) -> Result<(Option<BackTestReport>, Option<String>)> {
     if !how.data.is_empty() {
-        let instead = Instead { scenarios: Some(set.clone()), ..Instead::default() };
+        let instead = TrialRules { scenarios: Some(set.clone()), ..TrialRules::default() };
         let files = Files::of(how.data.clone(), how.keyring.clone());
         return Ok((Some(back_test(global, &files, &Kept::default(), instead, Moment::END)?), None));
     }

@@ -13,7 +13,7 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
 use nodes::api::shapes::FlagDetail;
 use projector::LadderView;
-use projector::view::{Cleared, DeviceSummary, FlagSubject, FlagView};
+use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 
 /// Participants and devices that are shown.
 const SHOWN: usize = 50;
@@ -174,7 +174,7 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
 
 fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) -> Markup {
     let evidence: Vec<_> = flag.evidence.iter().map(ToString::to_string).collect();
-    let judged = |judged: &Cleared| html! { (time(judged.stamp)) " by " bdi { (judged.by) } ": " bdi { (judged.reason) } };
+    let judged = |judged: &FlagDecision| html! { (time(judged.stamp)) " by " bdi { (judged.by) } ": " bdi { (judged.reason) } };
     html! {
         section.panel {
             h2 { "Flag" }

@@ -15,7 +15,7 @@ use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::time::Timestamp;
 use nodes::entropy::{Entropy as _, OsEntropy};
 use projector::SNAPSHOT_VERSION;
-use projector::scenario::Noted;
+use projector::scenario::Note;
 use projector::signal::SignalKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ const OTHERS: u8 = u8::MAX;
 const HEAD: u8 = u8::MAX - 1;
 
 /// The notes of one entry, with its index and log time.
-pub(super) type NotedEntry = (LogIndex, Timestamp, Noted);
+pub(super) type NotedEntry = (LogIndex, Timestamp, Note);
 
 /// The part of the log that a file covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,9 +212,9 @@ fn unpacked(mut entries: Vec<NotedEntry>) -> Option<Vec<NotedEntry>> {
     Some(entries)
 }
 
-fn part_of(noted: &Noted) -> u8 {
+fn part_of(noted: &Note) -> u8 {
     match noted {
-        Noted::Signal(signal) => {
+        Note::Signal(signal) => {
             let at = SignalKind::ALL.iter().position(|kind| *kind == signal.kind);
             at.and_then(|at| u8::try_from(at).ok()).unwrap_or(OTHERS)
         }
@@ -243,8 +243,8 @@ mod tests {
         Owner { cluster: ClusterId::from_bytes([cluster; 16]), keys }
     }
 
-    fn signal(kind: SignalKind) -> Noted {
-        Noted::Signal(Box::new(Signal::new(kind)))
+    fn signal(kind: SignalKind) -> Note {
+        Note::Signal(Box::new(Signal::new(kind)))
     }
 
     const COVERED: Covered = Covered { first: 2, last: 9, until: Timestamp::from_millis(90), ends: false };
@@ -254,7 +254,7 @@ mod tests {
         let notes = vec![
             (2, at(20), signal(SignalKind::Resumed)),
             (4, at(30), signal(SignalKind::Fork)),
-            (4, at(30), Noted::Restored),
+            (4, at(30), Note::Restored),
             (9, at(90), signal(SignalKind::Fork)),
         ];
         let origin = Origin { name: "log/segment-1.log".into(), bytes: 7, mark: [3; 32] };

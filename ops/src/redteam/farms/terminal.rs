@@ -9,7 +9,7 @@ use events::ids::{AddressDigest, BootId, CodeDigest, DeviceId, Epoch, LogIndex, 
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::{ComponentKind, Suite};
 use events::vocabulary::{ConnectionSeen, DeviceActivated, Event, HeartbeatObserved, SessionResumed};
-use projector::{Heard, HeartbeatStatus, Judgement, Outcome, Projector};
+use projector::{HeardHeader, HeartbeatStatus, Judgement, Outcome, Projector};
 
 /// The digest of the network that a terminal connects from.
 pub(super) type Network = [u8; AddressDigest::BYTES];
@@ -152,7 +152,7 @@ impl Terminal {
     fn beat(&mut self, log: &mut Log, chance: &mut Chance) -> Result<bool> {
         let event = self.heartbeat(chance);
         let HeartbeatObserved { epoch, sequence, digest, acked, seen, .. } = event;
-        let judged = log.fold.judge(self.slot, &Heard { epoch, sequence, digest, acked, seen });
+        let judged = log.fold.judge(self.slot, &HeardHeader { epoch, sequence, digest, acked, seen });
         let is_proposed =
             matches!(judged, Judgement::Routine | Judgement::Irregular | Judgement::CloneEvidence);
         let outcomes = if is_proposed { log.commit(&[event.into()])? } else { Vec::new() };
