@@ -30,7 +30,7 @@ pub struct AppliedTree(Arc<Inner>);
 struct Inner {
     /// None: unknown.
     tree: Mutex<Option<RecentTree>>,
-    compared: watch::Sender<Compared>,
+    compared: watch::Sender<CheckpointComparison>,
 }
 
 /// A head of the log that may be signed: its entries are committed.
@@ -42,7 +42,7 @@ pub struct Head {
 
 /// How the checkpoints in the log compare with this node's tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Compared {
+pub struct CheckpointComparison {
     pub last: Option<CheckpointView>,
     pub verdict: Verdict,
     /// The first one with another root than this node's.
@@ -133,7 +133,7 @@ impl AppliedTree {
 
     /// How the checkpoints in the log compare with this node's tree; a watch reports each further one.
     #[must_use]
-    pub fn compared(&self) -> watch::Receiver<Compared> {
+    pub fn compared(&self) -> watch::Receiver<CheckpointComparison> {
         self.0.compared.subscribe()
     }
 }

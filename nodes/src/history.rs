@@ -4,9 +4,9 @@ mod past_changes;
 
 pub use past_changes::PastChanges;
 
-use crate::storage::archive::Archive;
 use crate::storage::error::StorageError;
-use crate::storage::retention::Absent;
+use crate::storage::node_history::NodeHistory;
+use crate::storage::retention::MissingSegments;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use projector::ApplyError;
@@ -27,7 +27,7 @@ pub enum HistoryError {
     #[error("entry {missing} of the log is not on this node")]
     Incomplete { missing: LogIndex },
     #[error("entries {} to {} of the log are not on this node: {absent}", absent.from, absent.through)]
-    MovedAway { absent: Absent },
+    MovedAway { absent: MissingSegments },
     #[error(
         "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {0}"
     )]
@@ -40,14 +40,14 @@ pub enum HistoryError {
 
 /// The log for one reader.
 pub struct HistoryReader {
-    archive: Archive,
+    archive: NodeHistory,
     asked: Weak<()>,
 }
 
 impl HistoryReader {
     /// Reading stops once `asked` is dropped, since the node would otherwise work for nobody.
     #[must_use]
-    pub fn new(own: &Archive, asked: &Arc<()>) -> Self {
+    pub fn new(own: &NodeHistory, asked: &Arc<()>) -> Self {
         // An archive of its own, since it remembers its place in the files: two readers that share one would begin
         // anew at every read.
         HistoryReader { archive: own.again(), asked: Arc::downgrade(asked) }
@@ -103,7 +103,7 @@ mod tests {
     fn reading_stops_when_nobody_waits_for_it() {
         let keys = SegmentKeys::new(vec![KeyEncryptionKey::new(1, [1; 32])]).unwrap();
         let asked = Arc::new(());
-        let archive = Archive::new(Arc::new(OsDisk), Vec::new(), keys);
+        let archive = NodeHistory::new(Arc::new(OsDisk), Vec::new(), keys);
         let nothing = HistoryReader::new(&archive, &asked);
         assert!(matches!(nothing.read(0, 0, |_| false), Err(HistoryError::Incomplete { missing: 0 })));
         drop(asked);

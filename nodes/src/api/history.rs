@@ -4,7 +4,7 @@ use super::limits::LargePlace;
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use crate::history::{HistoryError, HistoryReader};
-use crate::storage::archive::Archive;
+use crate::storage::node_history::NodeHistory;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub(super) struct History(HistoryReader);
 
 /// Runs `work` with the log on a thread for blocking work.
 pub(super) async fn with_history<T: Send + 'static>(
-    own: &Archive,
+    own: &NodeHistory,
     place: LargePlace,
     work: impl FnOnce(&History) -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {

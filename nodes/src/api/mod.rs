@@ -78,8 +78,8 @@ use crate::peers::{PeerCounters, PeerTransport, Roster};
 use crate::proposer::Proposer;
 use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
 use crate::storage::disk_space::DiskSpace;
+use crate::storage::node_history::NodeHistory;
 use crate::telemetry::measures::Measures;
 use crate::tls::TlsError;
 use crate::webhooks::WebhookReadings;
@@ -139,7 +139,7 @@ pub struct ApiDeps {
     /// Who signs the head of the log.
     pub checkpoint_signer: Arc<CheckpointSigner>,
     /// The history on this node's disk, for proofs.
-    pub history: Arc<Archive>,
+    pub history: Arc<NodeHistory>,
     pub past_changes: PastChanges,
     /// How full ingress is.
     pub ingress_levels: Arc<dyn Fn() -> IngressLevels + Send + Sync>,

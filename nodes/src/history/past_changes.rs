@@ -3,9 +3,9 @@
 
 use super::{HistoryError, HistoryReader};
 use crate::feed::{Changed, Told};
-use crate::raft::snapshot::{self, SnapshotShelf};
+use crate::raft::snapshot::{self, SnapshotStore};
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
+use crate::storage::node_history::NodeHistory;
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
 use projector::Projector;
@@ -15,8 +15,8 @@ use tokio::sync::Semaphore;
 /// Finds past changes, for one asker at a time, since a second fold takes as much memory as the state.
 #[derive(Clone)]
 pub struct PastChanges {
-    archive: Arc<Archive>,
-    snapshots: Arc<dyn SnapshotShelf>,
+    archive: Arc<NodeHistory>,
+    snapshots: Arc<dyn SnapshotStore>,
     projector: SharedProjector,
     devices_max: usize,
     one_at_a_time: Arc<Semaphore>,
@@ -26,8 +26,8 @@ impl PastChanges {
     /// It folds nothing for a fleet of more than `devices_max` terminals.
     #[must_use]
     pub fn new(
-        archive: Arc<Archive>,
-        snapshots: Arc<dyn SnapshotShelf>,
+        archive: Arc<NodeHistory>,
+        snapshots: Arc<dyn SnapshotStore>,
         projector: SharedProjector,
         devices_max: usize,
     ) -> Self {

@@ -2,7 +2,7 @@
 //! checkpoint has another root than this node's log, since then it is unknown which one is wrong. States of different
 //! levels are not compared, since they differ during a rolling upgrade.
 
-use crate::applied_tree::{Compared, Difference};
+use crate::applied_tree::{CheckpointComparison, Difference};
 use crate::shared_projector::{LevelDigest, StateDigest};
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, LogIndex, NodeId};
@@ -48,7 +48,7 @@ impl AutomationSwitch {
     }
 
     /// Stops automation if a committed checkpoint differs from this node's log or is forged.
-    pub fn judge(&self, compared: &Compared, cluster: ClusterId, key: &PublicKey) {
+    pub fn judge(&self, compared: &CheckpointComparison, cluster: ClusterId, key: &PublicKey) {
         if let Some(difference) = &compared.difference {
             self.stop(Automation::LogDiffers(Box::new(difference.clone())));
         }
@@ -112,17 +112,17 @@ mod tests {
         let (index, at, signature) = (9, Timestamp::ZERO, Vec::new());
         let mut last = CheckpointView { index, at, generation: 1, size: 8, root: [4; 32], signature };
         last.signature = last.checkpoint(cluster).signature(&key);
-        let judged = |compared: &Compared| {
+        let judged = |compared: &CheckpointComparison| {
             let switch = AutomationSwitch::default();
             switch.judge(compared, cluster, &key.public());
             switch.now()
         };
-        let good = Compared { last: Some(last.clone()), ..Compared::default() };
+        let good = CheckpointComparison { last: Some(last.clone()), ..CheckpointComparison::default() };
         assert_eq!(judged(&good), Automation::Running);
         let difference = Difference { checkpoint: last.clone(), own: [5; 32] };
-        let differs = Compared { difference: Some(difference.clone()), ..good.clone() };
+        let differs = CheckpointComparison { difference: Some(difference.clone()), ..good.clone() };
         assert_eq!(judged(&differs), Automation::LogDiffers(Box::new(difference)));
-        let forged = Compared { last: Some(CheckpointView { size: 7, ..last }), ..good };
+        let forged = CheckpointComparison { last: Some(CheckpointView { size: 7, ..last }), ..good };
         let why = CheckpointError::Signature;
         assert_eq!(judged(&forged), Automation::CheckpointForged { index: 9, why });
     }

@@ -11,23 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A transport that finds the address by the member's id.
-pub(super) struct AsConfigured {
+pub(super) struct ConfiguredTransport {
     transport: Arc<dyn PeerTransport>,
     members: BTreeMap<NodeId, PeerAddress>,
 }
 
-impl AsConfigured {
+impl ConfiguredTransport {
     pub(super) fn new(transport: Arc<dyn PeerTransport>, members: &[MemberConfig]) -> Self {
         let address =
             |member: &MemberConfig| PeerAddress { node: member.id, address: member.address.clone() };
-        AsConfigured {
+        ConfiguredTransport {
             transport,
             members: members.iter().map(|member| (member.id, address(member))).collect(),
         }
     }
 }
 
-impl PeerTransport for AsConfigured {
+impl PeerTransport for ConfiguredTransport {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: PeerRequest, within: Duration) -> Reply<'a> {
         self.transport.call(self.members.get(&to.node).unwrap_or(to), request, within)
     }

@@ -2,21 +2,21 @@
 //!
 //! ```text
 //!   a gap ─▶ ranges from peers ─▶ closed ─▶ a checkpoint covers it ─┬─▶ its root is that of the history here: proven
-//!     ▲                                        (vouching.rs)        └─▶ it is not: set aside
+//!     ▲                                        (history_verifier.rs)        └─▶ it is not: set aside
 //!     └────────────── from another peer ◀───────────────────────────────────┘
 //! ```
 //!
 //! It is not urgent, so it fetches one range at a time with a pause after each, and asks again later if no peer has a
 //! range.
 
-use super::doubts::Doubts;
+use super::history_verifier::{HistoryVerifier, Verdict};
+use super::peer_ranking::PeerRanking;
 use super::ranges::fetch;
-use super::vouching::{Verdict, Vouching};
 use crate::peers::{PeerTransport, Roster};
 use crate::storage::backfill::BackfillPlace;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::StorageError;
-use crate::storage::gaps::GapBook;
+use crate::storage::gaps::GapTracker;
 use crate::storage::view::LogEntry;
 use crate::telemetry::measures::Measures;
 use events::ids::LogIndex;
@@ -30,26 +30,26 @@ const REST: Duration = Duration::from_millis(20);
 /// The pause after a range that no peer has, or after an error of the disk.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-pub(super) struct Backfilling {
+pub(super) struct BackfillTask {
     pub transport: Arc<dyn PeerTransport>,
     pub roster: Arc<Roster>,
     /// Where fetched entries are written.
     pub place: BackfillPlace,
-    pub gaps: Arc<GapBook>,
+    pub gaps: Arc<GapTracker>,
     /// History is not fetched while the disk is nearly full, since the log needs the space.
     pub disk_space: watch::Receiver<DiskSpace>,
     /// Checks fetched history against signed checkpoints.
-    pub vouching: Vouching,
+    pub verifier: HistoryVerifier,
     pub measures: Arc<Measures>,
-    pub doubts: Doubts,
+    pub ranking: PeerRanking,
 }
 
-impl Backfilling {
+impl BackfillTask {
     pub async fn run(mut self) {
         let mut missing = self.gaps.missing();
         loop {
             while *missing.borrow_and_update() > 0 {
-                tokio::time::sleep(self.doubts.rest()).await;
+                tokio::time::sleep(self.ranking.rest()).await;
                 if let Err(why) = self.fill_first().await {
                     tracing::warn!(why, "a gap of this node's history waits");
                     tokio::time::sleep(ASK_AGAIN_AFTER).await;
@@ -61,11 +61,11 @@ impl Backfilling {
                     // Its sender lives in `self`.
                     Err(_) => return,
                 },
-                verdict = self.vouching.verdict() => Some(verdict),
+                verdict = self.verifier.verdict() => Some(verdict),
             };
             match verdict {
                 Some(Verdict::True { size }) => {
-                    self.doubts.settle();
+                    self.ranking.settle();
                     tracing::info!(size, "a signed checkpoint vouches for this node's whole history");
                 }
                 Some(Verdict::False { signed }) => self.disbelieve(&signed).await,
@@ -108,11 +108,11 @@ impl Backfilling {
     /// first, unless fetched history was found false, which may have come from there.
     async fn find(&mut self, from: LogIndex) -> Option<(String, Vec<LogEntry>)> {
         let peers = self.roster.peers();
-        if let Some((peer, entries)) = fetch(&*self.transport, self.doubts.order(&peers), from).await {
-            self.doubts.gave(peer);
+        if let Some((peer, entries)) = fetch(&*self.transport, self.ranking.order(&peers), from).await {
+            self.ranking.gave(peer);
             return Some((format!("node {peer}"), entries));
         }
-        if self.doubts.are_open() {
+        if self.ranking.are_open() {
             return None;
         }
         let place = self.place.clone();
@@ -124,7 +124,7 @@ impl Backfilling {
     /// set aside.
     async fn disbelieve(&mut self, signed: &CheckpointView) {
         self.measures.histories_disbelieved.inc();
-        let from = self.doubts.doubt();
+        let from = self.ranking.doubt();
         let (size, checkpoint) = (signed.size, signed.index);
         tracing::error!(
             size,

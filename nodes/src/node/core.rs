@@ -5,11 +5,11 @@ mod open;
 mod parts;
 
 use super::NodeError;
-use super::backfill::Backfilling;
+use super::backfill::BackfillTask;
 use super::form::form_cluster;
 use super::peer_handler::PeerHandler;
-use super::retention::Retaining;
-use super::scrubbing::Scrubbing;
+use super::retention::RetentionTask;
+use super::scrubbing::ScrubTask;
 use super::task_end::TaskEndNotice;
 use crate::clock::Clock;
 use crate::clock_guard::ClockGuard;
@@ -33,14 +33,14 @@ use crate::proposer::Proposer;
 use crate::raft::MusterRaft;
 use crate::raft::leadership::LeadershipWatch;
 use crate::raft::log_store::LogStore;
-use crate::raft::purging::{Purging, Transfers};
-use crate::raft::snapshotting::{Grown, Snapshotting};
+use crate::raft::purging::{PurgeTask, Transfers};
+use crate::raft::snapshotting::{LogGrowth, SnapshotTask};
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
 use crate::storage::disk::Disk;
 use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
-use crate::storage::error::Poisoned;
-use crate::storage::gaps::GapBook;
+use crate::storage::error::PoisonError;
+use crate::storage::gaps::GapTracker;
+use crate::storage::node_history::NodeHistory;
 use crate::telemetry::measures::Measures;
 use crate::webhooks::{WebhookReadings, Webhooks};
 use events::keyring::Keyring;
@@ -79,22 +79,22 @@ pub struct Core {
     keyring: Arc<Keyring>,
     entropy: Arc<dyn Entropy>,
     /// Separate from the archive that peers read, since each remembers its place in the files.
-    history: Arc<Archive>,
+    history: Arc<NodeHistory>,
     past_changes: PastChanges,
     serving: watch::Sender<bool>,
     transfers: Transfers,
-    grown: Grown,
+    grown: LogGrowth,
     /// Run until the core is closed or dropped.
     tasks: Mutex<JoinSet<()>>,
     /// The first task that ended although it never should.
     ended: watch::Sender<Option<&'static str>>,
-    gaps: Arc<GapBook>,
+    gaps: Arc<GapTracker>,
     /// Taken by [`Core::run`].
-    backfilling: Mutex<Option<Backfilling>>,
+    backfilling: Mutex<Option<BackfillTask>>,
     webhooks: Mutex<Option<Webhooks>>,
     webhook_readings: WebhookReadings,
-    retaining: Mutex<Option<Retaining>>,
-    scrubbing: Mutex<Option<Scrubbing>>,
+    retaining: Mutex<Option<RetentionTask>>,
+    scrubbing: Mutex<Option<ScrubTask>>,
     disk_space: watch::Sender<DiskSpace>,
     disk: Arc<dyn Disk>,
     roster: Arc<Roster>,
@@ -163,13 +163,13 @@ impl Core {
             clock_guard: self.clock_guard.clone(),
         };
         tasks.spawn(self.must_not_end("succession", succession.run()));
-        let purging = Purging {
+        let purging = PurgeTask {
             raft: self.raft.clone(),
             transfers: self.transfers.clone(),
             keep_entries: self.config.raft.keep_entries,
         };
         tasks.spawn(self.must_not_end("purging", purging.run()));
-        let snapshotting = Snapshotting {
+        let snapshotting = SnapshotTask {
             raft: self.raft.clone(),
             grown: self.grown.clone(),
             entries: self.config.raft.snapshot_entries,
@@ -287,8 +287,8 @@ impl Core {
         tokio::select! {
             biased;
             poisoned = self.store.log().poison().failed() => match &poisoned {
-                Poisoned::Failed(_) => NodeError::DiskFailed(poisoned.to_string()),
-                Poisoned::Condemned(_) => NodeError::Condemned(poisoned.to_string()),
+                PoisonError::Failed(_) => NodeError::DiskFailed(poisoned.to_string()),
+                PoisonError::Condemned(_) => NodeError::Condemned(poisoned.to_string()),
             },
             () = leadership.ended() => {
                 let task_end = self.raft.metrics().borrow_watched().running_state.clone();

@@ -5,13 +5,13 @@ use crate::config::NodeConfig;
 use crate::entropy::Entropy;
 use crate::raft::machine::Machine;
 use crate::raft::refused_snapshot::RefusedSnapshots;
-use crate::raft::snapshot::{FileShelf, SnapshotShelf};
+use crate::raft::snapshot::{FileSnapshotStore, SnapshotStore};
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
-use crate::storage::birth::{BIRTH_FILE, Beginning};
+use crate::storage::birth::{BIRTH_FILE, EmptyLogPolicy};
 use crate::storage::disk::Disk;
-use crate::storage::gaps::{BACKFILL_FOLDER, GapBook};
+use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::storage::log::{DurableLog, LogOptions};
+use crate::storage::node_history::NodeHistory;
 use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use crate::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use crate::telemetry::measures::Measures;
@@ -21,13 +21,13 @@ use std::sync::Arc;
 
 pub(super) async fn open_disk(
     config: &Arc<NodeConfig>,
-    history: Arc<Archive>,
+    history: Arc<NodeHistory>,
     keys: SegmentKeys,
     disk: Arc<dyn Disk>,
     entropy: Arc<dyn Entropy>,
     projector: SharedProjector,
     measures: Arc<Measures>,
-) -> Result<(Arc<DurableLog>, Machine, Arc<dyn SnapshotShelf>, Arc<GapBook>), NodeError> {
+) -> Result<(Arc<DurableLog>, Machine, Arc<dyn SnapshotStore>, Arc<GapTracker>), NodeError> {
     let config = config.clone();
     let open = move || {
         let data = &config.data_directory;
@@ -40,8 +40,9 @@ pub(super) async fn open_disk(
         };
         SnapshotFiles::make_room(&*disk, &options)?;
         let log = Arc::new(DurableLog::open(disk.clone(), entropy.clone(), log_options(&config, keys))?);
-        let gaps = Arc::new(GapBook::open(disk.clone(), data.join(BACKFILL_FOLDER))?);
-        let shelf: Arc<dyn SnapshotShelf> = Arc::new(FileShelf(SnapshotFiles::open(disk, entropy, options)?));
+        let gaps = Arc::new(GapTracker::open(disk.clone(), data.join(BACKFILL_FOLDER))?);
+        let shelf: Arc<dyn SnapshotStore> =
+            Arc::new(FileSnapshotStore(SnapshotFiles::open(disk, entropy, options)?));
         let purged = log.clone();
         let floor = Arc::new(move || purged.standing().floor.map_or(0, |floor| floor.index));
         let recovery = |error: std::io::Error| NodeError::Recovery(error.to_string());
@@ -62,7 +63,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 /// Where the log of this node lies, and with which keys.
 pub(super) fn log_options(config: &NodeConfig, keys: SegmentKeys) -> LogOptions {
     let data = &config.data_directory;
-    let (log, birth) = (data.join(LOG_FOLDER), Beginning::BirthFile(data.join(BIRTH_FILE)));
+    let (log, birth) = (data.join(LOG_FOLDER), EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE)));
     LogOptions::new(log, config.cluster, config.node, keys, birth)
 }
 
@@ -71,7 +72,7 @@ pub(super) fn archive(
     config: &NodeConfig,
     keyring: &Keyring,
     disk: Arc<dyn Disk>,
-) -> Result<Archive, NodeError> {
+) -> Result<NodeHistory, NodeError> {
     let keys = segment_keys(config, keyring)?;
     let data = &config.data_directory;
     let mut dirs = vec![data.join(LOG_FOLDER), data.join(BACKFILL_FOLDER)];
@@ -79,7 +80,7 @@ pub(super) fn archive(
         let own = retention.archive_of(config.node);
         dirs.extend([own.join(BACKFILL_FOLDER), own]);
     }
-    Ok(Archive::new(disk, dirs, keys))
+    Ok(NodeHistory::new(disk, dirs, keys))
 }
 
 pub(super) fn segment_keys(config: &NodeConfig, keyring: &Keyring) -> Result<SegmentKeys, NodeError> {

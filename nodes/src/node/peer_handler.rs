@@ -18,9 +18,9 @@ use crate::raft::snapshot::other_level;
 use crate::raft::snapshot_bytes::SnapshotBytes;
 use crate::raft_types::TypeConfig;
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::log::DurableLog;
+use crate::storage::node_history::NodeHistory;
 use crate::telemetry::trace::continue_from;
 use crate::webhooks::Cursors;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ pub struct PeerHandler {
     pub inbound: Inbound,
     pub log: Arc<DurableLog>,
     /// For peers that repair their log.
-    pub archive: Arc<Archive>,
+    pub archive: Arc<NodeHistory>,
     pub webhook_cursors: Arc<Cursors>,
     pub disk_space: watch::Receiver<DiskSpace>,
 }
@@ -240,7 +240,7 @@ impl PeerService for PeerHandler {
 }
 
 /// A range of the history in `archive`.
-pub(crate) async fn log_range(archive: Arc<Archive>, from: LogIndex) -> PeerReply {
+pub(crate) async fn log_range(archive: Arc<NodeHistory>, from: LogIndex) -> PeerReply {
     let read = tokio::task::spawn_blocking(move || archive.range(from, RANGE_BYTES_TARGET)).await;
     match read {
         Ok(Ok(entries)) => PeerReply::LogRange(entries.into_iter().map(CommittedEntry::from).collect()),

@@ -4,18 +4,18 @@
 //! the purge floor.
 
 use super::NodeError;
-use super::doubts::Doubts;
 use super::opening::blocking;
+use super::peer_ranking::PeerRanking;
 use super::ranges::fetch;
 use crate::config::NodeConfig;
 use crate::entropy::Entropy;
 use crate::peers::{PeerAddress, PeerTransport};
 use crate::raft::machine::Machine;
 use crate::storage::SNAPSHOT_FOLDER;
-use crate::storage::archive::Archive;
 use crate::storage::error::StorageError;
-use crate::storage::gaps::GapBook;
+use crate::storage::gaps::GapTracker;
 use crate::storage::log::DurableLog;
+use crate::storage::node_history::NodeHistory;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,17 +31,17 @@ pub(super) async fn from_peers(
     mut peers: Vec<PeerAddress>,
     entropy: &dyn Entropy,
 ) -> Result<Machine, NodeError> {
-    let mut doubts = Doubts::default();
+    let mut ranking = PeerRanking::default();
     let count = peers.len().max(1);
     peers.rotate_left(entropy.number() as usize % count);
     let mut refused = BTreeSet::new();
     while let Some(from) = machine.below_floor() {
-        let asked = doubts.order(peers.iter().filter(|peer| !refused.contains(&peer.node)));
+        let asked = ranking.order(peers.iter().filter(|peer| !refused.contains(&peer.node)));
         let Some((peer, mut entries)) = fetch(transport, asked, from).await else { break };
         let follow = entries.iter().zip(from..).take_while(|(entry, index)| entry.at.index == *index).count();
         entries.truncate(follow);
         if entries.is_empty() {
-            doubts.refuse(peer);
+            ranking.refuse(peer);
             refused.insert(peer);
             continue;
         }
@@ -60,10 +60,10 @@ pub(super) async fn from_peers(
 /// Refuses a state from which raft cannot continue, and computes the tree of the log if it is not known.
 pub(super) async fn check_state(
     config: &Arc<NodeConfig>,
-    history: Arc<Archive>,
+    history: Arc<NodeHistory>,
     log: &Arc<DurableLog>,
     machine: Machine,
-    gaps: &GapBook,
+    gaps: &GapTracker,
 ) -> Result<Machine, NodeError> {
     // A tree with altered entries of peers would contradict every checkpoint, and it would never be known who is
     // right.

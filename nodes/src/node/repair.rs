@@ -8,24 +8,24 @@
 //!
 //! Fetched entries are kept while the repair waits for more. The vote with which it began stays valid, since this
 //! node votes for nobody meanwhile. A peer whose entries contradict the intact ones here is asked last from then on
-//! (doubts.rs); if earlier entries came from it, they may be false too, and everything is fetched again.
+//! (peer_ranking.rs); if earlier entries came from it, they may be false too, and everything is fetched again.
 //!
 //! Meanwhile [`RepairService`] answers peers: it serves intact entries and refuses everything else, votes and
 //! acknowledgements included. If it knows for sure where its own log ended, it tells another node that repairs, since
 //! two of them would otherwise wait for each other for ever.
 
 use super::core::CoreDeps;
-use super::doubts::Doubts;
 use super::opening::{archive, log_options, segment_keys};
 use super::peer_handler::log_range;
+use super::peer_ranking::PeerRanking;
 use super::{NodeError, ranges};
 use crate::peers::message::LogStanding;
 use crate::peers::watch::ASK_EVERY;
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerService};
-use crate::storage::archive::Archive;
 use crate::storage::error::StorageError;
 use crate::storage::log::LogOptions;
-use crate::storage::repair::{Need, Rebuild, note_damage, noted};
+use crate::storage::node_history::NodeHistory;
+use crate::storage::repair::{Rebuild, RepairPlan, note_damage, noted};
 use crate::storage::view::LogEntry;
 use events::ids::{LogIndex, NodeId};
 use events::log::record::VoteRecord;
@@ -37,16 +37,16 @@ use std::sync::Arc;
 pub struct Repair {
     deps: CoreDeps,
     options: LogOptions,
-    need: Need,
+    need: RepairPlan,
     peers: Vec<PeerAddress>,
-    doubts: Doubts,
+    ranking: PeerRanking,
     /// What was fetched until the repair had to wait.
     begun: Option<Rebuild>,
 }
 
 /// Answers peers while the log is repaired.
 pub struct RepairService {
-    archive: Arc<Archive>,
+    archive: Arc<NodeHistory>,
     /// None if this node does not know it itself.
     standing: Option<LogStanding>,
 }
@@ -80,14 +80,14 @@ impl Repair {
             options,
             need,
             peers,
-            doubts: Doubts::default(),
+            ranking: PeerRanking::default(),
             begun: None,
         }))
     }
 
     /// What must be repaired.
     #[must_use]
-    pub fn need(&self) -> &Need {
+    pub fn need(&self) -> &RepairPlan {
         &self.need
     }
 
@@ -101,7 +101,7 @@ impl Repair {
     /// Repairs the log; returns once it can be opened. It asks for missing entries as long as it takes, since this
     /// node must not return without them.
     pub async fn run(mut self) -> Result<(), NodeError> {
-        let Need { file, offset, acknowledged, vote_is_known, .. } = &self.need;
+        let RepairPlan { file, offset, acknowledged, vote_is_known, .. } = &self.need;
         tracing::error!(
             file,
             offset,
@@ -116,14 +116,14 @@ impl Repair {
                     tracing::warn!(file = self.need.file, "the log is repaired");
                     return Ok(());
                 }
-                Err(Setback::Wait(why)) => tracing::warn!(why, "the repair waits"),
-                Err(Setback::Failed(error)) => return Err(error),
+                Err(AttemptError::Wait(why)) => tracing::warn!(why, "the repair waits"),
+                Err(AttemptError::Failed(error)) => return Err(error),
             }
             tokio::time::sleep(ASK_EVERY).await;
         }
     }
 
-    async fn attempt(&mut self) -> Result<(), Setback> {
+    async fn attempt(&mut self) -> Result<(), AttemptError> {
         let standings = self.ask_all().await;
         let mut rebuild = match self.begun.take() {
             Some(begun) => begun,
@@ -139,13 +139,13 @@ impl Repair {
                     rebuild = back;
                     match taken {
                         Ok(()) => {
-                            self.doubts.gave(peer);
+                            self.ranking.gave(peer);
                             refused.clear();
                         }
                         Err(why @ StorageError::PeersEntry { .. }) => {
                             tracing::warn!(peer, %why, "a peer's entries are refused, and others are asked");
-                            if self.doubts.refuse(peer) {
-                                return Err(Setback::Wait(format!(
+                            if self.ranking.refuse(peer) {
+                                return Err(AttemptError::Wait(format!(
                                     "node {peer}: {why}; all is fetched anew"
                                 )));
                             }
@@ -161,7 +161,7 @@ impl Repair {
                         self.begun = Some(rebuild);
                     }
                     let acknowledged = self.need.acknowledged.unwrap_or(0);
-                    return Err(Setback::Wait(format!(
+                    return Err(AttemptError::Wait(format!(
                         "no peer in reach gives entry {from} as committed and as this node knows it, and this node may have \
                          acknowledged entries up to {acknowledged}"
                     )));
@@ -170,8 +170,8 @@ impl Repair {
         }
     }
 
-    async fn begin(&mut self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Rebuild, Setback> {
-        self.doubts.settle();
+    async fn begin(&mut self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Rebuild, AttemptError> {
+        self.ranking.settle();
         let vote = self.vote(standings)?;
         let last_of_others = standings.values().filter_map(|standing| standing.last).max();
         let (deps, options, need) =
@@ -192,7 +192,7 @@ impl Repair {
     /// The vote with which the node returns. If a vote may be lost (always so if the log's end is lost), all others
     /// must report their term: a candidate stores its term before it asks for votes, so a lost vote was not in a
     /// later term.
-    fn vote(&self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Option<VoteRecord>, Setback> {
+    fn vote(&self, standings: &BTreeMap<NodeId, LogStanding>) -> Result<Option<VoteRecord>, AttemptError> {
         let left = self.need.vote.map(|(term, node, committed)| VoteRecord { term, node, committed });
         if self.need.vote_is_known {
             return Ok(left);
@@ -200,7 +200,7 @@ impl Repair {
         let silent: Vec<_> =
             self.peers.iter().map(|peer| peer.node).filter(|node| !standings.contains_key(node)).collect();
         if !silent.is_empty() {
-            return Err(Setback::Wait(format!(
+            return Err(AttemptError::Wait(format!(
                 "a vote of this node may be lost, so every member must say its term; these did not: {silent:?}"
             )));
         }
@@ -225,20 +225,20 @@ impl Repair {
         peers.sort_by_key(|peer| {
             std::cmp::Reverse(standings.get(&peer.node).and_then(|standing| standing.committed))
         });
-        ranges::fetch(&*self.deps.transport, self.doubts.order(peers), from).await
+        ranges::fetch(&*self.deps.transport, self.ranking.order(peers), from).await
     }
 }
 
 /// Why an attempt failed.
-enum Setback {
+enum AttemptError {
     /// It may succeed later.
     Wait(String),
     Failed(NodeError),
 }
 
-impl From<NodeError> for Setback {
+impl From<NodeError> for AttemptError {
     fn from(error: NodeError) -> Self {
-        Setback::Failed(error)
+        AttemptError::Failed(error)
     }
 }
 
@@ -270,7 +270,7 @@ fn takes_no_part() -> PeerReply {
 
 /// The standing of a damaged log, for another member's repair. It is known only if no later vote is lost and nothing
 /// after the named last entry was acknowledged.
-fn known_standing(need: &Need) -> Option<LogStanding> {
+fn known_standing(need: &RepairPlan) -> Option<LogStanding> {
     let is_sure = need.vote_is_known && !need.tail_is_lost;
     let term = need.vote.map_or(0, |(term, ..)| term);
     is_sure.then_some(LogStanding { term, leads: false, committed: None, last: need.acknowledged })

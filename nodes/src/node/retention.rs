@@ -6,8 +6,8 @@ use crate::config::{NodeConfig, RetentionConfig};
 use crate::storage::LOG_FOLDER;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, StorageError};
-use crate::storage::gaps::{BACKFILL_FOLDER, GapBook};
-use crate::storage::retention::{Holdings, Retention, Shelved};
+use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
+use crate::storage::retention::{Holdings, RemovableSegment, Retention};
 use crate::telemetry::measures::{ArchiveReport, Measures};
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
@@ -15,13 +15,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The index of the fetched history in [`Retaining::logs`].
+/// The index of the fetched history in [`RetentionTask::logs`].
 const FETCHED: usize = 0;
 /// All headers of a sound archive are read at one of this many looks.
 const LOOKS_PER_CHECK: u64 = 60;
 
 /// The logs of one node, oldest history first, each with its archive.
-pub struct Retaining {
+pub struct RetentionTask {
     pub config: RetentionConfig,
     /// The history that was fetched to fill gaps, then the node's own log.
     pub logs: Vec<Arc<Retention>>,
@@ -31,7 +31,7 @@ pub struct Retaining {
     pub measures: Arc<Measures>,
 }
 
-impl Retaining {
+impl RetentionTask {
     /// `None` unless an operator configured it.
     pub(super) fn of(
         config: &NodeConfig,
@@ -39,7 +39,7 @@ impl Retaining {
         disk: &Arc<dyn Disk>,
         clock: &Arc<dyn Clock>,
         measures: &Arc<Measures>,
-        gaps: &Arc<GapBook>,
+        gaps: &Arc<GapTracker>,
     ) -> Option<Self> {
         let kept = config.retention.clone()?;
         let (data, archive) = (&config.data_directory, kept.archive_of(config.node));
@@ -52,7 +52,7 @@ impl Retaining {
         let logs =
             vec![fetched.clone(), Arc::new(retention(LOG_FOLDER, archive.clone()).with_fetched(fetched))];
         let unproven = gaps.unproven();
-        Some(Retaining { config: kept, logs, unproven, clock: clock.clone(), measures: measures.clone() })
+        Some(RetentionTask { config: kept, logs, unproven, clock: clock.clone(), measures: measures.clone() })
     }
 
     pub(super) async fn run(self) {
@@ -136,20 +136,21 @@ fn check(logs: &[Arc<Retention>]) -> ArchiveReport {
 /// The last segment of each log to remove: those that are too old, and the oldest ones until the total size fits.
 fn too_much(holdings: &[Holdings], config: &RetentionConfig, now: Timestamp) -> Vec<Option<u64>> {
     let oldest = config.age_millis_max.map(|age| Timestamp::from_millis(now.as_millis().saturating_sub(age)));
-    let is_old = |it: &&Shelved| oldest.is_some_and(|oldest| it.last_stamp.is_none_or(|last| last < oldest));
+    let is_old =
+        |it: &&RemovableSegment| oldest.is_some_and(|oldest| it.last_stamp.is_none_or(|last| last < oldest));
     let total: u64 = holdings.iter().map(|held| held.log_bytes).sum();
     let mut left_over = config.bytes_max.map_or(0, |max| total.saturating_sub(max));
     let going = holdings.iter().map(|held| {
-        let too_old = held.shelved.iter().take_while(is_old).count();
+        let too_old = held.removable.iter().take_while(is_old).count();
         let mut going = 0;
-        for shelved in &held.shelved {
+        for removable in &held.removable {
             if going >= too_old && left_over == 0 {
                 break;
             }
-            left_over = left_over.saturating_sub(shelved.bytes);
+            left_over = left_over.saturating_sub(removable.bytes);
             going += 1;
         }
-        going.checked_sub(1).map(|last| held.shelved[last].segment)
+        going.checked_sub(1).map(|last| held.removable[last].segment)
     });
     going.collect()
 }
@@ -173,12 +174,12 @@ mod tests {
     /// Segments of 100 bytes, the first of which was last written at 1000, each after it 1000 later; two are not
     /// archived yet.
     fn holdings(count: u64) -> Holdings {
-        let shelved = (1..=count).map(|segment| Shelved {
+        let removable = (1..=count).map(|segment| RemovableSegment {
             segment,
             bytes: 100,
             last_stamp: Some(Timestamp::from_millis(1000 * segment)),
         });
-        Holdings { log_bytes: 100 * (count + 2), shelved: shelved.collect(), ..Holdings::default() }
+        Holdings { log_bytes: 100 * (count + 2), removable: removable.collect(), ..Holdings::default() }
     }
 
     fn at(millis: u64) -> Timestamp {

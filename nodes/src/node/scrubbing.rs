@@ -5,14 +5,14 @@
 //! and repairs that segment with entries of its peers. Damaged history that was fetched to fill gaps is fetched again
 //! at once. A damaged snapshot is set aside, and a new one is made from the present state.
 
-use super::mending::Mending;
-use crate::raft::snapshot::SnapshotShelf;
-use crate::raft::snapshotting::Grown;
+use super::segment_repairer::SegmentRepairer;
+use crate::raft::snapshot::SnapshotStore;
+use crate::raft::snapshotting::LogGrowth;
+use crate::storage::damage_note::DamageNote;
 use crate::storage::error::{Corruption, StorageError};
-use crate::storage::gaps::{Gap, GapBook};
+use crate::storage::gaps::{Gap, GapTracker};
 use crate::storage::log::DurableLog;
-use crate::storage::scrub::{Checked, Scrub};
-use crate::storage::suspect::Suspect;
+use crate::storage::scrub::{Scrub, ScrubReport};
 use crate::telemetry::measures::Measures;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,17 +26,17 @@ const MENDS_MAX: u32 = 3;
 /// Seconds of pause for each second of checking, so that ingest is not disturbed.
 const REST_RATIO: u32 = 9;
 
-pub(super) struct Scrubbing {
+pub(super) struct ScrubTask {
     /// What was fetched to fill gaps, then the node's own log.
     pub fetched: Arc<Scrub>,
     pub own: Arc<Scrub>,
     pub log: Arc<DurableLog>,
-    pub gaps: Arc<GapBook>,
+    pub gaps: Arc<GapTracker>,
     pub measures: Arc<Measures>,
-    pub mending: Mending,
-    pub snapshots: Arc<dyn SnapshotShelf>,
+    pub repairer: SegmentRepairer,
+    pub snapshots: Arc<dyn SnapshotStore>,
     /// Triggers a new snapshot.
-    pub grown: Grown,
+    pub grown: LogGrowth,
 }
 
 /// Stops a check between two files once its task was dropped.
@@ -62,7 +62,7 @@ fn at_leisure() -> (impl FnMut() -> bool + Send + 'static, StopWhenDropped) {
     (goes_on, stop)
 }
 
-impl Scrubbing {
+impl ScrubTask {
     pub async fn run(mut self) {
         self.measures.damaged_segments.set(i64::from(self.is_suspected().await));
         let mut mended_in_a_row = 0;
@@ -72,7 +72,8 @@ impl Scrubbing {
                 Ok(Some(checked)) => {
                     self.recall(checked.absent.clone()).await;
                     if checked.is_sound() {
-                        let (seconds, Checked { segments, bytes, .. }) = (began.elapsed().as_secs(), checked);
+                        let (seconds, ScrubReport { segments, bytes, .. }) =
+                            (began.elapsed().as_secs(), checked);
                         self.measures.damaged_segments.set(0);
                         self.clear().await;
                         tracing::info!(segments, bytes, seconds, "the whole log was checked and is sound");
@@ -102,7 +103,7 @@ impl Scrubbing {
         }
         let mut any = false;
         for damage in damaged {
-            if self.mending.mend(damage).await {
+            if self.repairer.mend(damage).await {
                 tracing::warn!(%damage, "that segment is mended; the log is checked again");
                 any = true;
             }
@@ -161,14 +162,14 @@ impl Scrubbing {
         let (fetched, gaps) = (self.fetched.clone(), self.gaps.clone());
         let note = move || {
             // Noted first, so that the task that fills the gaps finds the damage when it opens the log.
-            let is_noted = Suspect::note(&*fetched.disk, &fetched.dir, &damage)?.is_some();
+            let is_noted = DamageNote::note(&*fetched.disk, &fetched.dir, &damage)?.is_some();
             if is_noted { gaps.reopen().map(|()| true) } else { Ok(false) }
         };
         let noted = tokio::task::spawn_blocking(note).await.map_err(|e| e.to_string())?;
         noted.map_err(|e: StorageError| e.to_string())
     }
 
-    async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<Checked>, StorageError> {
+    async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<ScrubReport>, StorageError> {
         let (mut goes_on, _stop) = at_leisure();
         let scrub = scrub.clone();
         let check = move || scrub.run(&mut goes_on);
@@ -194,15 +195,15 @@ impl Scrubbing {
     /// Whether an earlier check, or the open of the log, found damage.
     async fn is_suspected(&self) -> bool {
         let own = self.own.clone();
-        let read = tokio::task::spawn_blocking(move || Suspect::read(&*own.disk, &own.dir)).await;
+        let read = tokio::task::spawn_blocking(move || DamageNote::read(&*own.disk, &own.dir)).await;
         matches!(read, Ok(Ok(Some(_))))
     }
 
     /// Removes the note of damage after a repair.
     async fn clear(&self) {
         let own = self.own.clone();
-        let clear = move || match Suspect::read(&*own.disk, &own.dir)? {
-            Some(_) => Suspect::clear(&*own.disk, &own.dir),
+        let clear = move || match DamageNote::read(&*own.disk, &own.dir)? {
+            Some(_) => DamageNote::clear(&*own.disk, &own.dir),
             None => Ok(()),
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(clear).await {
@@ -212,7 +213,7 @@ impl Scrubbing {
 
     async fn note(&self, damage: Corruption) {
         let (own, found) = (self.own.clone(), damage.clone());
-        let noted = tokio::task::spawn_blocking(move || Suspect::note(&*own.disk, &own.dir, &found)).await;
+        let noted = tokio::task::spawn_blocking(move || DamageNote::note(&*own.disk, &own.dir, &found)).await;
         match noted {
             Ok(Ok(Some(suspect))) if self.log.reads(suspect.segment) => {
                 self.log.condemn(&format!("a check found damage: {damage}"));

@@ -3,7 +3,7 @@
 //! An interrupted transfer continues: a sender that begins it again learns how much was received already.
 
 use super::machine::off_the_runtime;
-use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotShelf};
+use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotStore};
 use super::snapshot_bytes::SnapshotBytes;
 use crate::peers::message::SnapshotChunk;
 use crate::raft_types::Vote;
@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 /// Keeps the pieces of the snapshot that is being received.
 pub struct Inbound {
-    shelf: Arc<dyn SnapshotShelf>,
+    shelf: Arc<dyn SnapshotStore>,
     /// Held while a piece is written, so that pieces come one after the other.
     transfer: Mutex<Option<Transfer>>,
 }
@@ -29,7 +29,7 @@ struct Transfer {
 }
 
 /// The result of a piece.
-enum Kept {
+enum PieceOutcome {
     Part(Transfer),
     All(SnapshotOnDisk),
 }
@@ -58,7 +58,7 @@ pub enum InboundError {
 
 impl Inbound {
     #[must_use]
-    pub fn new(shelf: Arc<dyn SnapshotShelf>) -> Self {
+    pub fn new(shelf: Arc<dyn SnapshotStore>) -> Self {
         Inbound { shelf, transfer: Mutex::default() }
     }
 
@@ -88,13 +88,13 @@ impl Inbound {
                 return Err(error.into());
             }
             match transfer.spill.is_whole() {
-                true => Ok(Kept::All(transfer.spill.finish()?)),
-                false => Ok(Kept::Part(transfer)),
+                true => Ok(PieceOutcome::All(transfer.spill.finish()?)),
+                false => Ok(PieceOutcome::Part(transfer)),
             }
         });
         match kept.await? {
-            Kept::All(file) => Ok(Progress::Whole(SnapshotBytes::OnDisk(Arc::new(file)))),
-            Kept::Part(transfer) => {
+            PieceOutcome::All(file) => Ok(Progress::Whole(SnapshotBytes::OnDisk(Arc::new(file)))),
+            PieceOutcome::Part(transfer) => {
                 let offset = transfer.spill.kept();
                 *under_way = Some(transfer);
                 Ok(Progress::Kept { offset })

@@ -4,8 +4,8 @@
 //! data is durable, which is after `fdatasync`.
 
 use crate::raft_types::{Entry, EntryPayload, LogId, Membership, Payload, TypeConfig, Vote, log_id};
-use crate::storage::error::{Poisoned, StorageError};
-use crate::storage::gaps::GapBook;
+use crate::storage::error::{PoisonError, StorageError};
+use crate::storage::gaps::GapTracker;
 use crate::storage::log::DurableLog;
 use crate::storage::view::LogEntry;
 use bytes::Bytes;
@@ -29,7 +29,7 @@ const READ_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub struct LogStore {
     log: Arc<DurableLog>,
     /// Where gaps in history are recorded that a purge leaves.
-    gaps: Option<Arc<GapBook>>,
+    gaps: Option<Arc<GapTracker>>,
 }
 
 impl LogStore {
@@ -39,7 +39,7 @@ impl LogStore {
     }
 
     #[must_use]
-    pub fn noting(self, gaps: Arc<GapBook>) -> Self {
+    pub fn noting(self, gaps: Arc<GapTracker>) -> Self {
         LogStore { gaps: Some(gaps), ..self }
     }
 
@@ -169,8 +169,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries = entries.into_iter().map(entry_to_log).collect::<io::Result<Vec<_>>>()?;
-        let done =
-            Box::new(move |result: Result<(), Poisoned>| callback.io_completed(result.map_err(Into::into)));
+        let done = Box::new(move |result: Result<(), PoisonError>| {
+            callback.io_completed(result.map_err(Into::into))
+        });
         Ok(self.log.append(entries, done)?)
     }
 
@@ -190,7 +191,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
 /// Submits a change, and waits until storage calls back.
 async fn durable(
-    submit: impl FnOnce(Box<dyn FnOnce(Result<(), Poisoned>) + Send>) -> Result<(), StorageError>,
+    submit: impl FnOnce(Box<dyn FnOnce(Result<(), PoisonError>) + Send>) -> Result<(), StorageError>,
 ) -> io::Result<()> {
     let (sender, receiver) = oneshot::channel();
     submit(Box::new(move |result| {

@@ -8,14 +8,14 @@
 
 use super::log_store::{encode_membership, entry_from_log};
 use super::refused_snapshot::{RefusedSnapshots, is_full};
-use super::snapshot::{self, Snapshot, SnapshotShelf};
+use super::snapshot::{self, Snapshot, SnapshotStore};
 use super::snapshot_bytes::SnapshotBytes;
-use super::snapshotting::Grown;
+use super::snapshotting::LogGrowth;
 use crate::applied_tree::with_frontier;
 use crate::raft_types::{EncodedOutcomes, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
 use crate::storage::error::StorageError;
+use crate::storage::node_history::NodeHistory;
 use crate::storage::view::LogEntry;
 use bytes::Bytes;
 use events::ids::LogIndex;
@@ -32,11 +32,11 @@ use std::sync::Arc;
 /// The fold as openraft drives it.
 pub struct Machine {
     projector: SharedProjector,
-    shelf: Arc<dyn SnapshotShelf>,
+    shelf: Arc<dyn SnapshotStore>,
     /// How far raft's log is purged. A snapshot below that is useless.
     floor: Floor,
     refused: RefusedSnapshots,
-    grown: Grown,
+    grown: LogGrowth,
     applied: Option<LogId>,
     membership: StoredMembership,
     /// There was no usable snapshot when it was opened.
@@ -53,11 +53,11 @@ impl Machine {
     /// Opens a machine with the state of the last snapshot; openraft applies the log after it.
     pub fn open(
         projector: SharedProjector,
-        shelf: Arc<dyn SnapshotShelf>,
+        shelf: Arc<dyn SnapshotStore>,
         floor: Floor,
         refused: RefusedSnapshots,
     ) -> Result<Self, io::Error> {
-        let (applied, membership, grown) = (None, StoredMembership::default(), Grown::default());
+        let (applied, membership, grown) = (None, StoredMembership::default(), LogGrowth::default());
         let mut machine =
             Machine { projector, shelf, floor, refused, grown, applied, membership, folds_anew: true };
         if let Some(kept) = machine.last_of_this_level()? {
@@ -81,7 +81,7 @@ impl Machine {
 
     /// How much the log grew since the last snapshot.
     #[must_use]
-    pub fn grown(&self) -> Grown {
+    pub fn grown(&self) -> LogGrowth {
         self.grown.clone()
     }
 
@@ -93,7 +93,7 @@ impl Machine {
 
     /// Brings the state up to the purge floor if the newest snapshot was damaged or of another level. Raft does not
     /// replay the entries in between, but history has them. If history has a gap, the state stays below.
-    pub fn reach_floor(&mut self, history: &Archive) -> Result<(), io::Error> {
+    pub fn reach_floor(&mut self, history: &NodeHistory) -> Result<(), io::Error> {
         while let Some(next) = self.below_floor() {
             let entries = history.range(next, READ_BYTES)?;
             if entries.is_empty() {
@@ -131,7 +131,7 @@ impl Machine {
 
     /// Computes the tree from the files if the snapshot does not contain it. `history` is none while a part of it is
     /// unproven.
-    pub fn know_tree(&self, history: Option<&Archive>) -> Result<(), StorageError> {
+    pub fn know_tree(&self, history: Option<&NodeHistory>) -> Result<(), StorageError> {
         let tree = self.projector.tree();
         if tree.head().is_some() {
             return Ok(());
@@ -278,9 +278,9 @@ pub struct Builder {
     /// Taken by the first build.
     fold: Option<FrozenState>,
     frontier: Option<Frontier>,
-    shelf: Arc<dyn SnapshotShelf>,
+    shelf: Arc<dyn SnapshotStore>,
     refused: RefusedSnapshots,
-    grown: Grown,
+    grown: LogGrowth,
     /// How much of the log it contains.
     mark: u64,
 }

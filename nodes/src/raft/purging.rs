@@ -59,14 +59,14 @@ impl Transfers {
     }
 }
 
-pub struct Purging {
+pub struct PurgeTask {
     pub raft: MusterRaft,
     pub transfers: Transfers,
     /// Entries that are kept although a snapshot contains them.
     pub keep_entries: u64,
 }
 
-impl Purging {
+impl PurgeTask {
     /// Checks at an interval, until raft ends.
     pub async fn run(self) {
         let (metrics, mut asked) = (self.raft.data_metrics(), None);

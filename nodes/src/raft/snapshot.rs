@@ -24,7 +24,7 @@ pub struct Snapshot {
 }
 
 /// Keeps the last snapshot. Blocking.
-pub trait SnapshotShelf: Send + Sync + 'static {
+pub trait SnapshotStore: Send + Sync + 'static {
     /// Stores a snapshot durably in place of the former one, which remains if this fails.
     fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error>;
     /// The last stored snapshot that is intact, in memory.
@@ -76,9 +76,9 @@ pub fn other_level(first_bytes: &[u8]) -> Option<u16> {
 }
 
 /// Snapshots as encrypted files.
-pub struct FileShelf(pub SnapshotFiles);
+pub struct FileSnapshotStore(pub SnapshotFiles);
 
-impl SnapshotShelf for FileShelf {
+impl SnapshotStore for FileSnapshotStore {
     fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
         let index = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
         let meta = postcard::to_stdvec(&snapshot.meta).map_err(io::Error::other)?;

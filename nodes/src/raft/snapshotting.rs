@@ -22,7 +22,7 @@ const PART: u64 = 4;
 
 /// How much the log grew since the last snapshot, and how large that is; in bytes. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Grown(Arc<Counts>);
+pub struct LogGrowth(Arc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -34,7 +34,7 @@ struct Counts {
     is_one_lost: AtomicBool,
 }
 
-impl Grown {
+impl LogGrowth {
     /// An entry of this size was applied.
     pub(super) fn apply(&self, bytes: usize) {
         self.0.applied.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -67,14 +67,14 @@ impl Grown {
 }
 
 /// Requests snapshots from raft.
-pub struct Snapshotting {
+pub struct SnapshotTask {
     pub raft: MusterRaft,
-    pub grown: Grown,
+    pub grown: LogGrowth,
     /// The least number of entries between two snapshots.
     pub entries: u64,
 }
 
-impl Snapshotting {
+impl SnapshotTask {
     /// Checks at an interval, until raft ends.
     pub async fn run(self) {
         let metrics = self.raft.data_metrics();
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_log_has_to_grow_by_a_quarter_of_the_last_snapshot() {
-        let grown = Grown::default();
+        let grown = LogGrowth::default();
         assert!(grown.is_enough(), "before the first there is nothing to wait for");
         grown.apply(100);
         let mark = grown.mark();
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_received_snapshot_counts_with_its_own_size() {
-        let grown = Grown::default();
+        let grown = LogGrowth::default();
         grown.apply(500);
         grown.kept(grown.mark(), 400);
         assert!(!grown.is_enough());

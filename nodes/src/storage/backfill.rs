@@ -5,15 +5,15 @@
 //! peers or from the intact ones. Entries that contradict a signed checkpoint are set aside too, and never used
 //! again.
 
-use super::birth::Beginning;
+use super::birth::EmptyLogPolicy;
 use super::disk::Disk;
 use super::error::{Corruption, CorruptionKind, StorageError};
-use super::gaps::{Gap, GapBook};
+use super::gaps::{Gap, GapTracker};
 use super::log::{DurableLog, LogOptions};
 use super::log_reader::{History, HistoryEntry, LogReader};
 use super::repair::{self, salvage_set_aside};
 use super::view::LogEntry;
-use super::writer::Done;
+use super::writer::Completion;
 use crate::entropy::Entropy;
 use events::ids::LogIndex;
 use events::log::record::LogPosition;
@@ -41,7 +41,7 @@ impl BackfillPlace {
         // No vote and no acknowledgement depends on it, so it may begin empty at any time.
         let options = LogOptions {
             dir,
-            beginning: Beginning::DangerUnasked,
+            beginning: EmptyLogPolicy::DangerAlwaysBegin,
             cache_bytes_max: 0,
             needs_history: true,
             ..own.clone()
@@ -51,7 +51,7 @@ impl BackfillPlace {
 
     /// Opens the log. If it is damaged, its gaps are opened again, and the damaged part is set aside. Blocks on the
     /// disk, as everything here.
-    pub fn open(&self, gaps: &GapBook) -> Result<Backfill, StorageError> {
+    pub fn open(&self, gaps: &GapTracker) -> Result<Backfill, StorageError> {
         let open = || DurableLog::open(self.disk.clone(), self.entropy.clone(), self.options.clone());
         let log = match open() {
             Err(StorageError::Corrupt(damage)) if damage.is_repairable() => {
@@ -97,7 +97,7 @@ impl BackfillPlace {
 
     /// A peer gave false entries. Opens the gaps again, and sets all unproven entries aside, replacing those that
     /// were set aside for this reason before.
-    pub fn disbelieve(&self, gaps: &GapBook) -> Result<(), StorageError> {
+    pub fn disbelieve(&self, gaps: &GapTracker) -> Result<(), StorageError> {
         let proven_before = gaps.proven_before();
         gaps.reopen()?;
         let Some(held) = self.first_entry_from(proven_before)? else { return Ok(()) };
@@ -147,7 +147,7 @@ impl BackfillPlace {
     fn cut(&self) -> Result<(), StorageError> {
         let Some(need) = repair::noted(&*self.disk, &self.options)? else { return Ok(()) };
         // Nothing of it was ever acknowledged.
-        let need = repair::Need { acknowledged: None, ..need };
+        let need = repair::RepairPlan { acknowledged: None, ..need };
         let (disk, entropy) = (self.disk.clone(), self.entropy.clone());
         repair::Rebuild::begin_of_committed(disk, entropy, self.options.clone(), need)?.finish()
     }
@@ -208,7 +208,7 @@ impl Backfill {
     }
 
     /// Waits until a change is durable.
-    fn wait(&self, change: impl FnOnce(Done) -> Result<(), StorageError>) -> Result<(), StorageError> {
+    fn wait(&self, change: impl FnOnce(Completion) -> Result<(), StorageError>) -> Result<(), StorageError> {
         let (sender, durable) = mpsc::channel();
         change(Box::new(move |result| {
             // The receiver is below.

@@ -29,7 +29,7 @@ const LABEL: &[u8] = b"muster node birth v1";
 /// One life of one node id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Birth {
+pub struct BirthFile {
     pub cluster: ClusterId,
     pub node: NodeId,
     /// 32 random hexadecimal digits.
@@ -40,25 +40,25 @@ pub struct Birth {
 
 /// What an empty log may begin with.
 #[derive(Clone, Debug)]
-pub enum Beginning {
+pub enum EmptyLogPolicy {
     /// With this birth file, which must be there.
     BirthFile(PathBuf),
     /// Without one, for a log on which no cluster depends. A node that begins so could be wiped and vote again.
-    DangerUnasked,
+    DangerAlwaysBegin,
 }
 
-impl Birth {
+impl BirthFile {
     #[must_use]
     pub fn fresh(cluster: ClusterId, node: NodeId, generation: Generation, entropy: &dyn Entropy) -> Self {
         let mut bytes = [0; 16];
         entropy.fill(&mut bytes);
         let birth = data_encoding::HEXLOWER.encode(&bytes);
-        Birth { cluster, node, birth, generation }
+        BirthFile { cluster, node, birth, generation }
     }
 
     /// Puts the birth file into a data directory, which is created if it is missing and must hold nothing else. When this
     /// returns it is durable.
-    pub fn lay_down(&self, disk: &dyn Disk, data: &Path) -> Result<(), StorageError> {
+    pub fn write_to(&self, disk: &dyn Disk, data: &Path) -> Result<(), StorageError> {
         disk.create_dir(data).map_err(StorageError::io("creating", data))?;
         let (path, temporary) = (data.join(BIRTH_FILE), data.join("birth.tmp"));
         let names = disk.list(data).map_err(StorageError::io("listing", data))?;
@@ -93,7 +93,7 @@ impl Birth {
         digest.first_chunk().map_or(1, |first| u64::from_le_bytes(*first)).max(1)
     }
 
-    fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Birth>, StorageError> {
+    fn read(disk: &dyn Disk, path: &Path) -> Result<Option<BirthFile>, StorageError> {
         let file = match disk.open_read(path) {
             Ok(file) => file,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -109,26 +109,28 @@ impl Birth {
 }
 
 /// The birth of the log. Its file is removed once the log contains the mark.
-pub(super) struct Decided {
+pub(super) struct BirthMark {
     pub(super) mark: u64,
     file: Option<PathBuf>,
 }
 
-impl Beginning {
+impl EmptyLogPolicy {
     /// Determines the birth of this node's log. `known` is the mark that the log contains; none if it is empty.
     pub(super) fn decide(
         &self,
         disk: &dyn Disk,
         (cluster, node): (ClusterId, NodeId),
         known: Option<u64>,
-    ) -> Result<Decided, StorageError> {
+    ) -> Result<BirthMark, StorageError> {
         let path = match self {
-            Beginning::BirthFile(path) => path,
-            Beginning::DangerUnasked => return Ok(Decided { mark: known.unwrap_or(0), file: None }),
+            EmptyLogPolicy::BirthFile(path) => path,
+            EmptyLogPolicy::DangerAlwaysBegin => {
+                return Ok(BirthMark { mark: known.unwrap_or(0), file: None });
+            }
         };
-        let Some(found) = Birth::read(disk, path)? else {
-            let wiped = || StorageError::NotBorn { path: path.clone(), node };
-            return Ok(Decided { mark: known.ok_or_else(wiped)?, file: None });
+        let Some(found) = BirthFile::read(disk, path)? else {
+            let wiped = || StorageError::NoBirthFile { path: path.clone(), node };
+            return Ok(BirthMark { mark: known.ok_or_else(wiped)?, file: None });
         };
         if found.cluster != cluster {
             let (path, found) = (path.clone(), found.cluster);
@@ -139,13 +141,13 @@ impl Beginning {
         }
         let mark = found.mark();
         if known.is_some_and(|known| known != mark) {
-            return Err(StorageError::BornTwice { path: path.clone() });
+            return Err(StorageError::OtherBirthFile { path: path.clone() });
         }
-        Ok(Decided { mark, file: Some(path.clone()) })
+        Ok(BirthMark { mark, file: Some(path.clone()) })
     }
 }
 
-impl Decided {
+impl BirthMark {
     /// Removes the birth file, after the log contains its mark durably.
     pub(super) fn consume(self, disk: &dyn Disk) -> Result<(), StorageError> {
         let Some(path) = self.file else { return Ok(()) };

@@ -73,12 +73,12 @@ pub enum StorageError {
          its data directory back as it was last, if it still exists; else this node is gone for good, and the others go on \
          without it (docs/members.md)"
     )]
-    NotBorn { path: PathBuf, node: NodeId },
+    NoBirthFile { path: PathBuf, node: NodeId },
     #[error(
         "{path} is the birth of another life than the log beside it: a birth file begins an empty log only. If the log \
          is to go on, remove the birth file; there is no new life under this id"
     )]
-    BornTwice { path: PathBuf },
+    OtherBirthFile { path: PathBuf },
     #[error(
         "the birth file {path} is malformed: {why}. Copy it again from where `muster cluster init` wrote it"
     )]
@@ -101,7 +101,7 @@ pub enum StorageError {
     #[error("entry {index} that a peer sent for the repair of this log is refused: {why}")]
     PeersEntry { index: u64, why: &'static str },
     #[error(transparent)]
-    Poisoned(#[from] Poisoned),
+    Poisoned(#[from] PoisonError),
     #[error("the log is closed")]
     Closed,
 }
@@ -175,7 +175,7 @@ pub enum CorruptionKind {
 
 /// The log accepts nothing any more, and the process must end.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum Poisoned {
+pub enum PoisonError {
     /// A write or an fsync failed. It is unknown what reached the disk; the next open finds out. Nothing is retried,
     /// since after a failed fsync the kernel forgets which pages were not written.
     #[error("storage failed and accepts nothing any more: {0}")]
@@ -197,7 +197,7 @@ impl StorageError {
                 *doing == SYNCING
                     && !matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
             }
-            StorageError::Poisoned(poisoned) => matches!(poisoned, Poisoned::Failed(_)),
+            StorageError::Poisoned(poisoned) => matches!(poisoned, PoisonError::Failed(_)),
             _ => false,
         }
     }
@@ -232,8 +232,8 @@ impl From<StorageError> for io::Error {
             StorageError::Io { source, .. } | StorageError::Write { source, .. } => source.kind(),
             StorageError::Corrupt(_)
             | StorageError::SnapshotBelowFloor { .. }
-            | StorageError::NotBorn { .. }
-            | StorageError::BornTwice { .. }
+            | StorageError::NoBirthFile { .. }
+            | StorageError::OtherBirthFile { .. }
             | StorageError::BirthMalformed { .. }
             | StorageError::NeedsRepair { .. }
             | StorageError::ManifestMalformed { .. }
@@ -254,8 +254,8 @@ impl From<StorageError> for io::Error {
     }
 }
 
-impl From<Poisoned> for io::Error {
-    fn from(poisoned: Poisoned) -> Self {
+impl From<PoisonError> for io::Error {
+    fn from(poisoned: PoisonError) -> Self {
         StorageError::Poisoned(poisoned).into()
     }
 }

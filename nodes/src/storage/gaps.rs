@@ -2,14 +2,14 @@
 //!
 //! Invariant: a gap is recorded durably before the purge that causes it. So a crash may leave a record of a gap that
 //! never arose, which costs a needless request to a peer, but no gap is forgotten. Filled gaps are remembered, since
-//! their entries may turn out to be damaged or false until a signed checkpoint covers them (proven.rs). These files
+//! their entries may turn out to be damaged or false until a signed checkpoint covers them (proven_tree.rs). These files
 //! concern history only: damaged ones are set aside and logged, and the node starts. A check of the whole log finds
 //! the gaps again (scrub.rs).
 
 use super::disk::Disk;
 use super::error::StorageError;
 use super::json_file::{self, is_malformed, set_aside};
-use super::proven;
+use super::proven_tree;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ pub struct Gap {
 }
 
 /// The open and the filled gaps of one log, lowest first.
-pub struct GapBook {
+pub struct GapTracker {
     disk: Arc<dyn Disk>,
     /// The backfill folder.
     dir: PathBuf,
@@ -54,23 +54,23 @@ struct Gaps {
 
 /// History without a gap, of which the last part is not proven yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unproven {
+pub struct UnprovenHistory {
     /// The last entry that was fetched.
     pub through: LogIndex,
     /// The tree of what is proven.
     pub proven: Frontier,
 }
 
-impl GapBook {
+impl GapTracker {
     /// Blocks on the disk.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf) -> Result<Self, StorageError> {
         let open = read(&*disk, &dir.join(FILE))?;
         let filled = read(&*disk, &dir.join(FILLED_FILE))?;
-        let proven = proven::read(&*disk, &dir)?;
+        let proven = proven_tree::read(&*disk, &dir)?;
         let gaps = Gaps { open, filled, proven };
         let (missing, unproven) =
             (watch::Sender::new(count(&gaps.open)), watch::Sender::new(gaps.unproven()));
-        Ok(GapBook { disk, dir, gaps: Mutex::new(gaps), missing, unproven })
+        Ok(GapTracker { disk, dir, gaps: Mutex::new(gaps), missing, unproven })
     }
 
     /// Records a gap; when this returns the record is durable. Blocks on the disk.
@@ -130,7 +130,7 @@ impl GapBook {
 
     fn keep_proven(&self, gaps: &mut Gaps, tree: Frontier) -> Result<(), StorageError> {
         if gaps.proven != tree {
-            proven::persist(&*self.disk, &self.dir, &tree)?;
+            proven_tree::persist(&*self.disk, &self.dir, &tree)?;
             gaps.proven = tree;
             self.unproven.send_replace(gaps.unproven());
         }
@@ -139,11 +139,11 @@ impl GapBook {
 
     /// The history that must be proven; `None` while there is a gap, and once everything is proven.
     #[must_use]
-    pub fn to_prove(&self) -> Option<Unproven> {
+    pub fn to_prove(&self) -> Option<UnprovenHistory> {
         let gaps = self.gaps.lock();
         let through = gaps.filled.last().map(|last| last.through)?;
         let is_due = gaps.open.is_empty() && through >= gaps.proven.size();
-        is_due.then(|| Unproven { through, proven: gaps.proven.clone() })
+        is_due.then(|| UnprovenHistory { through, proven: gaps.proven.clone() })
     }
 
     /// The tree of what is proven.

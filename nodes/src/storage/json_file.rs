@@ -27,13 +27,13 @@ const BYTES_MAX: u64 = 64 * 1024 * 1024;
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
 enum Proof {
-    Sealed(Sealed),
+    Sealed(KeyedProof),
     Sha256(String),
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Sealed {
+struct KeyedProof {
     cluster: ClusterId,
     node: NodeId,
     /// Id of the key-encryption key.
@@ -61,7 +61,7 @@ pub(super) fn persist_sealed<T: Serialize>(
     };
     let key = owner.keys.newest();
     let tag = tag(key, path, (cluster, node), &text);
-    replace(disk, path, text, &Proof::Sealed(Sealed { cluster, node, key: key.id(), tag }))
+    replace(disk, path, text, &Proof::Sealed(KeyedProof { cluster, node, key: key.id(), tag }))
 }
 
 /// The contents of a file; `None` without a file.

@@ -3,17 +3,17 @@
 //! Each call is validated and visible in memory at once. The writer's thread makes the changes durable in the same
 //! order and calls back. After a failed write every call fails (see [`Poison`]).
 
-use super::birth::Beginning;
+use super::birth::EmptyLogPolicy;
 use super::disk::{Disk, DiskLock};
-use super::error::{Poisoned, StorageError};
+use super::error::{PoisonError, StorageError};
 use super::gaps::Gap;
 use super::poison::Poison;
-use super::recover::{Recovered, recover};
+use super::recover::{RecoveredLog, recover};
 use super::repair::refuse_if_needed;
 use super::segment_file::Owner;
 use super::segment_writer::{SegmentWriter, WriterOptions};
-use super::view::{Found, LogEntry, LogView, Ticket};
-use super::writer::{Done, Durability, Request, Writer};
+use super::view::{EntrySource, LogEntry, LogView, Ticket};
+use super::writer::{Completion, Durability, Request, Writer};
 use crate::entropy::Entropy;
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
@@ -39,7 +39,7 @@ pub struct LogOptions {
     pub node: NodeId,
     pub keys: SegmentKeys,
     /// How this log may begin if it is empty.
-    pub beginning: Beginning,
+    pub beginning: EmptyLogPolicy,
     /// A segment is closed once it is this large.
     pub segment_bytes_target: u64,
     /// Bodies of recent entries kept in memory.
@@ -52,17 +52,17 @@ pub struct LogOptions {
 pub struct DurableLog {
     view: Arc<RwLock<LogView>>,
     poison: Poison,
-    writer: Mutex<Option<Running>>,
+    writer: Mutex<Option<WriterThread>>,
 }
 
-struct Running {
+struct WriterThread {
     requests: Sender<Request>,
     thread: JoinHandle<()>,
     _lock: Box<dyn DiskLock>,
 }
 
 /// Entries of a range; [`Entries::read`] reads those that are only on disk.
-pub struct Entries(Vec<Found>);
+pub struct Entries(Vec<EntrySource>);
 
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -73,7 +73,7 @@ impl LogOptions {
         cluster: ClusterId,
         node: NodeId,
         keys: SegmentKeys,
-        beginning: Beginning,
+        beginning: EmptyLogPolicy,
     ) -> Self {
         let (segment_bytes_target, cache_bytes_max) = (SEGMENT_BYTES_TARGET, CACHE_BYTES_MAX);
         LogOptions {
@@ -109,7 +109,8 @@ impl DurableLog {
         let lock = prepare(&*disk, &dir)?;
         let owner = Owner { cluster: Some(cluster), node: Some(node), keys };
         refuse_if_needed(&*disk, &dir, &owner)?;
-        let Recovered { view, next, birth } = recover(&*disk, &dir, &owner, cache_bytes_max, needs_history)?;
+        let RecoveredLog { view, next, birth } =
+            recover(&*disk, &dir, &owner, cache_bytes_max, needs_history)?;
         let decided = beginning.decide(&*disk, (cluster, node), birth)?;
         let birth = decided.mark;
         let options = WriterOptions {
@@ -143,7 +144,7 @@ impl DurableLog {
                 path: PathBuf::new(),
                 source,
             })?;
-        let writer = Mutex::new(Some(Running { requests, thread, _lock: lock }));
+        let writer = Mutex::new(Some(WriterThread { requests, thread, _lock: lock }));
         Ok(DurableLog { view, poison, writer })
     }
 
@@ -160,7 +161,7 @@ impl DurableLog {
     }
 
     /// `done` is called once the vote is durable.
-    pub fn save_vote(&self, vote: VoteRecord, done: Done) -> Result<(), StorageError> {
+    pub fn save_vote(&self, vote: VoteRecord, done: Completion) -> Result<(), StorageError> {
         self.submit(Durability::Synced, done, |view| {
             view.save_vote(vote)?;
             Ok((vec![Record::Vote(vote)], 0))
@@ -168,7 +169,7 @@ impl DurableLog {
     }
 
     /// The entries can be read when this returns; `done` is called once they are durable.
-    pub fn append(&self, entries: Vec<LogEntry>, done: Done) -> Result<(), StorageError> {
+    pub fn append(&self, entries: Vec<LogEntry>, done: Completion) -> Result<(), StorageError> {
         let records: Vec<_> =
             entries.iter().map(|entry| Record::Entry { at: entry.at, body: entry.body.clone() }).collect();
         records.iter().try_for_each(|record| frame_length(record).map(|_| ()))?;
@@ -176,7 +177,7 @@ impl DurableLog {
     }
 
     /// Removes every entry after `keep`; `done` is called once that is durable.
-    pub fn truncate_after(&self, keep: Option<LogPosition>, done: Done) -> Result<(), StorageError> {
+    pub fn truncate_after(&self, keep: Option<LogPosition>, done: Completion) -> Result<(), StorageError> {
         self.submit(Durability::Synced, done, |view| {
             let records = if view.truncate(keep)? { vec![Record::Truncation { keep }] } else { Vec::new() };
             Ok((records, 0))
@@ -184,7 +185,7 @@ impl DurableLog {
     }
 
     /// Hides every entry up to `floor`, which a snapshot holds; `done` is called once that is durable.
-    pub fn purge(&self, floor: LogPosition, done: Done) -> Result<(), StorageError> {
+    pub fn purge(&self, floor: LogPosition, done: Completion) -> Result<(), StorageError> {
         self.submit(Durability::Synced, done, |view| {
             let records = view.purge(floor)?.map(Record::PurgeFloor).into_iter().collect();
             Ok((records, 0))
@@ -229,7 +230,7 @@ impl DurableLog {
 
     /// Makes everything durable and ends the writer. Blocks. Every later call fails; a second close does nothing.
     pub fn close(&self) -> Result<(), StorageError> {
-        let Some(Running { requests, thread, _lock }) = self.writer.lock().take() else { return Ok(()) };
+        let Some(WriterThread { requests, thread, _lock }) = self.writer.lock().take() else { return Ok(()) };
         drop(requests);
         if thread.join().is_err() {
             tracing::error!("the log's writer panicked");
@@ -242,7 +243,7 @@ impl DurableLog {
     fn submit(
         &self,
         durability: Durability,
-        done: Done,
+        done: Completion,
         change: impl FnOnce(&mut LogView) -> Result<(Vec<Record<Bytes>>, Ticket), StorageError>,
     ) -> Result<(), StorageError> {
         let writer = self.writer.lock();
@@ -254,7 +255,7 @@ impl DurableLog {
     }
 
     /// The writer ended by itself, so it failed.
-    fn gone(&self) -> Poisoned {
+    fn gone(&self) -> PoisonError {
         self.poison.check().err().unwrap_or_else(|| self.poison.set("the log's writer is gone"))
     }
 }
@@ -271,14 +272,14 @@ impl Entries {
     /// Whether nothing has to be read from disk.
     #[must_use]
     pub fn are_cached(&self) -> bool {
-        self.0.iter().all(|found| matches!(found, Found::Cached(_)))
+        self.0.iter().all(|found| matches!(found, EntrySource::Cached(_)))
     }
 
     /// The entries themselves. Blocks on the disk unless [`Entries::are_cached`].
     pub fn read(self) -> Result<Vec<LogEntry>, StorageError> {
         let read = |found| match found {
-            Found::Cached(entry) => Ok(entry),
-            Found::OnDisk(at, place) => place.read(at),
+            EntrySource::Cached(entry) => Ok(entry),
+            EntrySource::OnDisk(at, place) => place.read(at),
         };
         self.0.into_iter().map(read).collect()
     }

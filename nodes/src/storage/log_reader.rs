@@ -10,10 +10,10 @@ pub use super::history::{History, HistoryEntry, LogReport, TornTail};
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
-use super::newest::Newest;
-use super::retention::{Manifest, Retired};
+use super::newest_segment::NewestSegment;
+use super::retention::{Manifest, RetiredSegments};
 use super::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_number_of, segment_path};
-use super::stream::{SegmentStream, Streamed};
+use super::stream::{SegmentStream, StreamItem};
 use super::view::LogEntry;
 use bytes::Bytes;
 use events::ids::{ClusterId, LogIndex};
@@ -67,7 +67,7 @@ impl LogReader {
         let owner = Owner { cluster: None, node: None, keys };
         let numbers = numbers_of_segments(&*disk, &dir)?;
         let manifest = Manifest::read(&*disk, &dir)?;
-        let retired = Retired::read(&*disk, &dir, &owner)?;
+        let retired = RetiredSegments::read(&*disk, &dir, &owner)?;
         let (mut first_segment, mut sure) = (retired.as_ref().map_or(1, |retired| retired.through + 1), None);
         if let Some(manifest) = &manifest {
             first_segment = numbers.first().copied().unwrap_or(1);
@@ -119,7 +119,7 @@ impl LogReader {
     }
 
     /// The next entry need not follow the last one.
-    fn leave_out(&mut self, retired: Option<&Retired>) {
+    fn leave_out(&mut self, retired: Option<&RetiredSegments>) {
         self.trusts_next = true;
         self.pending.clear();
         self.gap_from = Some(self.given.map_or(0, |given| given + 1));
@@ -205,11 +205,11 @@ impl LogReader {
         if !std::mem::take(&mut self.checks_end) || self.owner.cluster.is_none() {
             return Ok(());
         }
-        let mut newest = Newest::examine(&*self.disk, &self.dir, &self.owner)?;
+        let mut newest = NewestSegment::examine(&*self.disk, &self.dir, &self.owner)?;
         while let Some(said) = newest {
             let Some(damage) = self.contradiction(&said) else { return Ok(()) };
             // Its node may be writing both files now, and writes this one first.
-            newest = Newest::examine(&*self.disk, &self.dir, &self.owner)?;
+            newest = NewestSegment::examine(&*self.disk, &self.dir, &self.owner)?;
             if newest == Some(said) {
                 return Err(damage);
             }
@@ -218,7 +218,7 @@ impl LogReader {
     }
 
     /// The damage that this record reveals, if any.
-    fn contradiction(&self, said: &Newest) -> Option<StorageError> {
+    fn contradiction(&self, said: &NewestSegment) -> Option<StorageError> {
         if said.segment < self.segment {
             return None;
         }
@@ -250,7 +250,7 @@ impl LogReader {
             };
         };
         let stepped = match current.step() {
-            Err(StorageError::Corrupt(_)) | Ok(Streamed::TornTail(_)) if self.past_damage => {
+            Err(StorageError::Corrupt(_)) | Ok(StreamItem::TornTail(_)) if self.past_damage => {
                 self.lose_track();
                 let more = current.pass_hole()?;
                 self.current = more.then_some(current);
@@ -259,26 +259,26 @@ impl LogReader {
             stepped => stepped?,
         };
         match stepped {
-            Streamed::Record(record, offset) => {
+            StreamItem::Record(record, offset) => {
                 self.report.frames += 1;
                 self.take(&current, record, offset)?;
                 self.current = Some(current);
                 Ok(true)
             }
-            Streamed::End if self.segment < self.last_segment => {
+            StreamItem::End if self.segment < self.last_segment => {
                 self.finish(&current);
                 Ok(true)
             }
-            Streamed::End => {
+            StreamItem::End => {
                 self.pause(current)?;
                 Ok(false)
             }
-            Streamed::TornTail(_) if self.segment == self.last_segment => {
+            StreamItem::TornTail(_) if self.segment == self.last_segment => {
                 self.report.torn_tail = Some(tail(&current));
                 self.pause(current)?;
                 Ok(false)
             }
-            Streamed::TornTail(damage) => Err(current.file.corrupt(current.offset, damage)),
+            StreamItem::TornTail(damage) => Err(current.file.corrupt(current.offset, damage)),
         }
     }
 
@@ -351,7 +351,7 @@ impl LogReader {
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 // Retention may have removed the segment since this reader was opened.
-                let retired = Retired::read(&*self.disk, &self.dir, &self.owner)?;
+                let retired = RetiredSegments::read(&*self.disk, &self.dir, &self.owner)?;
                 let Some(retired) = retired.filter(|retired| retired.through >= self.segment) else {
                     return Err(StorageError::corrupt(&path, 0, CorruptionKind::Missing));
                 };

@@ -6,25 +6,25 @@
 //!                           └─ segment_writer.rs ──▶ disk.rs      frames into segments
 //!   open  ──▶ recover.rs ──▶ scan.rs       believe, cut a torn tail, or refuse by file and offset
 //!        └──▶ outline.rs                   headers held against each other: from where on to read
-//!        └──▶ newest.rs                    which segment was begun last: so the loss of the last file is seen
+//!        └──▶ newest_segment.rs                    which segment was begun last: so the loss of the last file is seen
 //!        └──▶ birth.rs                     an empty log begins with a birth file, or not at all
 //!        └──▶ unreadable.rs                what the device does not give back is damage there, and the rest is read
 //!        └──▶ repair/                      damage below what was durable: made good from peers before raft starts
-//!        └──▶ scrub.rs ─▶ suspect.rs      what an open does not read is checked beside it; damage is kept in mind, and
-//!                        └─▶ mend.rs       such a segment is mended in its place, with entries of peers
+//!        └──▶ scrub.rs ─▶ damage_note.rs      what an open does not read is checked beside it; damage is kept in mind, and
+//!                        └─▶ segment_repair.rs       such a segment is mended in its place, with entries of peers
 //!   replay, verify ──▶ log_reader.rs       committed history, read-only, beside a running node; stream.rs: one segment of it
-//!   a peer repairs ──▶ archive.rs          ranges of it, from the log that this node has open
+//!   a peer repairs ──▶ node_history.rs          ranges of it, from the log that this node has open
 //!   a snapshot came ─▶ gaps.rs             what the log lacks since; backfill.rs keeps what peers gave for it
-//!                        └─▶ proven.rs     how much of it a signed checkpoint vouched for
+//!                        └─▶ proven_tree.rs     how much of it a signed checkpoint vouched for
 //!   a segment is old ▶ retention/          copied to the archive, and removed where an operator said so
 //! ```
 //!
 //! Written data is never overwritten: a segment only grows, a truncation begins a new one, a purge moves a floor, and
 //! segments that retention removes are unchanged in the archive. The formats are in `events::log`.
 
-pub mod archive;
 pub mod backfill;
 pub mod birth;
+pub mod damage_note;
 pub mod disk;
 pub mod disk_space;
 pub mod error;
@@ -32,23 +32,23 @@ pub mod gaps;
 mod history;
 pub mod log;
 pub mod log_reader;
-pub mod mend;
+pub mod node_history;
 pub mod notes;
 pub mod poison;
 pub mod repair;
 pub mod retention;
 pub mod scrub;
+pub mod segment_repair;
 pub mod snapshot_file;
 pub mod snapshot_on_disk;
 pub mod snapshot_spill;
-pub mod suspect;
 pub mod view;
 pub mod writer;
 
 pub(crate) mod json_file;
-mod newest;
+mod newest_segment;
 mod outline;
-mod proven;
+mod proven_tree;
 mod recover;
 mod salvage;
 mod scan;

@@ -4,7 +4,7 @@
 use super::disk::Disk;
 use super::error::StorageError;
 use super::json_file;
-use super::newest;
+use super::newest_segment;
 use events::log::keys::SegmentKeys;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -15,6 +15,6 @@ pub fn examine(disk: &dyn Disk, dir: &Path, keys: &SegmentKeys) -> Result<Vec<St
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         names => names.map_err(StorageError::io("listing", dir))?,
     };
-    let notes = names.iter().filter(|name| name.ends_with(".json") && *name != newest::FILE);
+    let notes = names.iter().filter(|name| name.ends_with(".json") && *name != newest_segment::FILE);
     Ok(notes.filter_map(|name| json_file::examine(disk, &dir.join(name), keys).err()).collect())
 }

@@ -1,7 +1,7 @@
 //! Compares the segments' headers: finds damaged ones, and the first segment that an open must read.
 
 use super::error::{Corruption, CorruptionKind};
-use super::retention::Retired;
+use super::retention::RetiredSegments;
 use super::segment_file::segment_path;
 use events::log::segment::SegmentHeader;
 use events::log::standing::Standing;
@@ -36,7 +36,11 @@ pub(super) fn check_follows(
 }
 
 /// Checks that the first remaining segment follows the retired ones.
-pub(super) fn check_begins(dir: &Path, retired: &Retired, outline: Outline) -> Result<Outline, Corruption> {
+pub(super) fn check_begins(
+    dir: &Path,
+    retired: &RetiredSegments,
+    outline: Outline,
+) -> Result<Outline, Corruption> {
     let SegmentHeader { identity, birth, standing, previous_length, .. } = outline.header;
     let path = segment_path(dir, identity.segment);
     if birth != retired.birth {

@@ -1,11 +1,11 @@
 //! The flag that a failed write leaves behind, for ever.
 
-use super::error::Poisoned;
+use super::error::PoisonError;
 use tokio::sync::watch;
 
 /// Shared between the writer, which sets it, and all tasks that must stop.
 #[derive(Clone, Debug)]
-pub struct Poison(watch::Sender<Option<Poisoned>>);
+pub struct Poison(watch::Sender<Option<PoisonError>>);
 
 impl Default for Poison {
     fn default() -> Self {
@@ -15,16 +15,16 @@ impl Default for Poison {
 
 impl Poison {
     /// A write failed; the first reason stays.
-    pub(super) fn set(&self, reason: &str) -> Poisoned {
-        self.set_to(Poisoned::Failed(reason.into()))
+    pub(super) fn set(&self, reason: &str) -> PoisonError {
+        self.set_to(PoisonError::Failed(reason.into()))
     }
 
     /// The disk holds something else than was written; the first reason stays.
-    pub(super) fn condemn(&self, reason: &str) -> Poisoned {
-        self.set_to(Poisoned::Condemned(reason.into()))
+    pub(super) fn condemn(&self, reason: &str) -> PoisonError {
+        self.set_to(PoisonError::Condemned(reason.into()))
     }
 
-    fn set_to(&self, reason: Poisoned) -> Poisoned {
+    fn set_to(&self, reason: PoisonError) -> PoisonError {
         let mut kept = reason;
         self.0.send_if_modified(|poisoned| match poisoned {
             Some(first) => {
@@ -40,12 +40,12 @@ impl Poison {
         kept
     }
 
-    pub(super) fn check(&self) -> Result<(), Poisoned> {
+    pub(super) fn check(&self) -> Result<(), PoisonError> {
         self.0.borrow().clone().map_or(Ok(()), Err)
     }
 
     /// Resolves once storage failed; the node then ends its process.
-    pub async fn failed(&self) -> Poisoned {
+    pub async fn failed(&self) -> PoisonError {
         let mut receiver = self.0.subscribe();
         let poisoned = receiver.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
         match poisoned {

@@ -3,7 +3,7 @@
 //! ```text
 //!   headers of all segments ──▶ lengths and owners agree ──▶ start: the newest segment that began at or below the floor
 //!   what was retired on purpose ──▶ what a power cut left of it goes, once the header after it agrees
-//!   the segment that was begun last (newest.rs) is there, and is the one
+//!   the segment that was begun last (newest_segment.rs) is there, and is the one
 //!   from there: sync, read, follow every frame ──▶ view
 //!   last segment only: a torn tail is cut; a segment left without frames is removed, but never the only one: it
 //!   carries the log's birth
@@ -14,18 +14,18 @@
 //! cluster of one has no copy. Accepted data is made durable first.
 //!
 //! Damage before the start concerns only history. No vote and no acknowledgement depends on it, so the log opens, and
-//! the damage is recorded (suspect.rs) and logged. So a power cut of all nodes does not keep them down because each
+//! the damage is recorded (damage_note.rs) and logged. So a power cut of all nodes does not keep them down because each
 //! has some old damage.
 
+use super::damage_note::DamageNote;
 use super::disk::{Disk, DiskFile};
 use super::error::{Corruption, CorruptionKind, StorageError};
-use super::newest::Newest;
+use super::newest_segment::NewestSegment;
 use super::outline::{Outline, check_begins, check_follows, first_needed};
-use super::retention::Retired;
+use super::retention::RetiredSegments;
 use super::scan::{Scan, Scanned, Step};
 use super::segment_file::{Owner, Place, SegmentFile, numbers_of_segments, segment_path};
-use super::segment_writer::Next;
-use super::suspect::Suspect;
+use super::segment_writer::NextSegment;
 use super::view::LogView;
 use events::ids::LogIndex;
 use events::log::frame::FrameDamage;
@@ -37,9 +37,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// What was found.
-pub(super) struct Recovered {
+pub(super) struct RecoveredLog {
     pub(super) view: LogView,
-    pub(super) next: Next,
+    pub(super) next: NextSegment,
     /// The birth mark of all segments; none if there are no segments.
     pub(super) birth: Option<u64>,
 }
@@ -55,8 +55,8 @@ struct Recovery<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     owner: &'a Owner,
-    retired: Option<Retired>,
-    newest: Option<Newest>,
+    retired: Option<RetiredSegments>,
+    newest: Option<NewestSegment>,
 }
 
 pub(super) fn recover(
@@ -65,10 +65,10 @@ pub(super) fn recover(
     owner: &Owner,
     cache_bytes_max: usize,
     needs_history: bool,
-) -> Result<Recovered, StorageError> {
+) -> Result<RecoveredLog, StorageError> {
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
-    let retired = Retired::read(disk, dir, owner)?;
-    let newest = Newest::read(disk, dir, owner)?;
+    let retired = RetiredSegments::read(disk, dir, owner)?;
+    let newest = NewestSegment::read(disk, dir, owner)?;
     let recovery = Recovery { disk, dir, owner, retired, newest };
     let Outlines { mut found, last_is_whole } = recovery.outlines()?;
     if let (Some(retired), Some(Ok(_))) = (&recovery.retired, found.first()) {
@@ -87,15 +87,15 @@ pub(super) fn recover(
     recovery.judge_history(&found, needs_history)?;
     let before = needed.iter().rev().nth(1).or(found.last().and_then(|before| before.as_ref().ok()));
     let next = match needed.last() {
-        None => Next { segment: 1, generation: 1, previous_length: 0 },
+        None => NextSegment { segment: 1, generation: 1, previous_length: 0 },
         Some(last) => recovery.after(last, before, end)?,
     };
     let birth = needed.first().map(|first| first.header.birth);
-    Ok(Recovered { view, next, birth })
+    Ok(RecoveredLog { view, next, birth })
 }
 
 /// The log's state at a segment's end.
-pub(super) struct Before {
+pub(super) struct SegmentEnd {
     pub(super) standing: Standing,
     pub(super) previous_length: u64,
     pub(super) generation: u64,
@@ -110,10 +110,10 @@ pub(super) fn recover_before(
     dir: &Path,
     owner: &Owner,
     segment: u64,
-) -> Result<Before, StorageError> {
+) -> Result<SegmentEnd, StorageError> {
     let Some(number) = segment.checked_sub(1).filter(|number| *number > 0) else {
         let standing = Standing::default();
-        return Ok(Before {
+        return Ok(SegmentEnd {
             standing,
             previous_length: 0,
             generation: 0,
@@ -121,10 +121,12 @@ pub(super) fn recover_before(
             beginning: (standing, 0),
         });
     };
-    if let Some(retired) = Retired::read(disk, dir, owner)?.filter(|retired| retired.through == number) {
-        let Retired { length: previous_length, generation, birth, .. } = retired;
+    if let Some(retired) =
+        RetiredSegments::read(disk, dir, owner)?.filter(|retired| retired.through == number)
+    {
+        let RetiredSegments { length: previous_length, generation, birth, .. } = retired;
         let (standing, birth) = (retired.standing(), Some(birth));
-        return Ok(Before {
+        return Ok(SegmentEnd {
             standing,
             previous_length,
             generation,
@@ -153,7 +155,7 @@ pub(super) fn recover_before(
     let SegmentHeader { identity, birth, .. } = header;
     let (previous_length, generation) = (u64::from(scan.offset), identity.generation);
     let beginning = (header.standing, header.previous_length);
-    Ok(Before { standing, previous_length, generation, birth: Some(birth), beginning })
+    Ok(SegmentEnd { standing, previous_length, generation, birth: Some(birth), beginning })
 }
 
 impl Recovery<'_> {
@@ -239,7 +241,7 @@ impl Recovery<'_> {
         history: &[Result<Outline, Corruption>],
         needs_history: bool,
     ) -> Result<(), StorageError> {
-        let suspect = Suspect::read(self.disk, self.dir)?;
+        let suspect = DamageNote::read(self.disk, self.dir)?;
         let damage = match history.iter().find_map(|outline| outline.as_ref().err()) {
             Some(damage) => Some(damage.clone()),
             None => self.look_at(suspect.as_ref(), history)?,
@@ -252,9 +254,9 @@ impl Recovery<'_> {
                     "older history of this node is damaged; neither its votes nor its acknowledgements stand on it, so \
                      the log is opened"
                 );
-                Suspect::note(self.disk, self.dir, &damage).map(|_| ())
+                DamageNote::note(self.disk, self.dir, &damage).map(|_| ())
             }
-            None if suspect.is_some() => Suspect::clear(self.disk, self.dir),
+            None if suspect.is_some() => DamageNote::clear(self.disk, self.dir),
             None => Ok(()),
         }
     }
@@ -262,7 +264,7 @@ impl Recovery<'_> {
     /// Whether the recorded segment is still damaged. If it was read just now, it is intact.
     fn look_at(
         &self,
-        suspect: Option<&Suspect>,
+        suspect: Option<&DamageNote>,
         history: &[Result<Outline, Corruption>],
     ) -> Result<Option<Corruption>, StorageError> {
         let is_suspect =
@@ -313,19 +315,19 @@ impl Recovery<'_> {
 
     /// The number and generation of the next segment. A last segment without frames is replaced: its number is used
     /// again, but not its generation. The only segment is never replaced, since it contains the log's birth.
-    fn after(&self, last: &Outline, before: Option<&Outline>, end: u32) -> Result<Next, StorageError> {
+    fn after(&self, last: &Outline, before: Option<&Outline>, end: u32) -> Result<NextSegment, StorageError> {
         let SegmentHeader { identity, previous_length, .. } = last.header;
         let generation = identity.generation + 1;
         if end as usize == HEADER_BYTES
             && let Some(before) = before
         {
             if self.newest.is_some() {
-                Newest::of(&before.header).persist(self.disk, self.dir, self.owner)?;
+                NewestSegment::of(&before.header).persist(self.disk, self.dir, self.owner)?;
             }
             self.remove(&segment_path(self.dir, identity.segment))?;
-            return Ok(Next { segment: identity.segment, generation, previous_length });
+            return Ok(NextSegment { segment: identity.segment, generation, previous_length });
         }
-        Ok(Next { segment: identity.segment + 1, generation, previous_length: u64::from(end) })
+        Ok(NextSegment { segment: identity.segment + 1, generation, previous_length: u64::from(end) })
     }
 
     /// Not synced: whether the removal or the segment that takes the name is durable first, neither holds a frame.

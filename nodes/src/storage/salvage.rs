@@ -6,7 +6,7 @@ use events::log::record::Record;
 use events::log::segment::HEADER_BYTES;
 
 /// A piece of a damaged segment.
-pub(super) enum Salvaged {
+pub(super) enum SalvagedPiece {
     Record(Record),
     /// Nothing here is intact.
     Hole {
@@ -56,9 +56,9 @@ pub(super) fn frames_at_most(bytes: usize) -> u64 {
 }
 
 impl Iterator for Salvage<'_> {
-    type Item = Salvaged;
+    type Item = SalvagedPiece;
 
-    fn next(&mut self) -> Option<Salvaged> {
+    fn next(&mut self) -> Option<SalvagedPiece> {
         let rest = self.bytes.get(self.offset as usize..).filter(|rest| !rest.is_empty())?;
         let cipher = &self.segment.cipher;
         let record = Frame::read(cipher.identity(), self.offset, rest).ok().and_then(|frame| {
@@ -68,9 +68,9 @@ impl Iterator for Salvage<'_> {
         match record {
             Some((record, end)) => {
                 (self.offset, self.counter) = (end, self.counter + 1);
-                Some(Salvaged::Record(record))
+                Some(SalvagedPiece::Record(record))
             }
-            None => Some(Salvaged::Hole { frames: self.hole() }),
+            None => Some(SalvagedPiece::Hole { frames: self.hole() }),
         }
     }
 }

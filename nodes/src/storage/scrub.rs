@@ -21,7 +21,7 @@ pub struct Scrub {
 
 /// What a check found.
 #[derive(Debug, Default)]
-pub struct Checked {
+pub struct ScrubReport {
     pub segments: u64,
     pub bytes: u64,
     /// One for each damaged segment and for each place where files are missing, in order.
@@ -30,7 +30,7 @@ pub struct Checked {
     pub absent: Vec<Gap>,
 }
 
-impl Checked {
+impl ScrubReport {
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.damaged.is_empty()
@@ -40,8 +40,8 @@ impl Checked {
 impl Scrub {
     /// Checks every frame and seal and how the segments follow each other. `goes_on` is called between two files and
     /// may block; `None` if it returned false. Blocks on the disk.
-    pub fn run(&self, mut goes_on: impl FnMut() -> bool) -> Result<Option<Checked>, StorageError> {
-        let (mut checked, mut from) = (Checked::default(), None);
+    pub fn run(&self, mut goes_on: impl FnMut() -> bool) -> Result<Option<ScrubReport>, StorageError> {
+        let (mut checked, mut from) = (ScrubReport::default(), None);
         loop {
             let mut reader = LogReader::open(Arc::clone(&self.disk), self.dir.clone(), self.keys.clone())?;
             if let Some(segment) = from {

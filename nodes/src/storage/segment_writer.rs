@@ -2,11 +2,11 @@
 //!
 //! A segment begins at an open, at a truncation (both are new generations), when the last one is full, and after a
 //! jump to a purge floor past the last entry. It begins only after the previous one is completely durable. It gets
-//! frames only after its own header and name are durable and newest.rs recorded it.
+//! frames only after its own header and name are durable and newest_segment.rs recorded it.
 
 use super::disk::Disk;
 use super::error::StorageError;
-use super::newest::Newest;
+use super::newest_segment::NewestSegment;
 use super::segment_file::{Owner, Place, SegmentFile, segment_path};
 use crate::entropy::Entropy;
 use bytes::Bytes;
@@ -33,7 +33,7 @@ pub(super) struct WriterOptions {
 
 /// Which segment comes next.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Next {
+pub(super) struct NextSegment {
     pub(super) segment: u64,
     pub(super) generation: u64,
     pub(super) previous_length: u64,
@@ -59,7 +59,7 @@ impl SegmentWriter {
     pub(super) fn begin(
         options: WriterOptions,
         standing: Standing,
-        next: Next,
+        next: NextSegment,
     ) -> Result<Self, StorageError> {
         let current = create(&options, standing, next)?;
         Ok(SegmentWriter {
@@ -132,7 +132,7 @@ impl SegmentWriter {
         let SegmentIdentity { segment, generation, .. } = *self.current.cipher.identity();
         let closed_at = Some(u64::from(self.durable));
         let owner = Owner { cluster: Some(*cluster), node: Some(*node), keys: keys.clone() };
-        Newest { segment, generation, birth: Some(*birth), closed_at }.persist(&**disk, dir, &owner)
+        NewestSegment { segment, generation, birth: Some(*birth), closed_at }.persist(&**disk, dir, &owner)
     }
 
     /// The number of the present segment.
@@ -147,7 +147,7 @@ impl SegmentWriter {
     fn begin_next(&mut self, generation: u64) -> Result<(), StorageError> {
         self.sync()?;
         let segment = self.current.cipher.identity().segment + 1;
-        let next = Next { segment, generation, previous_length: u64::from(self.written) };
+        let next = NextSegment { segment, generation, previous_length: u64::from(self.written) };
         self.current = create(&self.options, self.standing, next)?;
         self.written = HEADER_BYTES as u32;
         self.durable = HEADER_BYTES as u32;
@@ -158,7 +158,11 @@ impl SegmentWriter {
 }
 
 /// Creates a segment that holds its header, durable in content and name.
-fn create(options: &WriterOptions, standing: Standing, next: Next) -> Result<Arc<SegmentFile>, StorageError> {
+fn create(
+    options: &WriterOptions,
+    standing: Standing,
+    next: NextSegment,
+) -> Result<Arc<SegmentFile>, StorageError> {
     let WriterOptions { disk, entropy, dir, cluster, node, birth, keys, .. } = options;
     let key = keys.newest();
     let mut salt = [0; SALT_BYTES];
@@ -183,6 +187,6 @@ fn create(options: &WriterOptions, standing: Standing, next: Next) -> Result<Arc
     file.sync_data().map_err(StorageError::io("syncing", &path))?;
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
     let owner = Owner { cluster: Some(*cluster), node: Some(*node), keys: keys.clone() };
-    Newest::of(&header).persist(&**disk, dir, &owner)?;
+    NewestSegment::of(&header).persist(&**disk, dir, &owner)?;
     Ok(Arc::new(SegmentFile { path, file, cipher }))
 }

@@ -67,7 +67,7 @@ pub struct StoredSnapshot {
 /// With an older one, the caller must check that the log still contains the entries after it: raft does not replay
 /// entries at or below the purge floor.
 #[derive(Debug, Default)]
-pub struct Loaded {
+pub struct SnapshotLoad {
     pub snapshot: Option<StoredSnapshot>,
     pub damaged: Vec<StorageError>,
 }
@@ -138,8 +138,8 @@ impl SnapshotFiles {
     }
 
     /// Loads the newest snapshot that is whole.
-    pub fn load_newest(&self) -> Result<Loaded, StorageError> {
-        let mut loaded = Loaded::default();
+    pub fn load_newest(&self) -> Result<SnapshotLoad, StorageError> {
+        let mut loaded = SnapshotLoad::default();
         for index in self.indices()?.into_iter().rev() {
             match self.load(index) {
                 Ok(snapshot) => {
@@ -373,7 +373,7 @@ pub fn examine(
     dir: &Path,
     cluster: ClusterId,
     keys: SegmentKeys,
-) -> Result<Vec<Examined>, StorageError> {
+) -> Result<Vec<SnapshotCheck>, StorageError> {
     // The header names the node, since a file may have been copied here from another node.
     let of_node = |node| {
         let (dir, keys) = (dir.to_owned(), keys.clone());
@@ -389,7 +389,7 @@ pub fn examine(
 }
 
 /// A snapshot's file, and its contents or its damage.
-pub type Examined = (PathBuf, Result<StoredSnapshot, StorageError>);
+pub type SnapshotCheck = (PathBuf, Result<StoredSnapshot, StorageError>);
 
 fn index_of(name: &str, extension: &str) -> Option<LogIndex> {
     name.strip_prefix("snapshot-")?.strip_suffix(extension)?.strip_suffix('.')?.parse().ok()

@@ -29,7 +29,7 @@ pub(super) struct SegmentStream {
 }
 
 /// The result of a step.
-pub(super) enum Streamed {
+pub(super) enum StreamItem {
     /// A record, and the offset of its frame.
     Record(Record<Bytes>, u32),
     /// The segment ends here, at a frame's end.
@@ -52,10 +52,10 @@ impl SegmentStream {
         Ok(())
     }
 
-    pub(super) fn step(&mut self) -> Result<Streamed, StorageError> {
+    pub(super) fn step(&mut self) -> Result<StreamItem, StorageError> {
         self.fill(FRAME_HEADER_BYTES)?;
         if self.window.is_empty() {
-            return Ok(Streamed::End);
+            return Ok(StreamItem::End);
         }
         self.fill(Frame::claimed_length(&self.window))?;
         let frame = match Frame::read(self.file.cipher.identity(), self.offset, &self.window) {
@@ -70,7 +70,7 @@ impl SegmentStream {
         let opened = sealed.freeze();
         let record = record.map_body(|length| opened.slice(FRAME_BODY_AT..FRAME_BODY_AT + length));
         self.counter += 1;
-        Ok(Streamed::Record(record, std::mem::replace(&mut self.offset, frame.end())))
+        Ok(StreamItem::Record(record, std::mem::replace(&mut self.offset, frame.end())))
     }
 
     /// Steps to the next intact frame after damage; false if there is none.
@@ -90,11 +90,11 @@ impl SegmentStream {
     }
 
     /// The data after the damage decides whether it is a torn tail, so all of it is read.
-    fn judge(&self, damage: FrameDamage) -> Result<Streamed, StorageError> {
+    fn judge(&self, damage: FrameDamage) -> Result<StreamItem, StorageError> {
         let mut bytes = self.file.read_all()?;
         bytes.truncate(self.length as usize);
         match is_torn_tail(self.file.cipher.identity(), &bytes, self.offset) {
-            true => Ok(Streamed::TornTail(damage)),
+            true => Ok(StreamItem::TornTail(damage)),
             false => Err(self.file.corrupt(self.offset, damage)),
         }
     }

@@ -24,7 +24,7 @@ pub(super) fn is_unreadable(error: &io::Error) -> bool {
 }
 
 /// The readable bytes of a file, with zeros for the rest.
-pub(super) struct Readable {
+pub(super) struct PartialRead {
     pub(super) bytes: Vec<u8>,
     /// Where the first byte lies that could not be read, in bytes from the start of the file.
     pub(super) first_hole: Option<u64>,
@@ -37,7 +37,7 @@ pub(super) fn read_whole(
     offset: u64,
     length: usize,
 ) -> Result<Vec<u8>, StorageError> {
-    let Readable { bytes, first_hole } =
+    let PartialRead { bytes, first_hole } =
         read_readable(file, offset, length).map_err(StorageError::io("reading", path))?;
     match first_hole {
         None => Ok(bytes),
@@ -46,11 +46,11 @@ pub(super) fn read_whole(
 }
 
 /// As [`read_whole`], with zeros for unreadable bytes.
-pub(super) fn read_readable(file: &dyn DiskFile, offset: u64, length: usize) -> io::Result<Readable> {
+pub(super) fn read_readable(file: &dyn DiskFile, offset: u64, length: usize) -> io::Result<PartialRead> {
     let mut bytes = vec![0; length];
     let (read, first_hole) = fill(file, offset, &mut bytes)?;
     bytes.truncate(read);
-    Ok(Readable { bytes, first_hole })
+    Ok(PartialRead { bytes, first_hole })
 }
 
 /// Fills `buffer` from `offset` on. Returns the number of bytes, and the place of the first unreadable one.

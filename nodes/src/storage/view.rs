@@ -41,7 +41,7 @@ struct Slot {
 }
 
 /// An entry in memory or on disk.
-pub(super) enum Found {
+pub(super) enum EntrySource {
     Cached(LogEntry),
     OnDisk(LogPosition, Place),
 }
@@ -209,7 +209,7 @@ impl LogView {
     }
 
     /// The entries in `range` that are here, in order, until their bytes exceed `bytes_max`; at least one if any is.
-    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> Vec<Found> {
+    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> Vec<EntrySource> {
         let (start, end) = (range.start.max(self.first), range.end.min(self.end()));
         let (mut found, mut bytes) = (Vec::new(), 0);
         for index in start..end {
@@ -218,11 +218,11 @@ impl LogView {
             match (&slot.body, &slot.place) {
                 (Some(body), _) => {
                     bytes += cost(body);
-                    found.push(Found::Cached(LogEntry { at, body: body.clone() }));
+                    found.push(EntrySource::Cached(LogEntry { at, body: body.clone() }));
                 }
                 (None, Some(place)) => {
                     bytes += place.length as usize;
-                    found.push(Found::OnDisk(at, place.clone()));
+                    found.push(EntrySource::OnDisk(at, place.clone()));
                 }
                 (None, None) => unreachable!("a slot without a body has a place"),
             }

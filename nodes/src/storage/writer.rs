@@ -5,7 +5,7 @@
 //! written together with others, and only in their latest version. After the first failure it writes nothing any
 //! more.
 
-use super::error::{Poisoned, StorageError};
+use super::error::{PoisonError, StorageError};
 use super::poison::Poison;
 use super::segment_file::Place;
 use super::segment_writer::SegmentWriter;
@@ -18,14 +18,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 /// Called once, from the writer's thread, when the change is durable or failed.
-pub type Done = Box<dyn FnOnce(Result<(), Poisoned>) + Send>;
+pub type Completion = Box<dyn FnOnce(Result<(), PoisonError>) + Send>;
 
 /// Records that belong together.
 pub(super) struct Request {
     pub(super) records: Vec<Record<Bytes>>,
     pub(super) ticket: Ticket,
     pub(super) durability: Durability,
-    pub(super) done: Done,
+    pub(super) done: Completion,
 }
 
 /// When a request counts as done.

@@ -8,9 +8,9 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::config::Secret;
 use crate::entropy::OsEntropy;
-use crate::raft::snapshot::FileShelf;
-use crate::storage::archive::Archive;
+use crate::raft::snapshot::FileSnapshotStore;
 use crate::storage::disk::OsDisk;
+use crate::storage::node_history::NodeHistory;
 use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use events::ids::DeviceId;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
@@ -40,10 +40,10 @@ async fn take_one(listener: &TcpListener) -> String {
 fn no_past(dir: &std::path::Path, projector: &SharedProjector) -> PastChanges {
     let cluster = ClusterId::from_bytes([7; 16]);
     let keys = SegmentKeys::new(vec![KeyEncryptionKey::new(1, [1; 32])]).unwrap();
-    let archive = Archive::new(Arc::new(OsDisk), Vec::new(), keys.clone());
+    let archive = NodeHistory::new(Arc::new(OsDisk), Vec::new(), keys.clone());
     let options = SnapshotOptions { dir: dir.join("snapshots"), cluster, node: 1, keys, reserve_bytes: 0 };
     let snapshots = SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap();
-    PastChanges::new(Arc::new(archive), Arc::new(FileShelf(snapshots)), projector.clone(), 10)
+    PastChanges::new(Arc::new(archive), Arc::new(FileSnapshotStore(snapshots)), projector.clone(), 10)
 }
 
 fn delivery_worker(

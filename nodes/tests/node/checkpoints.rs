@@ -39,8 +39,9 @@ pub(crate) async fn all_compared(members: &Members, index: u64) -> Vec<Verdict> 
     let mut verdicts = Vec::new();
     for (node, core) in members.all() {
         let mut compared = core.projector().tree().compared();
-        let of_this =
-            |at: &nodes::applied_tree::Compared| at.last.as_ref().is_some_and(|at| at.index >= index);
+        let of_this = |at: &nodes::applied_tree::CheckpointComparison| {
+            at.last.as_ref().is_some_and(|at| at.index >= index)
+        };
         let seen = in_time(&format!("node {node} to compare"), compared.wait_for(of_this)).await.unwrap();
         verdicts.push(seen.verdict);
     }
@@ -218,8 +219,9 @@ async fn a_leader_signs_at_an_interval() {
     let mut compared = core.projector().tree().compared();
     for _ in 0..2 {
         let at = compared.borrow_and_update().last.as_ref().map_or(0, |last| last.index);
-        let newer =
-            |now: &nodes::applied_tree::Compared| now.last.as_ref().is_some_and(|last| last.index > at);
+        let newer = |now: &nodes::applied_tree::CheckpointComparison| {
+            now.last.as_ref().is_some_and(|last| last.index > at)
+        };
         let seen = in_time("a checkpoint", compared.wait_for(newer)).await.unwrap().clone();
         assert_eq!(seen.verdict, Verdict::Equal);
     }

@@ -6,7 +6,7 @@ use crate::repair::{damage, history, purge_and_begin_anew};
 use crate::snapshot::propose_lots;
 use crate::support::in_time;
 use crate::support::members::Members;
-use nodes::storage::suspect::SUSPECT_FILE;
+use nodes::storage::damage_note::DAMAGE_NOTE_FILE;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ async fn false_entries_that_a_signed_checkpoint_disproves_are_not_used_and_anoth
     members.open(patient).await;
 
     let log = members.data(patient).join("log");
-    let was_mended = || path.with_extension("log.damaged").exists() && !log.join(SUSPECT_FILE).exists();
+    let was_mended = || path.with_extension("log.damaged").exists() && !log.join(DAMAGE_NOTE_FILE).exists();
     in_time("a mended log", async {
         while !was_mended() {
             tokio::time::sleep(Duration::from_millis(20)).await;

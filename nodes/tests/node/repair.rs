@@ -12,11 +12,11 @@ use nodes::node::core::Core;
 use nodes::node::repair::Repair;
 use nodes::peers::message::LogStanding;
 use nodes::peers::{PeerAddress, PeerReply, PeerRequest, PeerService};
+use nodes::storage::damage_note::{DAMAGE_NOTE_FILE, DamageNote};
 use nodes::storage::disk::OsDisk;
 use nodes::storage::error::{Corruption, CorruptionKind};
 use nodes::storage::log_reader::{History, LogReader};
-use nodes::storage::repair::NEED_FILE;
-use nodes::storage::suspect::{SUSPECT_FILE, Suspect};
+use nodes::storage::repair::REPAIR_PLAN_FILE;
 use nodes::storage::view::LogEntry;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
@@ -47,7 +47,7 @@ pub(crate) fn damage(data: &Path) -> PathBuf {
 }
 
 fn is_kept_as_damaged(path: &Path) -> bool {
-    path.with_extension("log.damaged").exists() && !path.with_file_name(NEED_FILE).exists()
+    path.with_extension("log.damaged").exists() && !path.with_file_name(REPAIR_PLAN_FILE).exists()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +67,7 @@ async fn a_member_with_a_damaged_log_gives_no_vote_and_no_acknowledgement_until_
     let deps = members.core_deps(patient);
     let failed = Core::open(deps.clone()).await.err().unwrap();
     let repair = Repair::after(failed, &deps).await.unwrap().unwrap();
-    assert!(path.with_file_name(NEED_FILE).exists(), "it is noted before anything else is done");
+    assert!(path.with_file_name(REPAIR_PLAN_FILE).exists(), "it is noted before anything else is done");
     assert!(repair.need().acknowledged >= Some(before));
     members.board.plug_in(patient, repair.service().unwrap());
     let ask = async |from: NodeId, request| {
@@ -180,7 +180,7 @@ async fn a_member_without_peers_changes_nothing_and_says_what_is_damaged() {
     let refused = Repair::after(failed, &deps).await.err().unwrap().to_string();
     assert!(refused.contains("segment-0000000000000001.log is corrupt at offset"), "{refused}");
     assert_eq!(std::fs::read(&path).unwrap(), bytes);
-    assert!(!path.with_file_name(NEED_FILE).exists());
+    assert!(!path.with_file_name(REPAIR_PLAN_FILE).exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,7 +205,7 @@ async fn incomplete_ends_after_a_power_cut_of_the_whole_cluster_need_no_repair()
     let last = propose_lots(&members, leading, 20..40).await;
     members.all_applied(last).await;
     for node in 1..=3 {
-        assert!(!members.data(node).join("log").join(NEED_FILE).exists());
+        assert!(!members.data(node).join("log").join(REPAIR_PLAN_FILE).exists());
     }
 }
 
@@ -289,7 +289,7 @@ async fn two_of_three_with_damage_in_old_history_come_back_after_a_power_cut_of_
     for node in [1, 2] {
         let path = damage(&members.data(node));
         let found = Corruption { path: path.clone(), offset: 192, what: CorruptionKind::Missing };
-        Suspect::note(&OsDisk, path.parent().unwrap(), &found).unwrap();
+        DamageNote::note(&OsDisk, path.parent().unwrap(), &found).unwrap();
     }
     for node in 1..=3 {
         members.try_open(node).await.unwrap();
@@ -299,9 +299,9 @@ async fn two_of_three_with_damage_in_old_history_come_back_after_a_power_cut_of_
     members.all_applied(last).await;
     for node in [1, 2] {
         let log = members.data(node).join("log");
-        assert!(!log.join(NEED_FILE).exists());
+        assert!(!log.join(REPAIR_PLAN_FILE).exists());
         in_time("what is damaged mended in its place, from a peer", async {
-            while log.join(SUSPECT_FILE).exists() {
+            while log.join(DAMAGE_NOTE_FILE).exists() {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
             }
         })

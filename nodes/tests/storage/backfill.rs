@@ -6,12 +6,12 @@ use crate::support::mem_disk::{Left, MemDisk};
 use crate::support::{LOG_DIR, append_range, at, entry, keys, open, segment, wait};
 use events::ids::LogIndex;
 use events::log::segment::HEADER_BYTES;
-use nodes::storage::archive::Archive;
 use nodes::storage::backfill::{Backfill, BackfillPlace};
+use nodes::storage::damage_note::DamageNote;
 use nodes::storage::error::StorageError;
-use nodes::storage::gaps::{Gap, GapBook};
+use nodes::storage::gaps::{Gap, GapTracker};
+use nodes::storage::node_history::NodeHistory;
 use nodes::storage::scrub::Scrub;
-use nodes::storage::suspect::Suspect;
 use nodes::storage::view::LogEntry;
 use std::cell::Cell;
 use std::ops::Range;
@@ -48,8 +48,8 @@ fn check(disk: &MemDisk) -> Result<bool, StorageError> {
     let scrub = Scrub { disk: disk.as_disk(), dir: dir.clone(), keys: keys() };
     let checked = scrub.run(|| true)?.unwrap();
     let Some(damage) = checked.damaged.first() else { return Ok(true) };
-    Suspect::note(&*disk.as_disk(), &dir, damage)?.unwrap();
-    GapBook::open(disk.as_disk(), dir)?.reopen()?;
+    DamageNote::note(&*disk.as_disk(), &dir, damage)?.unwrap();
+    GapTracker::open(disk.as_disk(), dir)?.reopen()?;
     Ok(false)
 }
 
@@ -105,7 +105,7 @@ fn two_gaps_are_filled_piece_by_piece_and_the_work_goes_on_after_a_power_cut() {
 
     let disk = disk.after_power_cut(Left::Nothing);
     assert_eq!(held(&disk), [entries(0..10), entries(20..30)].concat());
-    let archive = Archive::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR), BACKFILL_DIR.into()], keys());
+    let archive = NodeHistory::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR), BACKFILL_DIR.into()], keys());
     assert_eq!(archive.range(22, usize::MAX).unwrap(), entries(22..30), "and peers are given it");
     assert!(archive.range(12, usize::MAX).unwrap().is_empty());
 }

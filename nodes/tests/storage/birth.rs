@@ -9,15 +9,15 @@ use events::ids::ClusterId;
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
 use nodes::entropy::OsEntropy;
-use nodes::storage::birth::{BIRTH_FILE, Beginning, Birth};
+use nodes::storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
 use nodes::storage::error::{CorruptionKind, StorageError};
 use nodes::storage::log::{DurableLog, LogOptions};
 use std::path::{Path, PathBuf};
 
 const DATA: &str = "/data";
 
-fn birth() -> Birth {
-    Birth::fresh(CLUSTER, NODE, 1, &OsEntropy)
+fn birth() -> BirthFile {
+    BirthFile::fresh(CLUSTER, NODE, 1, &OsEntropy)
 }
 
 fn birth_path() -> PathBuf {
@@ -25,14 +25,14 @@ fn birth_path() -> PathBuf {
 }
 
 /// A disk as `muster cluster init` leaves it for a node.
-fn laid_out(birth: &Birth) -> MemDisk {
+fn laid_out(birth: &BirthFile) -> MemDisk {
     let disk = MemDisk::default();
-    birth.lay_down(&disk, Path::new(DATA)).unwrap();
+    birth.write_to(&disk, Path::new(DATA)).unwrap();
     disk.after_power_cut(Left::Nothing)
 }
 
 fn born() -> LogOptions {
-    LogOptions { beginning: Beginning::BirthFile(birth_path()), ..options(Path::new(LOG_DIR)) }
+    LogOptions { beginning: EmptyLogPolicy::BirthFile(birth_path()), ..options(Path::new(LOG_DIR)) }
 }
 
 fn open(disk: &MemDisk) -> Result<DurableLog, StorageError> {
@@ -68,7 +68,7 @@ fn a_birth_file_begins_one_log_and_a_wiped_one_is_refused() {
     for path in disk.files() {
         disk.lose(&path);
     }
-    assert!(matches!(open(&disk).err(), Some(StorageError::NotBorn { node: 1, .. })));
+    assert!(matches!(open(&disk).err(), Some(StorageError::NoBirthFile { node: 1, .. })));
 }
 
 #[test]
@@ -125,15 +125,15 @@ fn starts_without_a_record_never_lose_the_birth() {
 #[test]
 fn a_birth_that_is_laid_down_while_the_power_goes_is_whole_or_not_there() {
     let (birth, whole) = (birth(), MemDisk::default());
-    birth.lay_down(&whole, Path::new(DATA)).unwrap();
+    birth.write_to(&whole, Path::new(DATA)).unwrap();
     for power_fails_at in 0..=whole.operations() {
         let disk = MemDisk::with(Faults { power_fails_at: Some(power_fails_at), ..Faults::default() });
-        let laid = birth.lay_down(&disk, Path::new(DATA)).is_ok();
+        let laid = birth.write_to(&disk, Path::new(DATA)).is_ok();
         for left in LEFTS {
             let disk = disk.after_power_cut(left);
             match open(&disk) {
                 Ok(_) => {}
-                Err(StorageError::NotBorn { .. }) => assert!(!laid, "it was durable: {left:?}"),
+                Err(StorageError::NoBirthFile { .. }) => assert!(!laid, "it was durable: {left:?}"),
                 Err(other) => panic!("{power_fails_at}, {left:?}: {other}"),
             }
         }
@@ -144,17 +144,17 @@ fn a_birth_that_is_laid_down_while_the_power_goes_is_whole_or_not_there() {
 fn a_birth_of_another_cluster_node_or_life_is_refused_by_name() {
     let mine = birth();
     let other = ClusterId::from_bytes([9; 16]);
-    let refused = |birth: &Birth| open(&laid_out(birth)).err();
+    let refused = |birth: &BirthFile| open(&laid_out(birth)).err();
     assert!(matches!(
-        refused(&Birth { cluster: other, ..mine.clone() }),
+        refused(&BirthFile { cluster: other, ..mine.clone() }),
         Some(StorageError::OtherCluster { .. })
     ));
-    assert!(matches!(refused(&Birth { node: 2, ..mine.clone() }), Some(StorageError::OtherNode { .. })));
+    assert!(matches!(refused(&BirthFile { node: 2, ..mine.clone() }), Some(StorageError::OtherNode { .. })));
 
     let disk = laid_out(&mine);
     first_start(&disk).unwrap();
-    birth().lay_down(&disk, Path::new(DATA)).unwrap();
-    assert!(matches!(open(&disk).err(), Some(StorageError::BornTwice { .. })));
+    birth().write_to(&disk, Path::new(DATA)).unwrap();
+    assert!(matches!(open(&disk).err(), Some(StorageError::OtherBirthFile { .. })));
 
     let disk = MemDisk::default();
     disk.put(&birth_path(), b"{ \"cluster\": 1 }".to_vec());
@@ -166,7 +166,7 @@ fn a_birth_of_another_cluster_node_or_life_is_refused_by_name() {
 fn a_second_birth_is_never_laid_over_the_first() {
     let disk = laid_out(&birth());
     let before = disk.bytes(&birth_path());
-    birth().lay_down(&disk, Path::new(DATA)).unwrap_err();
+    birth().write_to(&disk, Path::new(DATA)).unwrap_err();
     assert_eq!(disk.bytes(&birth_path()), before);
 }
 
@@ -187,7 +187,7 @@ fn a_segment_of_another_life_of_the_same_node_is_corruption() {
 }
 
 /// A node that runs since its birth and was never started again: one segment, and all that was ever acknowledged in it.
-fn young(birth: &Birth) -> MemDisk {
+fn young(birth: &BirthFile) -> MemDisk {
     let disk = laid_out(birth);
     let log = open(&disk).unwrap();
     wait(|done| log.save_vote(vote(3, 1), done)).unwrap();

@@ -42,7 +42,7 @@ fn the_process_that_is_killed() {
     }
 }
 
-fn say(what: &'static str, number: u64) -> nodes::storage::writer::Done {
+fn say(what: &'static str, number: u64) -> nodes::storage::writer::Completion {
     Box::new(move |result| {
         result.unwrap();
         println!("acknowledged {what} {number}");

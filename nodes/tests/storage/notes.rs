@@ -10,12 +10,12 @@ use crate::support::{
 use bytes::Bytes;
 use events::log::record::EntryBody;
 use events::log::segment::HEADER_BYTES;
+use nodes::storage::damage_note::{DAMAGE_NOTE_FILE, DamageNote};
 use nodes::storage::error::{CorruptionKind, StorageError};
 use nodes::storage::log::DurableLog;
 use nodes::storage::log_reader::LogReader;
-use nodes::storage::repair::{NEED_FILE, Need, note_damage};
+use nodes::storage::repair::{REPAIR_PLAN_FILE, RepairPlan, note_damage};
 use nodes::storage::retention::Retention;
-use nodes::storage::suspect::{SUSPECT_FILE, Suspect};
 use nodes::storage::view::LogEntry;
 use std::path::{Path, PathBuf};
 
@@ -42,7 +42,7 @@ fn log_with_a_vote_at_its_end() -> MemDisk {
     disk
 }
 
-fn noted(disk: &MemDisk) -> Need {
+fn noted(disk: &MemDisk) -> RepairPlan {
     let Err(StorageError::Corrupt(damage)) = opened(disk) else { panic!("a damaged log opened") };
     note_damage(&*disk.as_disk(), &small(), &damage).unwrap()
 }
@@ -174,17 +174,17 @@ fn a_need_for_repair_of_which_anything_flipped_is_refused_and_stays() {
     let whole = log_with_a_vote_at_its_end();
     whole.tamper(&segment(2), |bytes| bytes[250] ^= 1);
     noted(&whole);
-    for flipped in 0..whole.bytes(&file(NEED_FILE)).len() {
+    for flipped in 0..whole.bytes(&file(REPAIR_PLAN_FILE)).len() {
         let disk = whole.copy();
-        disk.tamper(&file(NEED_FILE), |bytes| bytes[flipped] ^= 1);
+        disk.tamper(&file(REPAIR_PLAN_FILE), |bytes| bytes[flipped] ^= 1);
         let refused = opened(&disk).err().unwrap();
         let StorageError::Corrupt(damage) = &refused else {
             assert!(matches!(refused, StorageError::Key { .. }), "{flipped}: {refused}");
             continue;
         };
-        assert_eq!((&damage.path, damage.offset), (&file(NEED_FILE), 0));
+        assert_eq!((&damage.path, damage.offset), (&file(REPAIR_PLAN_FILE), 0));
         assert!(nodes::storage::repair::noted(&*disk.as_disk(), &small()).is_err());
-        assert!(disk.files().contains(&file(NEED_FILE)));
+        assert!(disk.files().contains(&file(REPAIR_PLAN_FILE)));
     }
 }
 
@@ -194,10 +194,10 @@ fn a_damaged_note_of_a_suspicion_does_not_prevent_opening_the_log() {
     let expected = held(&opened(&whole.copy()).unwrap());
     let damage =
         nodes::storage::error::Corruption { path: segment(1), offset: 5, what: CorruptionKind::Missing };
-    Suspect::note(&*whole.as_disk(), Path::new(LOG_DIR), &damage).unwrap();
-    for flipped in 0..whole.bytes(&file(SUSPECT_FILE)).len() {
+    DamageNote::note(&*whole.as_disk(), Path::new(LOG_DIR), &damage).unwrap();
+    for flipped in 0..whole.bytes(&file(DAMAGE_NOTE_FILE)).len() {
         let disk = whole.copy();
-        disk.tamper(&file(SUSPECT_FILE), |bytes| bytes[flipped] ^= 1);
+        disk.tamper(&file(DAMAGE_NOTE_FILE), |bytes| bytes[flipped] ^= 1);
         assert_eq!(held(&opened(&disk).unwrap()), expected, "{flipped}");
     }
 }

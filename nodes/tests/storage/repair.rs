@@ -10,9 +10,9 @@ use crate::support::{
 use bytes::Bytes;
 use events::log::record::EntryBody;
 use nodes::entropy::OsEntropy;
-use nodes::storage::archive::Archive;
 use nodes::storage::error::{CorruptionKind, StorageError};
-use nodes::storage::repair::{NEED_FILE, Need, Rebuild, note_damage, noted};
+use nodes::storage::node_history::NodeHistory;
+use nodes::storage::repair::{REPAIR_PLAN_FILE, Rebuild, RepairPlan, note_damage, noted};
 use nodes::storage::view::LogEntry;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ fn whole_log() -> MemDisk {
     disk
 }
 
-fn noted_damage(disk: &MemDisk) -> Need {
+fn noted_damage(disk: &MemDisk) -> RepairPlan {
     match open_planted(disk, Planted::Nothing) {
         Err(StorageError::Corrupt(damage)) => note_damage(&*disk.as_disk(), &small(), &damage).unwrap(),
         Err(other) => panic!("{other}"),
@@ -58,7 +58,7 @@ fn damage_is_noted_with_the_acknowledged_entries_and_the_log_cannot_be_opened_be
     assert!(need.file.contains("segment-0000000000000002.log"));
     assert_eq!(disk.bytes(&segment(2)), before);
     let refused = open_planted(&disk, Planted::Nothing).err().unwrap().to_string();
-    for expected in [NEED_FILE, "segment-0000000000000002.log", "peers in reach"] {
+    for expected in [REPAIR_PLAN_FILE, "segment-0000000000000002.log", "peers in reach"] {
         assert!(refused.contains(expected), "{expected} in: {refused}");
     }
     assert_eq!(noted(&*disk.as_disk(), &small()).unwrap(), Some(need), "and it survives the process");
@@ -76,7 +76,7 @@ fn a_repaired_log_holds_what_the_peer_held_goes_on_and_keeps_the_damaged_files()
     log.close().unwrap();
     assert_eq!(committed(&disk).len(), 33, "its history has no gap");
     assert!(disk.files().contains(&PathBuf::from(LOG_DIR).join("segment-0000000000000002.log.damaged")));
-    assert!(!disk.files().contains(&Path::new(LOG_DIR).join(NEED_FILE)));
+    assert!(!disk.files().contains(&Path::new(LOG_DIR).join(REPAIR_PLAN_FILE)));
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_peer_that_sends_too_little_or_something_else_repairs_nothing() {
 #[test]
 fn an_archive_gives_ranges_in_order_beside_the_writer_and_past_damage() {
     let disk = whole_log();
-    let archive = |disk: &MemDisk| Archive::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR)], keys());
+    let archive = |disk: &MemDisk| NodeHistory::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR)], keys());
     let peer = committed(&disk);
     let whole = archive(&disk);
     for from in [0usize, 7, 13, 29] {
@@ -295,7 +295,7 @@ fn a_place_that_cannot_be_read_is_damage_there_and_repaired_and_all_else_is_salv
     // A reader beside it, who looks for what is intact, gets the rest.
     let disk = whole.copy();
     disk.make_unreadable(&segment(2), 512, 700);
-    let archive = Archive::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR)], keys());
+    let archive = NodeHistory::new(disk.as_disk(), vec![PathBuf::from(LOG_DIR)], keys());
     let given: usize = (0..30).map(|from| archive.range(from, 0).unwrap().len()).sum();
     assert!((24..30).contains(&given), "{given} of 30");
 }

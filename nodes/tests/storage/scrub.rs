@@ -7,11 +7,11 @@ use crate::support::peer::committed;
 use crate::support::{LOG_DIR, all, append_range, at, entry, keys, open_with, segment, vote, wait};
 use events::log::segment::HEADER_BYTES;
 use nodes::entropy::OsEntropy;
+use nodes::storage::damage_note::DamageNote;
 use nodes::storage::error::StorageError;
 use nodes::storage::log::DurableLog;
-use nodes::storage::mend::{Mend, Mended};
-use nodes::storage::scrub::{Checked, Scrub};
-use nodes::storage::suspect::Suspect;
+use nodes::storage::scrub::{Scrub, ScrubReport};
+use nodes::storage::segment_repair::{RepairedSegment, SegmentRepair};
 use nodes::storage::view::LogEntry;
 use std::path::Path;
 
@@ -48,7 +48,7 @@ fn log_with(happens_after: impl Fn(&DurableLog, u64)) -> MemDisk {
     disk
 }
 
-fn scrub(disk: &MemDisk) -> Checked {
+fn scrub(disk: &MemDisk) -> ScrubReport {
     let scrub = Scrub { disk: disk.as_disk(), dir: LOG_DIR.into(), keys: keys() };
     scrub.run(|| true).unwrap().unwrap()
 }
@@ -69,7 +69,7 @@ fn every_changed_bit_in_a_closed_segment_is_found_and_noted_and_does_not_prevent
     let whole = purged_log();
     let expected = all(&open_with(&whole.copy().as_disk(), small()).unwrap());
     let length = whole.bytes(&segment(2)).len();
-    let suspect = |disk: &MemDisk| Suspect::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap();
+    let suspect = |disk: &MemDisk| DamageNote::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap();
     for flipped in (0..length).step_by(23) {
         let disk = whole.copy();
         disk.tamper(&segment(2), |bytes| bytes[flipped] ^= 2);
@@ -81,7 +81,7 @@ fn every_changed_bit_in_a_closed_segment_is_found_and_noted_and_does_not_prevent
         let [damage] = damaged.as_slice() else { panic!("after a flip at {flipped}: {damaged:?}") };
         assert_eq!(damage.path, segment(2));
         assert!(damage.offset <= flipped as u64);
-        Suspect::note(&*disk.as_disk(), Path::new(LOG_DIR), damage).unwrap().unwrap();
+        DamageNote::note(&*disk.as_disk(), Path::new(LOG_DIR), damage).unwrap().unwrap();
         for _ in 0..2 {
             let log = open_with(&disk.as_disk(), small()).unwrap();
             assert!(all(&log).starts_with(&expected));
@@ -97,7 +97,7 @@ fn a_segment_of_history_that_is_gone_is_kept_in_mind_too_and_one_that_raft_needs
     let disk = whole.copy();
     disk.lose(&segment(2));
     drop(open_with(&disk.as_disk(), small()).unwrap());
-    assert_eq!(Suspect::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap().unwrap().segment, 2);
+    assert_eq!(DamageNote::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap().unwrap().segment, 2);
     let last = crate::support::life::segments(&whole).pop().unwrap();
     whole.lose(&last);
     assert!(matches!(open_with(&whole.as_disk(), small()), Err(StorageError::Corrupt(_))));
@@ -109,11 +109,11 @@ fn a_suspicion_whose_segment_was_restored_is_dropped() {
     let disk = whole.copy();
     disk.tamper(&segment(3), |bytes| bytes[250] ^= 2);
     let damaged = scrub(&disk).damaged;
-    Suspect::note(&*disk.as_disk(), Path::new(LOG_DIR), &damaged[0]).unwrap();
+    DamageNote::note(&*disk.as_disk(), Path::new(LOG_DIR), &damaged[0]).unwrap();
     let copy = whole.bytes(&segment(3));
     disk.tamper(&segment(3), |bytes| *bytes = copy);
     drop(open_with(&disk.as_disk(), small()).unwrap());
-    assert!(Suspect::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap().is_none());
+    assert!(DamageNote::read(&*disk.as_disk(), Path::new(LOG_DIR)).unwrap().is_none());
 }
 
 /// What is damaged in the second segment of history, mended from a peer that has all entries.
@@ -122,13 +122,13 @@ fn mend(disk: &MemDisk, peer: &[LogEntry]) -> Result<bool, StorageError> {
 }
 
 fn mend_segment(disk: &MemDisk, number: u64, peer: &[LogEntry]) -> Result<bool, StorageError> {
-    let Some(mut mend) = Mend::begin(disk.as_disk(), LOG_DIR.into(), keys(), number)? else {
+    let Some(mut mend) = SegmentRepair::begin(disk.as_disk(), LOG_DIR.into(), keys(), number)? else {
         return Ok(false);
     };
     while let Some(from) = mend.missing_from() {
         mend.take(peer[from as usize..(from as usize + 2).min(peer.len())].to_vec());
     }
-    mend.write(&OsEntropy)?.map(Mended::install).transpose().map(|installed| installed.is_some())
+    mend.write(&OsEntropy)?.map(RepairedSegment::install).transpose().map(|installed| installed.is_some())
 }
 
 #[test]

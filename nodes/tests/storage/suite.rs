@@ -8,7 +8,7 @@ use nodes::raft_types::{
     EncodedOutcomes, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use nodes::storage::disk::OsDisk;
-use nodes::storage::error::Poisoned;
+use nodes::storage::error::PoisonError;
 use nodes::storage::log::{DurableLog, LogOptions};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -156,5 +156,5 @@ async fn a_damaged_entry_that_raft_reads_ends_the_log_as_one_that_the_next_start
     let mut store = LogStore::new(log.clone());
     assert!(store.limited_get_log_entries(0, 6).await.is_err());
     let ended = log.poison().failed().now_or_never();
-    assert!(matches!(ended, Some(Poisoned::Condemned(_))), "{ended:?}");
+    assert!(matches!(ended, Some(PoisonError::Condemned(_))), "{ended:?}");
 }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::NodeConfig;
 use nodes::entropy::Entropy;
-use nodes::storage::birth::Birth;
+use nodes::storage::birth::BirthFile;
 use nodes::storage::disk::OsDisk;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -183,7 +183,7 @@ struct Place<'a> {
 }
 
 fn lay_down_birth(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn Entropy) -> Result<()> {
-    Birth::fresh(cluster, node, GENERATION, entropy).lay_down(&OsDisk, &own.join(DATA_FOLDER))?;
+    BirthFile::fresh(cluster, node, GENERATION, entropy).write_to(&OsDisk, &own.join(DATA_FOLDER))?;
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::{HEARTBEAT_MS, TokenDigest, nats_server};
 use nodes::entropy::{Entropy, EntropyRng};
-use nodes::storage::birth::Birth;
+use nodes::storage::birth::BirthFile;
 use nodes::storage::disk::OsDisk;
 use provisioning::ceremony::{CLUSTER_PUBLIC_FILE, KEYRING_FILE, create_keyring};
 use std::path::{Path, PathBuf};
@@ -161,8 +161,8 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
         let config = own.join("node.toml");
         // A URL of NATS in it may hold a login.
         write_secret(&config, node_config_text(cluster, plan, node, &digest).as_bytes())?;
-        let birth = Birth::fresh(cluster, node.id, FIRST_GENERATION, entropy);
-        birth.lay_down(&OsDisk, &own.join(DATA_FOLDER))?;
+        let birth = BirthFile::fresh(cluster, node.id, FIRST_GENERATION, entropy);
+        birth.write_to(&OsDisk, &own.join(DATA_FOLDER))?;
         node_configs.push(config);
     }
 

@@ -12,9 +12,9 @@ use nodes::entropy::OsEntropy;
 use nodes::raft::log_store::encode_membership;
 use nodes::raft_types::{Membership, PeerNode};
 use nodes::storage::LOG_FOLDER;
-use nodes::storage::birth::{BIRTH_FILE, Beginning, Birth};
+use nodes::storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
 use nodes::storage::disk::OsDisk;
-use nodes::storage::error::Poisoned;
+use nodes::storage::error::PoisonError;
 use nodes::storage::log::{DurableLog, LogOptions};
 use nodes::storage::view::LogEntry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +42,8 @@ pub(super) struct Author {
     now: u64,
     batches: u64,
     events: u64,
-    done: Sender<(usize, Result<(), Poisoned>)>,
-    durable: Receiver<(usize, Result<(), Poisoned>)>,
+    done: Sender<(usize, Result<(), PoisonError>)>,
+    durable: Receiver<(usize, Result<(), PoisonError>)>,
     under_way_bytes: usize,
 }
 
@@ -69,9 +69,9 @@ impl Author {
     /// Begins the log of a new node in `data`, with a first leader.
     pub(super) fn begin(data: &Path, keyring: &Keyring, now: u64) -> Result<Self> {
         let cluster = keyring.cluster;
-        Birth::fresh(cluster, NODE, 1, &OsEntropy).lay_down(&OsDisk, data)?;
+        BirthFile::fresh(cluster, NODE, 1, &OsEntropy).write_to(&OsDisk, data)?;
         let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
-        let birth = Beginning::BirthFile(data.join(BIRTH_FILE));
+        let birth = EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE));
         let options = LogOptions::new(data.join(LOG_FOLDER), cluster, NODE, keys, birth);
         let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
         let (done, durable) = channel();

@@ -11,9 +11,9 @@ use events::time::Timestamp;
 use events::vocabulary::{CheckpointSigned, Event};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::storage::backfill::BackfillPlace;
-use nodes::storage::birth::Beginning;
+use nodes::storage::birth::EmptyLogPolicy;
 use nodes::storage::disk::OsDisk;
-use nodes::storage::gaps::{Gap, GapBook};
+use nodes::storage::gaps::{Gap, GapTracker};
 use nodes::storage::log::{DurableLog, LogOptions};
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::view::LogEntry;
@@ -89,7 +89,7 @@ impl Author {
     fn open(&mut self) {
         let keys = self.keyring.segment_keys().unwrap();
         let (dir, cluster) = (self.data().join("log"), self.keyring.cluster);
-        let options = LogOptions::new(dir, cluster, self.node, keys, Beginning::DangerUnasked);
+        let options = LogOptions::new(dir, cluster, self.node, keys, EmptyLogPolicy::DangerAlwaysBegin);
         self.log = Some(DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap());
     }
 
@@ -155,10 +155,10 @@ impl Author {
     /// Fills a gap with what `other` holds, as a node does.
     pub(crate) fn fill(&self, gap: Gap, other: &Author) {
         let keys = || self.keyring.segment_keys().unwrap();
-        let begin = Beginning::DangerUnasked;
+        let begin = EmptyLogPolicy::DangerAlwaysBegin;
         let own = LogOptions::new(self.data().join("log"), self.keyring.cluster, self.node, keys(), begin);
         let (disk, dir) = (Arc::new(OsDisk), self.data().join("backfill"));
-        let gaps = GapBook::open(disk.clone(), dir.clone()).unwrap();
+        let gaps = GapTracker::open(disk.clone(), dir.clone()).unwrap();
         let backfill = BackfillPlace::new(disk, Arc::new(OsEntropy), &own, dir).open(&gaps).unwrap();
         let reader = LogReader::open(Arc::new(OsDisk), other.data().join("log"), keys()).unwrap();
         let entries = reader.filter_map(|item| match item.unwrap() {

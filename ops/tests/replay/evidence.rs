@@ -10,7 +10,7 @@ use events::log::recent::SIZES_KNOWN;
 use events::log::record::EntryBody;
 use events::vocabulary::{CheckpointSigned, Event, OperationOrdered};
 use nodes::entropy::OsEntropy;
-use nodes::storage::birth::Beginning;
+use nodes::storage::birth::EmptyLogPolicy;
 use nodes::storage::disk::OsDisk;
 use nodes::storage::log::{DurableLog, LogOptions};
 use nodes::storage::log_reader::{History, LogReader};
@@ -157,7 +157,7 @@ fn a_head_that_was_signed_long_before_it_was_committed_is_judged_by_its_root_all
 fn rewrite(author: &Author, to: &Path, change: impl Fn(&mut LogEntry)) {
     let keys = || author.keyring.segment_keys().unwrap();
     let reader = LogReader::open(Arc::new(OsDisk), author.data().join("log"), keys()).unwrap();
-    let begin = Beginning::DangerUnasked;
+    let begin = EmptyLogPolicy::DangerAlwaysBegin;
     let options = LogOptions::new(to.join("log"), author.keyring.cluster, 1, keys(), begin);
     let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap();
     for history in reader {

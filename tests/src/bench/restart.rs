@@ -23,11 +23,11 @@ use nodes::entropy::OsEntropy;
 use nodes::node::core::{Core, CoreDeps};
 use nodes::peers::{PeerAddress, PeerError, PeerRequest, PeerTransport, Reply, Roster};
 use nodes::raft::leadership::LeadershipWatch;
-use nodes::raft::snapshot::{FileShelf, Snapshot, SnapshotShelf};
+use nodes::raft::snapshot::{FileSnapshotStore, Snapshot, SnapshotStore};
 use nodes::raft::snapshot_bytes::SnapshotBytes;
 use nodes::raft_types::{Membership, PeerNode, SnapshotMeta, StoredMembership, log_id};
-use nodes::storage::archive::Archive;
 use nodes::storage::disk::OsDisk;
+use nodes::storage::node_history::NodeHistory;
 use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use ops::cluster::regions::Regions;
@@ -136,7 +136,8 @@ fn keep_snapshot(data: &Path, keyring: &Keyring, at: u64) -> Result<(u64, u64)> 
     }
     let (term, applied) = last.context("the log holds no entry")?;
     let keys = || keyring.segment_keys().context("the keyring's keys for segments");
-    let frontier = Archive::new(Arc::new(OsDisk), vec![data.join(LOG_FOLDER)], keys()?).frontier(applied)?;
+    let frontier =
+        NodeHistory::new(Arc::new(OsDisk), vec![data.join(LOG_FOLDER)], keys()?).frontier(applied)?;
     let state = with_frontier(fold.projector().freeze().to_snapshot(), frontier.as_ref());
     let bytes = state.len() as u64;
     let member =
@@ -149,7 +150,7 @@ fn keep_snapshot(data: &Path, keyring: &Keyring, at: u64) -> Result<(u64, u64)> 
         keys: keys()?,
         reserve_bytes: 0,
     };
-    let shelf = FileShelf(SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?);
+    let shelf = FileSnapshotStore(SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?);
     shelf.keep(&Snapshot {
         meta: SnapshotMeta {
             last_log_id: Some(log_id(term, applied)),

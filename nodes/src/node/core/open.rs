@@ -9,16 +9,16 @@ use crate::leader::home::Held;
 use crate::leader::levels::{LEVELS_FILE, MemberLevels};
 use crate::leader::succession::LeaderHeard;
 use crate::node::NodeError;
-use crate::node::addresses::AsConfigured;
-use crate::node::backfill::Backfilling;
-use crate::node::doubts::Doubts;
-use crate::node::mending::Mending;
+use crate::node::addresses::ConfiguredTransport;
+use crate::node::backfill::BackfillTask;
+use crate::node::history_verifier::HistoryVerifier;
 use crate::node::opening::{archive, log_options, open_disk, segment_keys};
 use crate::node::peer_handler::PeerHandler;
+use crate::node::peer_ranking::PeerRanking;
 use crate::node::refold;
-use crate::node::retention::Retaining;
-use crate::node::scrubbing::Scrubbing;
-use crate::node::vouching::Vouching;
+use crate::node::retention::RetentionTask;
+use crate::node::scrubbing::ScrubTask;
+use crate::node::segment_repairer::SegmentRepairer;
 use crate::peers::PeerTransport;
 use crate::peers::watch::PeerWatch;
 use crate::proposer::{Proposer, ProposerDeps};
@@ -30,13 +30,13 @@ use crate::raft::machine::Machine;
 use crate::raft::network::Network;
 use crate::raft::purging::Transfers;
 use crate::raft::settings::settings;
-use crate::raft::snapshot::SnapshotShelf;
+use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
 use crate::storage::LOG_FOLDER;
-use crate::storage::archive::Archive;
 use crate::storage::backfill::BackfillPlace;
 use crate::storage::disk_space::DiskSpace;
-use crate::storage::gaps::{BACKFILL_FOLDER, GapBook};
+use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
+use crate::storage::node_history::NodeHistory;
 use crate::storage::scrub::Scrub;
 use crate::webhooks::{CURSORS_FILE, Cursors, WebhookDeps, Webhooks};
 use parking_lot::Mutex;
@@ -57,7 +57,7 @@ impl Core {
     /// Opens the disk and recovers the state; nothing is said to other members before [`Core::run`].
     pub async fn open(deps: CoreDeps) -> Result<Self, NodeError> {
         let transport: Arc<dyn PeerTransport> =
-            Arc::new(AsConfigured::new(deps.transport.clone(), &deps.config.members));
+            Arc::new(ConfiguredTransport::new(deps.transport.clone(), &deps.config.members));
         let deps = CoreDeps { transport, ..deps };
         let (recovered, machine) = recover(&deps).await?;
         let grown = machine.grown();
@@ -136,16 +136,16 @@ impl Core {
 }
 
 /// What the disk held: the log, the state that was folded from it, and the history that the log lacks.
-struct Recovered {
+struct RecoveredNode {
     store: LogStore,
     projector: SharedProjector,
-    history: Arc<Archive>,
-    gaps: Arc<GapBook>,
-    shelf: Arc<dyn SnapshotShelf>,
+    history: Arc<NodeHistory>,
+    gaps: Arc<GapTracker>,
+    shelf: Arc<dyn SnapshotStore>,
 }
 
 /// Opens log and snapshots, and folds the state. What this node's disk cannot give comes from peers.
-async fn recover(deps: &CoreDeps) -> Result<(Recovered, Machine), NodeError> {
+async fn recover(deps: &CoreDeps) -> Result<(RecoveredNode, Machine), NodeError> {
     let CoreDeps { config, keyring, entropy, disk, transport, measures, roster, .. } = deps;
     let projector = SharedProjector::measured(Projector::new(), measures.clone(), deps.clock.clone());
     let history = Arc::new(archive(config, keyring, disk.clone())?);
@@ -162,66 +162,66 @@ async fn recover(deps: &CoreDeps) -> Result<(Recovered, Machine), NodeError> {
     let machine = refold::from_peers(machine, &**transport, roster.peers(), &**entropy).await?;
     let machine = refold::check_state(config, history.clone(), &log, machine, &gaps).await?;
     let store = LogStore::new(log).noting(gaps.clone());
-    Ok((Recovered { store, projector, history, gaps, shelf }, machine))
+    Ok((RecoveredNode { store, projector, history, gaps, shelf }, machine))
 }
 
 /// Fetches the history that the log lacks.
 fn backfilling(
     deps: &CoreDeps,
-    recovered: &Recovered,
+    recovered: &RecoveredNode,
     disk_space: &watch::Sender<DiskSpace>,
-) -> Result<Backfilling, NodeError> {
+) -> Result<BackfillTask, NodeError> {
     let own_log = log_options(&deps.config, segment_keys(&deps.config, &deps.keyring)?);
     let dir = deps.config.data_directory.join(BACKFILL_FOLDER);
-    Ok(Backfilling {
+    Ok(BackfillTask {
         transport: deps.transport.clone(),
         roster: deps.roster.clone(),
         place: BackfillPlace::new(deps.disk.clone(), deps.entropy.clone(), &own_log, dir),
         gaps: recovered.gaps.clone(),
         disk_space: disk_space.subscribe(),
-        vouching: vouching(deps, recovered),
+        verifier: verifier(deps, recovered),
         measures: deps.measures.clone(),
-        doubts: Doubts::default(),
+        ranking: PeerRanking::default(),
     })
 }
 
 /// Reads log, fetched history and snapshots from time to time, and mends what is damaged.
 fn scrubbing(
     deps: &CoreDeps,
-    recovered: &Recovered,
+    recovered: &RecoveredNode,
     disk_space: &watch::Sender<DiskSpace>,
     machine: &Machine,
-) -> Result<Scrubbing, NodeError> {
+) -> Result<ScrubTask, NodeError> {
     let scrub = |folder| {
         let (disk, dir) = (deps.disk.clone(), deps.config.data_directory.join(folder));
         let keys = segment_keys(&deps.config, &deps.keyring)?;
         Ok::<_, NodeError>(Arc::new(Scrub { disk, dir, keys }))
     };
     let own = scrub(LOG_FOLDER)?;
-    let mending = Mending {
+    let repairer = SegmentRepairer {
         own: own.clone(),
         log: recovered.store.log().clone(),
         transport: deps.transport.clone(),
         roster: deps.roster.clone(),
         entropy: deps.entropy.clone(),
         disk_space: disk_space.subscribe(),
-        vouching: vouching(deps, recovered),
-        doubts: Doubts::default(),
+        verifier: verifier(deps, recovered),
+        ranking: PeerRanking::default(),
     };
-    Ok(Scrubbing {
+    Ok(ScrubTask {
         fetched: scrub(BACKFILL_FOLDER)?,
         own,
         log: recovered.store.log().clone(),
         gaps: recovered.gaps.clone(),
         measures: deps.measures.clone(),
-        mending,
+        repairer,
         snapshots: recovered.shelf.clone(),
         grown: machine.grown(),
     })
 }
 
-fn vouching(deps: &CoreDeps, recovered: &Recovered) -> Vouching {
-    Vouching {
+fn verifier(deps: &CoreDeps, recovered: &RecoveredNode) -> HistoryVerifier {
+    HistoryVerifier {
         gaps: recovered.gaps.clone(),
         history: recovered.history.clone(),
         projector: recovered.projector.clone(),
@@ -230,9 +230,9 @@ fn vouching(deps: &CoreDeps, recovered: &Recovered) -> Vouching {
     }
 }
 
-fn retaining(deps: &CoreDeps, recovered: &Recovered) -> Result<Option<Retaining>, NodeError> {
+fn retaining(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<Option<RetentionTask>, NodeError> {
     let CoreDeps { config, keyring, clock, disk, measures, .. } = deps;
-    Ok(Retaining::of(config, &segment_keys(config, keyring)?, disk, clock, measures, &recovered.gaps))
+    Ok(RetentionTask::of(config, &segment_keys(config, keyring)?, disk, clock, measures, &recovered.gaps))
 }
 
 async fn build_raft(
@@ -257,7 +257,7 @@ async fn build_raft(
 
 fn proposer(
     deps: &CoreDeps,
-    recovered: &Recovered,
+    recovered: &RecoveredNode,
     raft: &MusterRaft,
     clock_guard: &Arc<ClockGuard>,
 ) -> Proposer {
@@ -277,7 +277,7 @@ fn proposer(
 /// Webhooks, and how far their deliveries came.
 fn webhooks(
     deps: &CoreDeps,
-    recovered: &Recovered,
+    recovered: &RecoveredNode,
     leadership: &LeadershipWatch,
     past_changes: &PastChanges,
 ) -> Result<(Webhooks, Arc<Cursors>), NodeError> {
@@ -301,7 +301,7 @@ fn webhooks(
 
 fn checkpoint_signer(
     deps: &CoreDeps,
-    recovered: &Recovered,
+    recovered: &RecoveredNode,
     proposer: &Proposer,
     serving: &watch::Sender<bool>,
 ) -> Result<CheckpointSigner, NodeError> {

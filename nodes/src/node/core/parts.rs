@@ -6,15 +6,15 @@ use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::home::Held;
-use crate::storage::archive::Archive;
-use crate::storage::gaps::GapBook;
+use crate::storage::gaps::GapTracker;
+use crate::storage::node_history::NodeHistory;
 use crate::webhooks::WebhookReadings;
 use std::sync::Arc;
 
 impl Core {
     /// What this node's log lacks of history.
     #[must_use]
-    pub fn gaps(&self) -> &Arc<GapBook> {
+    pub fn gaps(&self) -> &Arc<GapTracker> {
         &self.gaps
     }
 
@@ -31,7 +31,7 @@ impl Core {
 
     /// The history on this node's disk.
     #[must_use]
-    pub fn history(&self) -> &Arc<Archive> {
+    pub fn history(&self) -> &Arc<NodeHistory> {
         &self.history
     }
 

@@ -1,13 +1,13 @@
 //! Replaces damaged segments by rebuilt ones. After a power cut it continues from the mark in the need: files that
 //! are still in the workshop are new, and files with their names in the log are old.
 
-use super::need::Need;
-use super::{WORKSHOP, owner};
+use super::plan::RepairPlan;
+use super::{REBUILD_FOLDER, owner};
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::json_file::remove_if_there;
 use crate::storage::log::LogOptions;
-use crate::storage::newest::Newest;
+use crate::storage::newest_segment::NewestSegment;
 use crate::storage::recover::recover;
 use crate::storage::segment_file::{SegmentFile, last_segment, read_range, segment_path};
 use std::path::{Path, PathBuf};
@@ -16,15 +16,15 @@ use std::path::{Path, PathBuf};
 pub(super) fn install(
     disk: &dyn Disk,
     options: &LogOptions,
-    mut need: Need,
-) -> Result<Option<Need>, StorageError> {
+    mut need: RepairPlan,
+) -> Result<Option<RepairPlan>, StorageError> {
     let Some(through) = need.rebuilt_through else { return Ok(Some(need)) };
     let dir = &options.dir;
     put_into_place(disk, dir, need.from_segment, through)?;
     name_newest(disk, options, through)?;
     match recover(disk, dir, &owner(options), 0, options.needs_history) {
         Ok(recovered) if reaches(&recovered, &need) => {
-            Need::clear(disk, dir)?;
+            RepairPlan::clear(disk, dir)?;
             Ok(None)
         }
         // A rebuilt segment was lost or damaged, so everything is rebuilt again.
@@ -39,19 +39,19 @@ pub(super) fn install(
     }
 }
 
-fn reaches(recovered: &crate::storage::recover::Recovered, need: &Need) -> bool {
+fn reaches(recovered: &crate::storage::recover::RecoveredLog, need: &RepairPlan) -> bool {
     recovered.view.standing().last.map(|last| last.index) >= need.acknowledged
 }
 
 fn put_into_place(disk: &dyn Disk, dir: &Path, from: u64, through: u64) -> Result<(), StorageError> {
-    let workshop = dir.join(WORKSHOP);
-    let waiting = disk.list(&workshop).map_err(StorageError::io("listing", &workshop))?;
+    let rebuild_dir = dir.join(REBUILD_FOLDER);
+    let waiting = disk.list(&rebuild_dir).map_err(StorageError::io("listing", &rebuild_dir))?;
     let names = disk.list(dir).map_err(StorageError::io("listing", dir))?;
     let is_in = |names: &[String], path: &Path| {
         path.file_name().is_some_and(|name| names.iter().any(|other| name == other.as_str()))
     };
     for segment in from..=last_segment(disk, dir)?.max(through) {
-        let (new, path) = (segment_path(&workshop, segment), segment_path(dir, segment));
+        let (new, path) = (segment_path(&rebuild_dir, segment), segment_path(dir, segment));
         let is_waiting = is_in(&waiting, &new);
         if is_in(&names, &path) && (is_waiting || segment > through) {
             rename_damaged(disk, &path, &names)?;
@@ -60,13 +60,13 @@ fn put_into_place(disk: &dyn Disk, dir: &Path, from: u64, through: u64) -> Resul
     // The old files must be renamed durably before new ones take their names.
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
     for segment in from..=through {
-        let (new, path) = (segment_path(&workshop, segment), segment_path(dir, segment));
+        let (new, path) = (segment_path(&rebuild_dir, segment), segment_path(dir, segment));
         if is_in(&waiting, &new) {
             rename(disk, &new, &path)?;
         }
     }
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
-    disk.sync_dir(&workshop).map_err(StorageError::io("syncing", &workshop))
+    disk.sync_dir(&rebuild_dir).map_err(StorageError::io("syncing", &rebuild_dir))
 }
 
 /// Records the last rebuilt segment as the newest of the log. If it is unreadable, the next open reports it.
@@ -74,7 +74,7 @@ fn name_newest(disk: &dyn Disk, options: &LogOptions, through: u64) -> Result<()
     let (path, owner) = (segment_path(&options.dir, through), owner(options));
     let Ok(file) = disk.open_read(&path) else { return Ok(()) };
     let Ok(Ok((_, header))) = SegmentFile::open(path, file, through, &owner) else { return Ok(()) };
-    Newest::of(&header).persist(disk, &options.dir, &owner)
+    NewestSegment::of(&header).persist(disk, &options.dir, &owner)
 }
 
 fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), StorageError> {

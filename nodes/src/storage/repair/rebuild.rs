@@ -1,17 +1,17 @@
 //! Rewrites the damaged segment and all after it from committed entries of peers.
 
-use super::need::Need;
+use super::plan::RepairPlan;
 use super::retired_floor::retired_floor;
-use super::{WORKSHOP, install, owner};
+use super::{REBUILD_FOLDER, install, owner};
 use crate::entropy::Entropy;
 use crate::storage::disk::{Disk, DiskLock};
 use crate::storage::error::StorageError;
 use crate::storage::json_file::remove_if_there;
 use crate::storage::log::{LogOptions, prepare};
 use crate::storage::recover::recover_before;
-use crate::storage::salvage::{Salvage, Salvaged};
+use crate::storage::salvage::{Salvage, SalvagedPiece};
 use crate::storage::segment_file::{SegmentFile, last_segment, segment_path};
-use crate::storage::segment_writer::{Next, SegmentWriter, WriterOptions};
+use crate::storage::segment_writer::{NextSegment, SegmentWriter, WriterOptions};
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition, PurgeFloor, Record, VoteRecord};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub struct Rebuild {
     disk: Arc<dyn Disk>,
     options: LogOptions,
-    need: Need,
+    need: RepairPlan,
     segments: SegmentWriter,
     last: Option<LogPosition>,
     /// Digests of the intact entries in the damaged segments, to compare peers' entries with.
@@ -39,7 +39,7 @@ impl Rebuild {
         disk: Arc<dyn Disk>,
         entropy: Arc<dyn Entropy>,
         options: LogOptions,
-        need: Need,
+        need: RepairPlan,
         vote: Option<VoteRecord>,
     ) -> Result<Rebuild, StorageError> {
         Rebuild::begin_after(disk, entropy, options, need, vote, |standing| standing.committed)
@@ -51,7 +51,7 @@ impl Rebuild {
         disk: Arc<dyn Disk>,
         entropy: Arc<dyn Entropy>,
         options: LogOptions,
-        need: Need,
+        need: RepairPlan,
     ) -> Result<Rebuild, StorageError> {
         let mut rebuild = Rebuild::begin_after(disk, entropy, options, need, None, |standing| standing.last)?;
         // Marks entries as committed that no record marked yet.
@@ -63,30 +63,30 @@ impl Rebuild {
         disk: Arc<dyn Disk>,
         entropy: Arc<dyn Entropy>,
         options: LogOptions,
-        need: Need,
+        need: RepairPlan,
         vote: Option<VoteRecord>,
         committed: impl FnOnce(&Standing) -> Option<LogPosition>,
     ) -> Result<Rebuild, StorageError> {
         let lock = prepare(&*disk, &options.dir)?;
         let owner = owner(&options);
         let before = recover_before(&*disk, &options.dir, &owner, need.from_segment)?;
-        let workshop = options.dir.join(WORKSHOP);
-        disk.create_dir(&workshop).map_err(StorageError::io("creating", &workshop))?;
+        let rebuild_dir = options.dir.join(REBUILD_FOLDER);
+        disk.create_dir(&rebuild_dir).map_err(StorageError::io("creating", &rebuild_dir))?;
         disk.sync_dir(&options.dir).map_err(StorageError::io("syncing", &options.dir))?;
-        for name in disk.list(&workshop).map_err(StorageError::io("listing", &workshop))? {
-            remove_if_there(&*disk, &workshop.join(name))?;
+        for name in disk.list(&rebuild_dir).map_err(StorageError::io("listing", &rebuild_dir))? {
+            remove_if_there(&*disk, &rebuild_dir.join(name))?;
         }
         let writer_options = WriterOptions {
             disk: Arc::clone(&disk),
             entropy,
-            dir: workshop,
+            dir: rebuild_dir,
             cluster: options.cluster,
             node: options.node,
             birth: need.birth,
             keys: options.keys.clone(),
             segment_bytes_target: options.segment_bytes_target,
         };
-        let next = Next {
+        let next = NextSegment {
             segment: need.from_segment,
             generation: need.generation,
             previous_length: before.previous_length,
@@ -162,7 +162,7 @@ impl Rebuild {
         match install::install(&*self.disk, &self.options, self.need)? {
             None => Ok(()),
             Some(need) => Err(StorageError::NeedsRepair {
-                path: self.options.dir.join(super::NEED_FILE),
+                path: self.options.dir.join(super::REPAIR_PLAN_FILE),
                 file: need.file,
                 offset: need.offset,
             }),
@@ -188,7 +188,7 @@ fn intact(
         let Ok(Ok((opened, _))) = SegmentFile::open(path, file, segment, &owner) else { continue };
         let bytes = opened.read_readable()?;
         for piece in Salvage::new(&opened, &bytes) {
-            if let Salvaged::Record(Record::Entry { at, body }) = piece {
+            if let SalvagedPiece::Record(Record::Entry { at, body }) = piece {
                 held.insert(at, fingerprint(&body));
             }
         }

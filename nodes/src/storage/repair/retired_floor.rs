@@ -2,7 +2,7 @@
 
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::retention::Retired;
+use crate::storage::retention::RetiredSegments;
 use crate::storage::scan::{Scan, Step};
 use crate::storage::segment_file::{Owner, SegmentFile, segment_path};
 use events::log::record::{LogPosition, Record};
@@ -16,7 +16,7 @@ pub(super) fn retired_floor(
     owner: &Owner,
     segment: u64,
 ) -> Result<Option<LogPosition>, StorageError> {
-    let Some(retired) = Retired::read(disk, dir, owner)? else { return Ok(None) };
+    let Some(retired) = RetiredSegments::read(disk, dir, owner)? else { return Ok(None) };
     let mut last = retired.standing().last;
     for number in retired.through + 1..segment {
         let path = segment_path(dir, number);

@@ -2,13 +2,13 @@
 
 use super::install::rename_damaged;
 use super::owner;
+use crate::storage::damage_note::DamageNote;
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::log::{LogOptions, prepare};
-use crate::storage::newest::Newest;
-use crate::storage::salvage::{Salvage, Salvaged};
+use crate::storage::newest_segment::NewestSegment;
+use crate::storage::salvage::{Salvage, SalvagedPiece};
 use crate::storage::segment_file::{SegmentFile, numbers_of_segments, segment_number_of, segment_path};
-use crate::storage::suspect::Suspect;
 use crate::storage::view::LogEntry;
 use bytes::Bytes;
 use events::ids::LogIndex;
@@ -23,8 +23,8 @@ pub(in crate::storage) fn set_all_aside(disk: &dyn Disk, options: &LogOptions) -
     for number in numbers_of_segments(disk, dir)? {
         rename_damaged(disk, &segment_path(dir, number), &names)?;
     }
-    Newest::forget(disk, dir)?;
-    Suspect::clear(disk, dir)
+    NewestSegment::forget(disk, dir)?;
+    DamageNote::clear(disk, dir)
 }
 
 /// Entries of segments that were set aside, from `from` on until one is missing or it is the end of a segment.
@@ -39,7 +39,7 @@ pub(in crate::storage) fn salvage_set_aside(
         let Ok(Ok((opened, _))) = SegmentFile::open(path, file, number, &owner) else { continue };
         let bytes = opened.read_readable()?;
         for piece in Salvage::new(&opened, &bytes) {
-            let Salvaged::Record(record) = piece else { continue };
+            let SalvagedPiece::Record(record) = piece else { continue };
             let next = from + found.len() as u64;
             match record.map_body(Bytes::from) {
                 Record::Entry { at, body } if at.index == next => found.push(LogEntry { at, body }),

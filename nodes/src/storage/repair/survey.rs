@@ -12,13 +12,13 @@
 //!   there; in segments of older versions it may.
 
 use super::headless::{Headless, Piece, recognize};
-use super::need::Need;
+use super::plan::RepairPlan;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, CorruptionKind, StorageError};
-use crate::storage::newest::Newest;
-use crate::storage::recover::{Before, recover_before};
-use crate::storage::retention::Retired;
-use crate::storage::salvage::{Salvage, Salvaged, frames_at_most};
+use crate::storage::newest_segment::NewestSegment;
+use crate::storage::recover::{SegmentEnd, recover_before};
+use crate::storage::retention::RetiredSegments;
+use crate::storage::salvage::{Salvage, SalvagedPiece, frames_at_most};
 use crate::storage::segment_file::{Owner, SegmentFile, last_segment, segment_number_of, segment_path};
 use crate::storage::unreadable::read_readable;
 use events::ids::LogIndex;
@@ -33,8 +33,8 @@ const GENERATIONS_TRIED: u64 = 16;
 
 /// What is known so far.
 #[derive(Default)]
-struct Known {
-    newest: Option<Newest>,
+struct Findings {
+    newest: Option<NewestSegment>,
     birth: Option<u64>,
     generation: u64,
     /// The index after the last entry that was read or mentioned.
@@ -44,11 +44,11 @@ struct Known {
     /// Nothing was read of the last segment.
     tail_is_lost: bool,
     vote: Option<VoteRecord>,
-    vote_is_known: VoteIs,
+    vote_is_known: VoteCertainty,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum VoteIs {
+enum VoteCertainty {
     #[default]
     Known,
     /// This many frames are missing, and the next entry before them was this one.
@@ -64,7 +64,7 @@ pub(super) fn survey(
     dir: &Path,
     owner: &Owner,
     damage: &Corruption,
-) -> Result<Need, StorageError> {
+) -> Result<RepairPlan, StorageError> {
     let lost = || StorageError::Corrupt(damage.clone());
     let mut from_segment = segment_number_of(&damage.path).ok_or_else(lost)?;
     let before = loop {
@@ -80,8 +80,9 @@ pub(super) fn survey(
             Err(other) => return Err(other),
         }
     };
-    let newest = Newest::read(disk, dir, owner)?;
-    let mut known = Known { newest, birth: before.birth, generation: before.generation, ..Known::default() };
+    let newest = NewestSegment::read(disk, dir, owner)?;
+    let mut known =
+        Findings { newest, birth: before.birth, generation: before.generation, ..Findings::default() };
     known.heard_of(&before.standing);
     let last = last_segment(disk, dir)?.max(newest.map_or(0, |newest| newest.segment));
     for segment in from_segment..=last {
@@ -90,7 +91,7 @@ pub(super) fn survey(
     let generation = known.generation.max(newest.map_or(0, |newest| newest.generation));
     // Without the birth mark no segment of this log can be written, so the node id cannot be used any more.
     let birth = known.birth.or(newest.and_then(|newest| newest.birth)).ok_or_else(lost)?;
-    Ok(Need {
+    Ok(RepairPlan {
         cluster: owner.cluster.ok_or_else(lost)?,
         node: owner.node.ok_or_else(lost)?,
         file: damage.path.display().to_string(),
@@ -102,18 +103,23 @@ pub(super) fn survey(
         acknowledged: (known.next + known.unaccounted).checked_sub(1),
         tail_is_lost: known.tail_is_lost,
         vote: known.vote.map(|vote| (vote.term, vote.node, vote.committed)),
-        vote_is_known: known.vote_is_known == VoteIs::Known,
+        vote_is_known: known.vote_is_known == VoteCertainty::Known,
         rebuilt_through: None,
     })
 }
 
 /// The log's state before `segment`. The earlier segments that an open needs must be intact. These may be more than
 /// the last open needed, since a damaged purge floor is not written again.
-fn whole_before(disk: &dyn Disk, dir: &Path, owner: &Owner, segment: u64) -> Result<Before, StorageError> {
+fn whole_before(
+    disk: &dyn Disk,
+    dir: &Path,
+    owner: &Owner,
+    segment: u64,
+) -> Result<SegmentEnd, StorageError> {
     let before = recover_before(disk, dir, owner, segment)?;
     let floor = before.standing.floor.map(|floor| floor.index);
     let (mut number, mut beginning) = (segment.saturating_sub(1), before.beginning);
-    let retired = Retired::read(disk, dir, owner)?.map_or(0, |retired| retired.through);
+    let retired = RetiredSegments::read(disk, dir, owner)?.map_or(0, |retired| retired.through);
     while number > retired && beginning.0.last.map(|last| last.index) > floor {
         let earlier = recover_before(disk, dir, owner, number)?;
         if (earlier.standing, earlier.previous_length) != beginning {
@@ -128,7 +134,7 @@ fn whole_before(disk: &dyn Disk, dir: &Path, owner: &Owner, segment: u64) -> Res
     Ok(before)
 }
 
-impl Known {
+impl Findings {
     fn look_into(
         &mut self,
         disk: &dyn Disk,
@@ -153,7 +159,7 @@ impl Known {
                 let length = opened.length()?;
                 match self.newest.map_or(0, |newest| newest.lacks(segment, length)) {
                     0 => {}
-                    lacks => self.take(Salvaged::Hole { frames: frames_at_most(lacks as usize) }),
+                    lacks => self.take(SalvagedPiece::Hole { frames: frames_at_most(lacks as usize) }),
                 }
                 if self.newest.is_some_and(|newest| newest.check(&header).is_err()) {
                     self.lose();
@@ -176,7 +182,7 @@ impl Known {
 
     /// Nothing of a segment could be read.
     fn lose(&mut self) {
-        self.vote_is_known = VoteIs::Unknown;
+        self.vote_is_known = VoteCertainty::Unknown;
         self.tail_is_lost = true;
     }
 
@@ -195,17 +201,17 @@ impl Known {
         self.generation = self.generation.max(identity.generation);
         for piece in Headless::new(identity, bytes) {
             match piece {
-                Piece::Hole { frames } => self.take(Salvaged::Hole { frames }),
+                Piece::Hole { frames } => self.take(SalvagedPiece::Hole { frames }),
                 Piece::Told(Told::Entry(at)) => {
-                    self.take(Salvaged::Record(Record::Entry { at, body: EntryBody::Blank }))
+                    self.take(SalvagedPiece::Record(Record::Entry { at, body: EntryBody::Blank }))
                 }
-                Piece::Told(Told::Committed(at)) => self.take(Salvaged::Record(Record::Committed(at))),
+                Piece::Told(Told::Committed(at)) => self.take(SalvagedPiece::Record(Record::Committed(at))),
                 Piece::Told(Told::PurgeFloor(floor)) => {
                     let purge = PurgeFloor { floor, history_through: None };
-                    self.take(Salvaged::Record(Record::PurgeFloor(purge)));
+                    self.take(SalvagedPiece::Record(Record::PurgeFloor(purge)));
                 }
                 // The candidate of the vote is unknown.
-                Piece::Told(Told::Vote { .. }) => self.vote_is_known = VoteIs::Unknown,
+                Piece::Told(Told::Vote { .. }) => self.vote_is_known = VoteCertainty::Unknown,
                 Piece::Told(Told::Other) => {}
             }
         }
@@ -217,7 +223,7 @@ impl Known {
         self.heard_of(&header.standing);
         self.unaccounted = 0;
         self.tail_is_lost = false;
-        self.vote_is_known = VoteIs::Known;
+        self.vote_is_known = VoteCertainty::Known;
     }
 
     fn heard_of(&mut self, standing: &events::log::standing::Standing) {
@@ -236,43 +242,45 @@ impl Known {
         }
     }
 
-    fn take(&mut self, piece: Salvaged) {
+    fn take(&mut self, piece: SalvagedPiece) {
         match piece {
-            Salvaged::Hole { frames } => {
+            SalvagedPiece::Hole { frames } => {
                 self.unaccounted += frames;
                 self.vote_is_known = match self.vote_is_known {
-                    VoteIs::Known => VoteIs::InDoubt { frames, next: self.next },
-                    VoteIs::InDoubt { .. } | VoteIs::Unknown => VoteIs::Unknown,
+                    VoteCertainty::Known => VoteCertainty::InDoubt { frames, next: self.next },
+                    VoteCertainty::InDoubt { .. } | VoteCertainty::Unknown => VoteCertainty::Unknown,
                 };
             }
-            Salvaged::Record(Record::Entry { at, .. }) => {
+            SalvagedPiece::Record(Record::Entry { at, .. }) => {
                 self.settle(at.index, true);
                 self.next = self.next.max(at.index + 1);
                 self.unaccounted = 0;
             }
-            Salvaged::Record(Record::Committed(at)) => {
+            SalvagedPiece::Record(Record::Committed(at)) => {
                 self.settle(at.index + 1, false);
                 self.next = self.next.max(at.index + 1);
             }
-            Salvaged::Record(Record::PurgeFloor(purge)) => self.next = self.next.max(purge.floor.index + 1),
-            Salvaged::Record(Record::Vote(vote)) => {
+            SalvagedPiece::Record(Record::PurgeFloor(purge)) => {
+                self.next = self.next.max(purge.floor.index + 1)
+            }
+            SalvagedPiece::Record(Record::Vote(vote)) => {
                 self.heard_vote(Some(vote));
-                self.vote_is_known = VoteIs::Known;
+                self.vote_is_known = VoteCertainty::Known;
             }
             // Rare, and the next segment's header says where it led.
-            Salvaged::Record(Record::Truncation { .. } | Record::Closed) => {}
+            SalvagedPiece::Record(Record::Truncation { .. } | Record::Closed) => {}
         }
     }
 
     /// Entries below `next` exist by now. Checks whether they explain all missing frames.
     fn settle(&mut self, next: LogIndex, is_last_word: bool) {
-        if let VoteIs::InDoubt { frames, next: expected } = self.vote_is_known {
+        if let VoteCertainty::InDoubt { frames, next: expected } = self.vote_is_known {
             match next.saturating_sub(expected).cmp(&frames) {
-                Ordering::Equal => self.vote_is_known = VoteIs::Known,
+                Ordering::Equal => self.vote_is_known = VoteCertainty::Known,
                 Ordering::Less if !is_last_word => {}
                 // More entries than frames are missing, so the log jumped to a purge floor. That record may have been
                 // in the hole beside a vote.
-                Ordering::Less | Ordering::Greater => self.vote_is_known = VoteIs::Unknown,
+                Ordering::Less | Ordering::Greater => self.vote_is_known = VoteCertainty::Unknown,
             }
         }
     }
@@ -285,11 +293,11 @@ mod tests {
 
     /// After entry 10, this many frames are missing, and this entry is the next intact one.
     fn known_after(frames: u64, index: LogIndex) -> bool {
-        let mut known = Known { next: 11, ..Known::default() };
-        known.take(Salvaged::Hole { frames });
+        let mut known = Findings { next: 11, ..Findings::default() };
+        known.take(SalvagedPiece::Hole { frames });
         let at = LogPosition { term: 1, index };
-        known.take(Salvaged::Record(Record::Entry { at, body: EntryBody::Blank }));
-        known.vote_is_known == VoteIs::Known
+        known.take(SalvagedPiece::Record(Record::Entry { at, body: EntryBody::Blank }));
+        known.vote_is_known == VoteCertainty::Known
     }
 
     #[test]

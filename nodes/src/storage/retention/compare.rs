@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 /// What the archive has under the number of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Archived {
+pub(super) enum CopyStatus {
     Same,
     /// No copy, a damaged one, or one without a line.
     Nothing,
@@ -28,16 +28,16 @@ pub(super) struct Survey {
     /// The numbers of all files and lines of the archive.
     pub(super) numbers: BTreeSet<u64>,
     /// Those of them that the log has not removed.
-    compared: BTreeMap<u64, Archived>,
+    compared: BTreeMap<u64, CopyStatus>,
 }
 
 impl Survey {
-    pub(super) fn archived(&self, segment: u64) -> Archived {
-        self.compared.get(&segment).copied().unwrap_or(Archived::Nothing)
+    pub(super) fn archived(&self, segment: u64) -> CopyStatus {
+        self.compared.get(&segment).copied().unwrap_or(CopyStatus::Nothing)
     }
 
     pub(super) fn others(&self) -> BTreeSet<u64> {
-        self.compared.keys().copied().filter(|segment| self.archived(*segment) == Archived::Other).collect()
+        self.compared.keys().copied().filter(|segment| self.archived(*segment) == CopyStatus::Other).collect()
     }
 }
 
@@ -62,7 +62,7 @@ impl Retention {
         manifest: &Manifest,
         segment: u64,
         reads_all: bool,
-    ) -> Result<Archived, StorageError> {
+    ) -> Result<CopyStatus, StorageError> {
         let (disk, line) = (&*self.disk, manifest.find(segment));
         let (path, copy_path) = (segment_path(&self.log, segment), segment_path(&self.archive, segment));
         let copy = header_and_length(disk, &copy_path)?;
@@ -70,15 +70,15 @@ impl Retention {
             Some((Some(header), _)) => {
                 self.owner.check(&copy_path, header.identity.cluster, header.identity.node)?;
             }
-            None if line.is_none() => return Ok(Archived::Nothing),
+            None if line.is_none() => return Ok(CopyStatus::Nothing),
             Some((None, _)) | None => {}
         }
         let Some((header, length)) = headers.closed(segment) else {
-            return Ok(if segment >= headers.newest { Archived::Other } else { Archived::Unknown });
+            return Ok(if segment >= headers.newest { CopyStatus::Other } else { CopyStatus::Unknown });
         };
         let looks_same = copy == Some((Some(header.clone()), length));
         if !reads_all && looks_same && line.is_some_and(|line| line.bytes == length) {
-            return Ok(Archived::Same);
+            return Ok(CopyStatus::Same);
         }
         let archived = match line {
             Some(line) => line.sha256.clone(),
@@ -86,14 +86,14 @@ impl Retention {
         };
         if archived != digest_of(disk, &path)? {
             return match self.check_frames(&path, segment) {
-                Ok(()) => Ok(Archived::Other),
-                Err(StorageError::Corrupt(_)) => Ok(Archived::Unknown),
+                Ok(()) => Ok(CopyStatus::Other),
+                Err(StorageError::Corrupt(_)) => Ok(CopyStatus::Unknown),
                 Err(other) => Err(other),
             };
         }
         Ok(match line {
-            Some(line) if manifest.has_copy(disk, line, true)? => Archived::Same,
-            Some(_) | None => Archived::Nothing,
+            Some(line) if manifest.has_copy(disk, line, true)? => CopyStatus::Same,
+            Some(_) | None => CopyStatus::Nothing,
         })
     }
 }

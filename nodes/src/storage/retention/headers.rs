@@ -1,6 +1,6 @@
 //! The headers of a log's segments, read while its node runs.
 
-use super::retired::Retired;
+use super::retired::RetiredSegments;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, CorruptionKind, StorageError};
 use crate::storage::segment_file::{Owner, SegmentFile, numbers_of_segments, read_range, segment_path};
@@ -25,7 +25,7 @@ pub(super) struct Headers {
 
 impl Headers {
     pub(super) fn read(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Headers, StorageError> {
-        let through = Retired::read(disk, dir, owner)?.map(|retired| retired.through);
+        let through = RetiredSegments::read(disk, dir, owner)?.map(|retired| retired.through);
         let first = through.unwrap_or(0) + 1;
         // One always remains of a log whose beginning was retired.
         let least = if through.is_some() { first } else { 0 };
@@ -80,8 +80,8 @@ impl Headers {
     }
 
     /// The log's state once `segment` and all before it are removed; `None` unless one follows.
-    pub(super) fn retired_through(&self, segment: u64) -> Option<Retired> {
-        Some(Retired::before(self.find(segment + 1)?, self.find(segment)?.identity.generation))
+    pub(super) fn retired_through(&self, segment: u64) -> Option<RetiredSegments> {
+        Some(RetiredSegments::before(self.find(segment + 1)?, self.find(segment)?.identity.generation))
     }
 }
 

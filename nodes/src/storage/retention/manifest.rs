@@ -57,7 +57,7 @@ impl ArchivedSegment {
 
 /// Consecutive segments that a manifest names, and that were moved to colder storage or lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Absent {
+pub struct MissingSegments {
     archive: PathBuf,
     first_file: String,
     files: usize,
@@ -66,7 +66,7 @@ pub struct Absent {
     pub through: LogIndex,
 }
 
-impl std::fmt::Display for Absent {
+impl std::fmt::Display for MissingSegments {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the archive {} lacks {}", self.archive.display(), self.first_file)?;
         match self.files.saturating_sub(1) {
@@ -143,7 +143,11 @@ impl Manifest {
 
     /// The first consecutive segments whose files are not in the archive, from the one with entry `index` on: a later one
     /// may say that the entry is committed.
-    pub fn absent_from(&self, disk: &dyn Disk, index: LogIndex) -> Result<Option<Absent>, StorageError> {
+    pub fn absent_from(
+        &self,
+        disk: &dyn Disk,
+        index: LogIndex,
+    ) -> Result<Option<MissingSegments>, StorageError> {
         let archive = self.path.parent().unwrap_or(Path::new("."));
         let present = numbers_of_segments(disk, archive)?;
         let is_absent = |line: &&ArchivedSegment| present.binary_search(&line.segment).is_err();
@@ -154,7 +158,7 @@ impl Manifest {
         };
         let run: Vec<_> =
             (first.segment..).map_while(|segment| self.find(segment).filter(is_absent)).collect();
-        Ok(Some(Absent {
+        Ok(Some(MissingSegments {
             archive: archive.to_owned(),
             first_file: first.file.clone(),
             files: run.len(),

@@ -28,16 +28,16 @@ mod manifest;
 mod retired;
 
 pub use check::check_archive;
-pub use manifest::{Absent, ArchivedSegment, MANIFEST_FILE, Manifest};
-pub(super) use retired::Retired;
+pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest, MissingSegments};
+pub(super) use retired::RetiredSegments;
 
 use super::disk::Disk;
 use super::error::{Corruption, StorageError};
 use super::json_file::remove_if_there;
 use super::log_reader::{History, HistoryEntry, LogReader};
 use super::segment_file::{Owner, SegmentFile, read_range, segment_number_of, segment_path};
-use super::stream::{SegmentStream, Streamed};
-use compare::{Archived, Survey};
+use super::stream::{SegmentStream, StreamItem};
+use compare::{CopyStatus, Survey};
 use events::batch::split_stamp;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::keys::SegmentKeys;
@@ -71,7 +71,7 @@ pub struct Retention {
 
 /// A segment that is archived and still in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shelved {
+pub struct RemovableSegment {
     pub segment: u64,
     pub bytes: u64,
     /// When the last of its entries was stamped; none if nothing in it has a stamp.
@@ -88,22 +88,22 @@ pub struct Holdings {
     /// The last entry that is archived.
     pub archived_through: Option<LogIndex>,
     /// Those that may be removed, oldest first.
-    pub shelved: Vec<Shelved>,
+    pub removable: Vec<RemovableSegment>,
     /// Why nothing after them is archived, if the reason is damage or a full disk.
     pub unfinished: Option<String>,
 }
 
 /// The part of history in one file.
 #[derive(Clone, Copy, Default)]
-struct Held {
+struct SegmentSpan {
     entries: Option<(LogIndex, LogIndex)>,
     stamps: Option<(Timestamp, Timestamp)>,
 }
 
 /// The history that was read, and why reading ended.
 #[derive(Default)]
-struct LookedThrough {
-    held: BTreeMap<u64, Held>,
+struct SpanScan {
+    held: BTreeMap<u64, SegmentSpan>,
     /// The last entry that was returned.
     given: Option<LogIndex>,
     ended: Option<Corruption>,
@@ -145,7 +145,7 @@ impl Retention {
         }
         let known = Manifest::read(&*self.disk, &self.archive)?;
         if let Some(known) = &known {
-            Retired::restore(&*self.disk, &self.log, &self.owner, known)?;
+            RetiredSegments::restore(&*self.disk, &self.log, &self.owner, known)?;
         }
         let headers = Headers::read(&*self.disk, &self.log, &self.owner)?;
         let mut unfinished = headers.damage.as_ref().map(ToString::to_string);
@@ -157,8 +157,8 @@ impl Retention {
             survey.headers.history().filter(|it| survey.archived(it.segment) == archived).collect()
         };
         // A copy that was lost or damaged is made again, while the original exists.
-        let missing: Vec<_> = history_that_is(Archived::Nothing);
-        let damaged: Vec<_> = history_that_is(Archived::Unknown);
+        let missing: Vec<_> = history_that_is(CopyStatus::Nothing);
+        let damaged: Vec<_> = history_that_is(CopyStatus::Unknown);
         let Survey { headers, mut manifest, .. } = survey;
         if let Some(damaged) = damaged.first() {
             let (path, archive) = (segment_path(&self.log, damaged.segment), self.archive.display());
@@ -168,7 +168,7 @@ impl Retention {
             ));
         }
         if let (Some(first), Some(last)) = (missing.first(), missing.last()) {
-            let LookedThrough { held, given, ended } = self.look_through(first.segment, last.segment)?;
+            let SpanScan { held, given, ended } = self.look_through(first.segment, last.segment)?;
             let mut no_room = None;
             // The record that marks this segment's entries as committed may be in the damaged one.
             let is_sure = |it: &SegmentIdentity| ended.is_none() || headers.last_after(it.segment) <= given;
@@ -185,12 +185,12 @@ impl Retention {
             }
             unfinished = no_room.or(ended.map(|damage| damage.to_string())).or(unfinished);
         }
-        let shelved = headers.history().map_while(|SegmentIdentity { segment, .. }| {
+        let removable = headers.history().map_while(|SegmentIdentity { segment, .. }| {
             let line = manifest.find(segment)?;
-            Some(Shelved { segment, bytes: line.bytes, last_stamp: line.last_stamp })
+            Some(RemovableSegment { segment, bytes: line.bytes, last_stamp: line.last_stamp })
         });
-        let shelved = shelved.collect();
-        Ok(Holdings { log_bytes: headers.bytes(), shelved, unfinished, ..manifest.holdings() })
+        let removable = removable.collect();
+        Ok(Holdings { log_bytes: headers.bytes(), removable, unfinished, ..manifest.holdings() })
     }
 
     /// The present state of log and archive, without archiving or removing anything.
@@ -211,7 +211,7 @@ impl Retention {
         let manifest = Manifest::open(&*self.disk, &self.archive, &self.owner)?;
         let mut last = None;
         for SegmentIdentity { segment, .. } in headers.history().take_while(|it| it.segment <= through) {
-            if self.compare(&headers, &manifest, segment, true)? != Archived::Same {
+            if self.compare(&headers, &manifest, segment, true)? != CopyStatus::Same {
                 tracing::warn!(
                     segment,
                     "the archive lacks the bytes of this segment: it stays, and is archived again"
@@ -248,8 +248,8 @@ impl Retention {
     }
 
     /// Reads the history in these segments. Later records of the log say which of their entries were committed.
-    fn look_through(&self, first: u64, last: u64) -> Result<LookedThrough, StorageError> {
-        let mut seen = LookedThrough::default();
+    fn look_through(&self, first: u64, last: u64) -> Result<SpanScan, StorageError> {
+        let mut seen = SpanScan::default();
         let reader = LogReader::open(Arc::clone(&self.disk), self.log.clone(), self.owner.keys.clone())?;
         for history in reader.beginning_with(first) {
             let entry = match history {
@@ -282,9 +282,9 @@ impl Retention {
         let mut stream = SegmentStream::open(opened)?;
         loop {
             match stream.step()? {
-                Streamed::Record(..) => {}
-                Streamed::TornTail(damage) => return Err(stream.file.corrupt(stream.offset, damage)),
-                Streamed::End => return Ok(()),
+                StreamItem::Record(..) => {}
+                StreamItem::TornTail(damage) => return Err(stream.file.corrupt(stream.offset, damage)),
+                StreamItem::End => return Ok(()),
             }
         }
     }
@@ -343,7 +343,7 @@ impl Retention {
     }
 
     /// Copies one segment; when this returns the copy is durable.
-    fn copy(&self, identity: SegmentIdentity, held: Held) -> Result<ArchivedSegment, StorageError> {
+    fn copy(&self, identity: SegmentIdentity, held: SegmentSpan) -> Result<ArchivedSegment, StorageError> {
         let SegmentIdentity { cluster, node, segment, generation } = identity;
         let (disk, copy, mut sha256) = (&*self.disk, segment_path(&self.archive, segment), String::new());
         let bytes = self.copy_checked(&segment_path(&self.log, segment), &copy, |temporary| {
@@ -356,7 +356,7 @@ impl Retention {
             }
         })?;
         disk.sync_dir(&self.archive).map_err(StorageError::io("syncing", &self.archive))?;
-        let Held { entries, stamps } = held;
+        let SegmentSpan { entries, stamps } = held;
         Ok(ArchivedSegment {
             file: segment_path(Path::new(""), segment).display().to_string(),
             cluster,
@@ -384,7 +384,7 @@ impl Manifest {
     }
 }
 
-impl Held {
+impl SegmentSpan {
     fn take(&mut self, entry: &HistoryEntry) {
         let index = entry.entry.at.index;
         self.entries = Some((self.entries.map_or(index, |(first, _)| first), index));

@@ -22,7 +22,7 @@ const FILE: &str = "retired.json";
 /// next header, so that the log can be repaired if that header is damaged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::storage) struct Retired {
+pub(in crate::storage) struct RetiredSegments {
     pub(in crate::storage) cluster: ClusterId,
     pub(in crate::storage) node: NodeId,
     pub(in crate::storage) through: u64,
@@ -36,13 +36,13 @@ pub(in crate::storage) struct Retired {
     floor: Option<(u64, LogIndex)>,
 }
 
-impl Retired {
+impl RetiredSegments {
     /// Everything before the segment that `next` begins; the last of it has the generation `generation`.
-    pub(super) fn before(next: &SegmentHeader, generation: u64) -> Retired {
+    pub(super) fn before(next: &SegmentHeader, generation: u64) -> RetiredSegments {
         let identity = next.identity;
         let Standing { vote, last, committed, floor } = next.standing;
         let pair = |at: Option<LogPosition>| at.map(|at| (at.term, at.index));
-        Retired {
+        RetiredSegments {
             cluster: identity.cluster,
             node: identity.node,
             through: identity.segment - 1,
@@ -62,9 +62,9 @@ impl Retired {
         disk: &dyn Disk,
         dir: &Path,
         owner: &Owner,
-    ) -> Result<Option<Retired>, StorageError> {
+    ) -> Result<Option<RetiredSegments>, StorageError> {
         let path = dir.join(FILE);
-        let error = match json_file::read_sealed::<Retired>(disk, &path, owner) {
+        let error = match json_file::read_sealed::<RetiredSegments>(disk, &path, owner) {
             Ok(None) => return Ok(None),
             Ok(Some(retired)) => {
                 owner.check(&path, retired.cluster, retired.node)?;
@@ -76,7 +76,7 @@ impl Retired {
             }
             Err(other) => return Err(other),
         };
-        let Ok(derived) = Retired::derive(disk, dir, owner) else { return Err(error) };
+        let Ok(derived) = RetiredSegments::derive(disk, dir, owner) else { return Err(error) };
         let Some(derived) = derived else { return Err(error) };
         tracing::warn!(%error, through = derived.through, "the record of removed segments is damaged: it is read from the first remaining header");
         if owner.cluster.is_some() && owner.node.is_some() {
@@ -92,22 +92,22 @@ impl Retired {
         owner: &Owner,
         archive: &Manifest,
     ) -> Result<(), StorageError> {
-        if Retired::read(disk, dir, owner)?.is_some() {
+        if RetiredSegments::read(disk, dir, owner)?.is_some() {
             return Ok(());
         }
-        let Some(derived) = Retired::derive(disk, dir, owner)? else { return Ok(()) };
+        let Some(derived) = RetiredSegments::derive(disk, dir, owner)? else { return Ok(()) };
         let Some(line) = archive.find(derived.through) else { return Ok(()) };
         if line.bytes != derived.length || !archive.has_copy(disk, line, false)? {
             return Ok(());
         }
         let (through, generation) = (derived.through, line.generation);
         tracing::warn!(through, "the record of removed segments is missing: it is written again");
-        Retired { generation, ..derived }.persist(disk, dir, owner)
+        RetiredSegments { generation, ..derived }.persist(disk, dir, owner)
     }
 
     /// Derives the record from the first remaining segment. `None` if that is the first of the log, or has a damaged
     /// header.
-    fn derive(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Option<Retired>, StorageError> {
+    fn derive(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Option<RetiredSegments>, StorageError> {
         let Some(first) = numbers_of_segments(disk, dir)?.first().copied().filter(|first| *first > 1) else {
             return Ok(None);
         };
@@ -119,7 +119,7 @@ impl Retired {
             Err(other) => return Err(other),
         };
         // Only the archive knows the generation of the last removed segment. It is not above this one.
-        Ok(header.map(|header| Retired::before(&header, header.identity.generation)))
+        Ok(header.map(|header| RetiredSegments::before(&header, header.identity.generation)))
     }
 
     /// Writes the file; when this returns it is durable.

@@ -27,8 +27,8 @@ fn indices(view: &LogView) -> Vec<u64> {
     found
         .iter()
         .map(|found| match found {
-            Found::Cached(entry) => entry.at.index,
-            Found::OnDisk(at, _) => at.index,
+            EntrySource::Cached(entry) => entry.at.index,
+            EntrySource::OnDisk(at, _) => at.index,
         })
         .collect()
 }
@@ -150,13 +150,13 @@ fn a_late_report_about_a_truncated_entry_does_not_affect_its_replacement() {
     view.placed(0, before, place(10));
     let found = view.find(0..1, usize::MAX);
     assert!(
-        matches!(&found[0], Found::Cached(cached) if *cached == entry(2, 0)),
+        matches!(&found[0], EntrySource::Cached(cached) if *cached == entry(2, 0)),
         "its body is the only copy"
     );
     view.placed(0, after, place(20));
     let found = view.find(0..1, usize::MAX);
     assert!(
-        matches!(&found[0], Found::OnDisk(position, place) if *position == at(2, 0) && place.offset == 20)
+        matches!(&found[0], EntrySource::OnDisk(position, place) if *position == at(2, 0) && place.offset == 20)
     );
 }
 
@@ -165,7 +165,10 @@ fn bodies_beyond_the_cache_are_forgotten_oldest_first_and_only_once_they_are_pla
     let mut view = LogView::new(Standing::default(), 400);
     let ticket = view.append(&(0..5).map(|index| entry(1, index)).collect::<Vec<_>>()).unwrap();
     let cached = |view: &LogView| {
-        view.find(0..9, usize::MAX).iter().map(|found| matches!(found, Found::Cached(_))).collect::<Vec<_>>()
+        view.find(0..9, usize::MAX)
+            .iter()
+            .map(|found| matches!(found, EntrySource::Cached(_)))
+            .collect::<Vec<_>>()
     };
     view.placed(1, ticket, place(10));
     assert_eq!(cached(&view), [true; 5], "the oldest is not placed yet");

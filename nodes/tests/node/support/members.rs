@@ -17,7 +17,7 @@ use nodes::node::NodeError;
 use nodes::node::core::{Core, CoreDeps};
 use nodes::peers::{PeerReply, PeerRequest, PeerService, PeerTransport, Roster};
 use nodes::raft::leadership::Leadership;
-use nodes::storage::birth::Birth;
+use nodes::storage::birth::BirthFile;
 use nodes::storage::disk::{Disk, OsDisk};
 use nodes::storage::error::StorageError;
 use nodes::telemetry::measures::Measures;
@@ -294,7 +294,7 @@ pub fn give_birth(data: &Path, node: NodeId) {
 }
 
 fn give_birth_on(disk: &dyn Disk, data: &Path, node: NodeId) {
-    Birth::fresh(CLUSTER, node, 1, &OsEntropy).lay_down(disk, data).unwrap();
+    BirthFile::fresh(CLUSTER, node, 1, &OsEntropy).write_to(disk, data).unwrap();
 }
 
 pub fn lot(number: u32) -> LotId {

@@ -29,7 +29,7 @@ fn what_a_repair_wrote_anew_is_archived_in_the_place_of_what_it_replaced() {
     assert!(disk.files().contains(&segment(2)), "the copies are of what was damaged");
     let holdings = retention(&disk).archive().unwrap();
     assert!(disk.files().contains(&archived(2).with_extension("log.replaced")));
-    assert_ne!(holdings.shelved, before.shelved);
+    assert_ne!(holdings.removable, before.removable);
     retention(&disk).retire(u64::MAX).unwrap();
     assert!(!disk.files().contains(&segment(2)));
     let whole = whole_history(&disk);
@@ -66,7 +66,7 @@ fn whichever_read_of_a_disk_fails_peers_are_given_what_lies_before_it_or_what_an
     retention(&whole).archive().unwrap();
     let range = |disk: &MemDisk| {
         let dirs = vec![PathBuf::from(LOG_DIR), PathBuf::from(ARCHIVE_DIR)];
-        Archive::new(disk.as_disk(), dirs, keys()).range(0, usize::MAX)
+        NodeHistory::new(disk.as_disk(), dirs, keys()).range(0, usize::MAX)
     };
     let counted = whole.copy();
     assert_eq!(range(&counted).unwrap(), history);

@@ -9,11 +9,11 @@ use crate::support::mem_disk::{Faults, MemDisk};
 use crate::support::{CLUSTER, LOG_DIR, NODE, all, append, at, keys, open_with, segment, vote, wait};
 use events::log::record::EntryBody;
 use events::time::Timestamp;
-use nodes::storage::archive::Archive;
 use nodes::storage::disk::{Disk, DiskFile, DiskLock};
 use nodes::storage::error::StorageError;
 use nodes::storage::log::DurableLog;
 use nodes::storage::log_reader::{History, LogReader};
+use nodes::storage::node_history::NodeHistory;
 use nodes::storage::repair::{Rebuild, note_damage};
 use nodes::storage::retention::{Holdings, MANIFEST_FILE, Manifest, Retention};
 use nodes::storage::scrub::Scrub;
@@ -94,7 +94,7 @@ fn whole_history(disk: &MemDisk) -> Vec<LogEntry> {
 }
 
 fn last_shelved(holdings: &Holdings) -> u64 {
-    holdings.shelved.last().unwrap().segment
+    holdings.removable.last().unwrap().segment
 }
 
 #[test]
@@ -102,15 +102,15 @@ fn every_closed_segment_is_copied_with_a_line_about_its_contents() {
     let disk = long_log();
     let (history, _) = history_in(&disk, LOG_DIR).unwrap();
     let holdings = retention(&disk).archive().unwrap();
-    assert!(holdings.shelved.len() > 3, "{holdings:?}");
+    assert!(holdings.removable.len() > 3, "{holdings:?}");
     let manifest = Manifest::read(&*disk.as_disk(), Path::new(ARCHIVE_DIR)).unwrap().unwrap();
     let mut next = 0;
-    for (line, shelved) in manifest.lines().iter().zip(&holdings.shelved) {
+    for (line, removable) in manifest.lines().iter().zip(&holdings.removable) {
         let (original, copy) = (disk.bytes(&segment(line.segment)), disk.bytes(&archived(line.segment)));
         assert_eq!(original, copy);
         let digest: String = Sha256::digest(&copy).iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!((&line.sha256, line.bytes), (&digest, copy.len() as u64));
-        assert_eq!((line.cluster, line.node, line.segment), (CLUSTER, NODE, shelved.segment));
+        assert_eq!((line.cluster, line.node, line.segment), (CLUSTER, NODE, removable.segment));
         if let Some(first) = line.first {
             assert_eq!(first, next, "what was truncated is in no line, and nothing is left out");
             next = line.last.unwrap() + 1;
@@ -152,7 +152,7 @@ fn what_was_retired_is_a_gap_in_the_log_is_read_from_the_archive_and_the_node_go
     }
     assert_eq!(whole_history(&disk).len(), 90);
     let dirs = vec![PathBuf::from(LOG_DIR), PathBuf::from(ARCHIVE_DIR)];
-    let archive = Archive::new(disk.as_disk(), dirs, keys());
+    let archive = NodeHistory::new(disk.as_disk(), dirs, keys());
     assert_eq!(archive.range(0, usize::MAX).unwrap().first(), history.first(), "peers are given it");
     assert_eq!(archive.range(85, usize::MAX).unwrap().len(), 5);
 }
@@ -186,8 +186,8 @@ fn nothing_is_retired_that_is_not_archived_or_that_an_open_would_read() {
 /// Archives and retires in steps, as far as the disk lasts.
 fn archive_and_retire(disk: &MemDisk) -> Result<(), StorageError> {
     let holdings = retention(disk).archive()?;
-    for shelved in &holdings.shelved {
-        retention(disk).retire(shelved.segment)?;
+    for removable in &holdings.removable {
+        retention(disk).retire(removable.segment)?;
     }
     Ok(())
 }
@@ -270,13 +270,13 @@ fn no_copy_is_made_of_what_the_log_of_the_same_disk_needs() {
 fn what_lies_before_damage_is_archived_and_retired_and_the_damage_is_named() {
     let whole = long_log();
     let (history, _) = history_in(&whole, LOG_DIR).unwrap();
-    let shelved = last_shelved(&retention(&whole.copy()).archive().unwrap());
+    let removable = last_shelved(&retention(&whole.copy()).archive().unwrap());
     let spoil: [fn(&MemDisk, u64); 3] = [
         |disk, number| disk.lose(&segment(number)),
         |disk, number| disk.tamper(&segment(number), |bytes| bytes[20] ^= 1),
         |disk, number| disk.tamper(&segment(number), |bytes| bytes[300] ^= 1),
     ];
-    for (spoil, damaged) in spoil.into_iter().flat_map(|spoil| (1..=shelved).map(move |it| (spoil, it))) {
+    for (spoil, damaged) in spoil.into_iter().flat_map(|spoil| (1..=removable).map(move |it| (spoil, it))) {
         let disk = whole.copy();
         let copy = disk.bytes(&segment(damaged));
         spoil(&disk, damaged);
@@ -286,7 +286,7 @@ fn what_lies_before_damage_is_archived_and_retired_and_the_damage_is_named() {
             let name = format!("segment-{damaged:016}.log is corrupt at offset");
             assert!(damage.contains(&name), "{damage}");
             assert!(holdings.archived_segments < damaged && !disk.files().contains(&archived(damaged)));
-            if damaged == shelved {
+            if damaged == removable {
                 assert!(holdings.archived_segments > 2, "{holdings:?}");
             }
             retention(&disk).retire(u64::MAX).unwrap();

@@ -93,7 +93,7 @@ fn the_newer_history_leaves_the_archive_before_anything_is_written_also_if_the_m
         }
         drop(open_with(&disk.as_disk(), small()).unwrap());
         retention(&disk).archive().unwrap();
-        let peers = Archive::new(disk.as_disk(), vec![LOG_DIR.into(), ARCHIVE_DIR.into()], keys());
+        let peers = NodeHistory::new(disk.as_disk(), vec![LOG_DIR.into(), ARCHIVE_DIR.into()], keys());
         assert_eq!(peers.range(75, usize::MAX).unwrap(), [], "peers get nothing of it");
         assert_eq!(earlier(&disk, 1)[..100], first[..100]);
     }
@@ -201,8 +201,10 @@ fn whoever_reads_history_is_told_which_segments_are_in_cold_storage() {
     for (moved, says) in [(1..=2, "1.log and the segment after it"), (3..=3, "3.log")] {
         let (disk, _) = first_life();
         moved.for_each(|number| disk.lose(&archived(number)));
-        let (archive, asked) =
-            (Archive::new(disk.as_disk(), vec![LOG_DIR.into(), ARCHIVE_DIR.into()], keys()), Arc::new(()));
+        let (archive, asked) = (
+            NodeHistory::new(disk.as_disk(), vec![LOG_DIR.into(), ARCHIVE_DIR.into()], keys()),
+            Arc::new(()),
+        );
         let refused = HistoryReader::new(&archive, &asked).read(0, 100, |_| false).unwrap_err().to_string();
         assert!(refused.contains(ARCHIVE_DIR) && refused.ends_with(says), "{refused}");
     }

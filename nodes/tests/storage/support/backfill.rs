@@ -5,7 +5,7 @@ use super::{LOG_DIR, keys, options};
 use nodes::entropy::OsEntropy;
 use nodes::storage::backfill::BackfillPlace;
 use nodes::storage::error::StorageError;
-use nodes::storage::gaps::GapBook;
+use nodes::storage::gaps::GapTracker;
 use nodes::storage::log::LogOptions;
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::view::LogEntry;
@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 pub const BACKFILL_DIR: &str = "/data/backfill";
 
-pub fn book(disk: &MemDisk) -> GapBook {
+pub fn book(disk: &MemDisk) -> GapTracker {
     try_book(disk).unwrap()
 }
 
-pub fn try_book(disk: &MemDisk) -> Result<GapBook, StorageError> {
-    GapBook::open(disk.as_disk(), BACKFILL_DIR.into())
+pub fn try_book(disk: &MemDisk) -> Result<GapTracker, StorageError> {
+    GapTracker::open(disk.as_disk(), BACKFILL_DIR.into())
 }
 
 pub fn place(disk: &MemDisk) -> BackfillPlace {

@@ -10,13 +10,13 @@ use events::ids::ClusterId;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
 use nodes::entropy::OsEntropy;
-use nodes::storage::birth::Beginning;
+use nodes::storage::birth::EmptyLogPolicy;
 use nodes::storage::disk::Disk;
-use nodes::storage::error::{Poisoned, StorageError};
+use nodes::storage::error::{PoisonError, StorageError};
 use nodes::storage::log::{DurableLog, LogOptions};
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::view::LogEntry;
-use nodes::storage::writer::Done;
+use nodes::storage::writer::Completion;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -30,7 +30,7 @@ pub fn keys() -> SegmentKeys {
 }
 
 pub fn options(dir: &Path) -> LogOptions {
-    LogOptions::new(dir.to_owned(), CLUSTER, NODE, keys(), Beginning::DangerUnasked)
+    LogOptions::new(dir.to_owned(), CLUSTER, NODE, keys(), EmptyLogPolicy::DangerAlwaysBegin)
 }
 
 pub fn open(disk: &Arc<dyn Disk>) -> Result<DurableLog, StorageError> {
@@ -58,7 +58,7 @@ pub fn entry(term: u64, index: u64) -> LogEntry {
 }
 
 /// A callback, and where its word arrives.
-pub fn waiter() -> (Done, Receiver<Result<(), Poisoned>>) {
+pub fn waiter() -> (Completion, Receiver<Result<(), PoisonError>>) {
     let (sender, receiver) = channel();
     (
         Box::new(move |result| {
@@ -69,7 +69,7 @@ pub fn waiter() -> (Done, Receiver<Result<(), Poisoned>>) {
 }
 
 /// Does something with a callback and waits for it.
-pub fn wait(submit: impl FnOnce(Done) -> Result<(), StorageError>) -> Result<(), StorageError> {
+pub fn wait(submit: impl FnOnce(Completion) -> Result<(), StorageError>) -> Result<(), StorageError> {
     let (done, word) = waiter();
     submit(done)?;
     word.recv().map_err(|_| StorageError::Closed)?.map_err(StorageError::from)

@@ -7,7 +7,7 @@ use events::log::record::VoteRecord;
 use nodes::entropy::OsEntropy;
 use nodes::storage::error::StorageError;
 use nodes::storage::log_reader::History;
-use nodes::storage::repair::{Need, Rebuild, note_damage, noted};
+use nodes::storage::repair::{Rebuild, RepairPlan, note_damage, noted};
 use nodes::storage::view::LogEntry;
 
 /// All committed entries of a log.
@@ -62,7 +62,7 @@ pub fn repair(disk: &MemDisk, peer: &[LogEntry], voted: Option<u64>) {
     try_repair(disk, peer, voted).unwrap();
 }
 
-fn vote_after(need: &Need, voted: Option<u64>) -> Option<VoteRecord> {
+fn vote_after(need: &RepairPlan, voted: Option<u64>) -> Option<VoteRecord> {
     let left = need.vote.map(|(term, node, committed)| VoteRecord { term, node, committed });
     if need.vote_is_known { left } else { Some(vote(voted.unwrap_or(0) + 1, 1)) }
 }

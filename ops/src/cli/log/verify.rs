@@ -28,7 +28,7 @@ use nodes::storage::error::StorageError;
 use nodes::storage::gaps::BACKFILL_FOLDER;
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::notes;
-use nodes::storage::retention::{Absent, Manifest, check_archive};
+use nodes::storage::retention::{Manifest, MissingSegments, check_archive};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -118,7 +118,7 @@ struct Folder {
     archived_through: Option<LogIndex>,
     /// The oldest files of this archive, if they were moved.
     #[serde(skip)]
-    absent: Option<Absent>,
+    absent: Option<MissingSegments>,
     /// The sizes of the signed heads in it.
     #[serde(skip)]
     sizes: BTreeSet<u64>,

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 /// The file's name within the log's directory.
-pub const NEED_FILE: &str = "needs-repair.json";
+pub const REPAIR_PLAN_FILE: &str = "needs-repair.json";
 
 /// What must be repaired before this node may vote or acknowledge again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Need {
+pub struct RepairPlan {
     pub cluster: ClusterId,
     pub node: NodeId,
     /// The damaged file, where in it, and what was found: for people.
@@ -41,28 +41,32 @@ pub struct Need {
     pub rebuilt_through: Option<u64>,
 }
 
-impl Need {
+impl RepairPlan {
     /// Writes the file; when this returns it is durable.
     pub(super) fn persist(&self, disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<(), StorageError> {
-        json_file::persist_sealed(disk, &dir.join(NEED_FILE), self, owner)
+        json_file::persist_sealed(disk, &dir.join(REPAIR_PLAN_FILE), self, owner)
     }
 
     /// The recorded need; that of another node's log is refused.
-    pub(super) fn read(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Option<Need>, StorageError> {
-        json_file::read_sealed(disk, &dir.join(NEED_FILE), owner)
+    pub(super) fn read(
+        disk: &dyn Disk,
+        dir: &Path,
+        owner: &Owner,
+    ) -> Result<Option<RepairPlan>, StorageError> {
+        json_file::read_sealed(disk, &dir.join(REPAIR_PLAN_FILE), owner)
     }
 
     /// The same need, for a repair that reaches the last entry of every other member's log.
     #[must_use]
-    pub fn reaching(self, last_of_all_others: Option<LogIndex>) -> Need {
+    pub fn reaching(self, last_of_all_others: Option<LogIndex>) -> RepairPlan {
         let acknowledged =
             if self.tail_is_lost { self.acknowledged.max(last_of_all_others) } else { self.acknowledged };
-        Need { acknowledged, ..self }
+        RepairPlan { acknowledged, ..self }
     }
 
     /// Removes the record, since the log is repaired.
     pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
-        remove_if_there(disk, &dir.join(NEED_FILE))?;
+        remove_if_there(disk, &dir.join(REPAIR_PLAN_FILE))?;
         disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
     }
 }
@@ -73,10 +77,12 @@ pub(in crate::storage) fn refuse_if_needed(
     dir: &Path,
     owner: &Owner,
 ) -> Result<(), StorageError> {
-    match Need::read(disk, dir, owner)? {
-        Some(need) => {
-            Err(StorageError::NeedsRepair { path: dir.join(NEED_FILE), file: need.file, offset: need.offset })
-        }
+    match RepairPlan::read(disk, dir, owner)? {
+        Some(need) => Err(StorageError::NeedsRepair {
+            path: dir.join(REPAIR_PLAN_FILE),
+            file: need.file,
+            offset: need.offset,
+        }),
         None => Ok(()),
     }
 }

@@ -5,7 +5,7 @@ use super::disk::Disk;
 use super::error::StorageError;
 use super::log::DurableLog;
 use super::log_reader::{History, LogReader};
-use super::retention::{Absent, Manifest};
+use super::retention::{Manifest, MissingSegments};
 use super::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::keys::SegmentKeys;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const READ_BYTES: usize = 4 * 1024 * 1024;
 
 /// The committed history of one node: its own log, what it fetched to fill that one's gaps, and what it archived.
-pub struct Archive {
+pub struct NodeHistory {
     disk: Arc<dyn Disk>,
     /// Folders of segments; any of them may be missing.
     dirs: Vec<PathBuf>,
@@ -27,28 +27,28 @@ pub struct Archive {
     /// The log that this node is writing, if its newest entries are needed too.
     running: Option<Arc<DurableLog>>,
     /// Where the last range ended, since ranges are requested in order.
-    reading: Mutex<Option<Reading>>,
+    reading: Mutex<Option<Cursor>>,
 }
 
-struct Reading {
+struct Cursor {
     next: LogIndex,
     reader: LogReader,
 }
 
 /// The entries that were read, and the reader for the rest if the end was not reached.
-type Read = (Vec<LogEntry>, Option<Reading>);
+type Read = (Vec<LogEntry>, Option<Cursor>);
 
-impl Archive {
+impl NodeHistory {
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, dirs: Vec<PathBuf>, keys: SegmentKeys) -> Self {
-        Archive { disk, dirs, keys, running: None, reading: Mutex::new(None) }
+        NodeHistory { disk, dirs, keys, running: None, reading: Mutex::new(None) }
     }
 
     /// The same history with its newest entries. The files contain the committed index only some time after entries
     /// were applied; `running` knows it at once.
     #[must_use]
-    pub fn beside(&self, running: &Arc<DurableLog>) -> Archive {
-        Archive { running: Some(Arc::clone(running)), ..self.again() }
+    pub fn beside(&self, running: &Arc<DurableLog>) -> NodeHistory {
+        NodeHistory { running: Some(Arc::clone(running)), ..self.again() }
     }
 
     /// Entries from `from` on, without a gap, until their bodies exceed `bytes_max`; none if `from` is not held or
@@ -81,7 +81,7 @@ impl Archive {
 
     /// The archived segments from the one with entry `index` on, if their files were moved away.
     #[must_use]
-    pub fn absent_from(&self, index: LogIndex) -> Option<Absent> {
+    pub fn absent_from(&self, index: LogIndex) -> Option<MissingSegments> {
         let disk = &*self.disk;
         self.dirs.iter().find_map(|dir| Manifest::read(disk, dir).ok()??.absent_from(disk, index).ok()?)
     }
@@ -99,21 +99,21 @@ impl Archive {
 
     fn read_in(&self, dir: &Path, from: LogIndex, bytes_max: usize) -> Result<Read, StorageError> {
         let reader = LogReader::open_past_damage(Arc::clone(&self.disk), dir.to_owned(), self.keys.clone())?;
-        Reading { next: from, reader: reader.starting_near(from) }.read_on(bytes_max)
+        Cursor { next: from, reader: reader.starting_near(from) }.read_on(bytes_max)
     }
 }
 
-impl Archive {
+impl NodeHistory {
     /// The same history, for another reader.
     #[must_use]
-    pub fn again(&self) -> Archive {
-        let again = Archive::new(Arc::clone(&self.disk), self.dirs.clone(), self.keys.clone());
-        Archive { running: self.running.clone(), ..again }
+    pub fn again(&self) -> NodeHistory {
+        let again = NodeHistory::new(Arc::clone(&self.disk), self.dirs.clone(), self.keys.clone());
+        NodeHistory { running: self.running.clone(), ..again }
     }
 
     /// The same folders on another disk.
-    pub(super) fn on(&self, disk: Arc<dyn Disk>) -> Archive {
-        Archive { disk, ..self.again() }
+    pub(super) fn on(&self, disk: Arc<dyn Disk>) -> NodeHistory {
+        NodeHistory { disk, ..self.again() }
     }
 
     /// The frontier of the tree of all entries up to `through`; none if one of them is not held. Reads the whole log.
@@ -139,7 +139,7 @@ impl Archive {
     }
 }
 
-impl Reading {
+impl Cursor {
     fn read_on(mut self, bytes_max: usize) -> Result<Read, StorageError> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while bytes <= bytes_max {

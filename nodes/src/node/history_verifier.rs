@@ -7,8 +7,8 @@
 
 use super::retention::blocking;
 use crate::shared_projector::SharedProjector;
-use crate::storage::archive::Archive;
-use crate::storage::gaps::{GapBook, Unproven};
+use crate::storage::gaps::{GapTracker, UnprovenHistory};
+use crate::storage::node_history::NodeHistory;
 use crate::storage::view::LogEntry;
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, LogIndex};
@@ -25,9 +25,9 @@ const HELD_BYTES: usize = 1024 * 1024;
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(super) struct Vouching {
-    pub gaps: Arc<GapBook>,
-    pub history: Arc<Archive>,
+pub(super) struct HistoryVerifier {
+    pub gaps: Arc<GapTracker>,
+    pub history: Arc<NodeHistory>,
     pub projector: SharedProjector,
     pub cluster: ClusterId,
     pub checkpoint_key: PublicKey,
@@ -40,7 +40,7 @@ pub(super) enum Verdict {
     False { signed: Box<CheckpointView> },
 }
 
-impl Vouching {
+impl HistoryVerifier {
     /// Waits until there are fetched entries and a checkpoint that covers them. May be dropped at any time; call it
     /// again once gaps were opened or closed.
     pub async fn verdict(&self) -> Verdict {
@@ -73,7 +73,7 @@ impl Vouching {
 
     /// Whether `history` agrees with a signed checkpoint that covers the entries `first` to `last`, which are in
     /// doubt. `None` if there is no such checkpoint, or the history has gaps.
-    pub async fn judge(&self, history: Archive, (first, last): (LogIndex, LogIndex)) -> Option<bool> {
+    pub async fn judge(&self, history: NodeHistory, (first, last): (LogIndex, LogIndex)) -> Option<bool> {
         let is_disputed = self.projector.tree().compared().borrow().difference.is_some();
         let signed = self.signed_over(last).filter(|_| !is_disputed)?;
         let (history, proven) = (Arc::new(history), self.gaps.proven());
@@ -109,7 +109,7 @@ impl Vouching {
         signed.checkpoint(self.cluster).verify(&signed.signature, &self.checkpoint_key).is_ok()
     }
 
-    async fn tree_of(&self, signed: &CheckpointView, unproven: Unproven) -> Frontier {
+    async fn tree_of(&self, signed: &CheckpointView, unproven: UnprovenHistory) -> Frontier {
         // An archive of its own, since an archive remembers its place and the files that it knows.
         let (archive, mut tree) = (Arc::new(self.history.again()), unproven.proven);
         let last = signed.size.saturating_sub(1);

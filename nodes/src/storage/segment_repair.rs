@@ -5,7 +5,7 @@
 //!   the damaged file ─▶ what is intact of it, and holes ─▶ entries of peers for the holes
 //!   none, or no header ─▶ all of it is one hole ─▶          │
 //!        └─▶ a file of the same length that ends where the next segment begins, beside the log
-//!                   └─▶ all history with it in its place is judged (node/mending.rs) ─▶ renamed over the damaged one
+//!                   └─▶ all history with it in its place is judged (node/segment_repairer.rs) ─▶ renamed over the damaged one
 //! ```
 //!
 //! The new file has a key of its own, so that no key seals two contents. It is put into place only if it ends in the
@@ -14,13 +14,13 @@
 //! neighbours without headers, or a hole with unknown records, cannot be repaired here: restore the file from a copy
 //! (the archive's has the same bytes).
 
-mod instead;
+mod overlay_disk;
 mod pieces;
 
-use super::archive::Archive;
 use super::disk::Disk;
 use super::error::StorageError;
 use super::json_file::remove_if_there;
+use super::node_history::NodeHistory;
 use super::recover::recover_before;
 use super::repair::keep_damaged;
 use super::segment_file::{Owner, SegmentFile, segment_path};
@@ -32,14 +32,14 @@ use events::log::frame::FramePlace;
 use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::log::segment::{SegmentHeader, SegmentIdentity};
 use events::log::standing::Standing;
-use instead::Instead;
+use overlay_disk::OverlayDisk;
 use pieces::{Hole, Piece};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A repair in progress. Dropping it changes nothing.
-pub struct Mend {
+pub struct SegmentRepair {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     keys: SegmentKeys,
@@ -52,7 +52,7 @@ pub struct Mend {
 }
 
 /// A repaired segment beside the log.
-pub struct Mended {
+pub struct RepairedSegment {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     temporary: PathBuf,
@@ -60,34 +60,34 @@ pub struct Mended {
 }
 
 /// The condition of a segment's file.
-enum Lies {
+enum SegmentCondition {
     Headed(Box<(SegmentFile, SegmentHeader)>),
     Headless(Option<Vec<u8>>),
     /// A newer version wrote it.
     Newer,
 }
 
-impl Mend {
+impl SegmentRepair {
     /// Begins a repair; `None` if it cannot be repaired here. Blocks on the disk, as everything here.
     pub fn begin(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
         keys: SegmentKeys,
         segment: u64,
-    ) -> Result<Option<Mend>, StorageError> {
+    ) -> Result<Option<SegmentRepair>, StorageError> {
         let owner = Owner { cluster: None, node: None, keys };
         let open = |segment| look_at(&*disk, &dir, segment, &owner);
-        let Lies::Headed(next) = open(segment + 1)? else { return Ok(None) };
+        let SegmentCondition::Headed(next) = open(segment + 1)? else { return Ok(None) };
         let next = next.1;
         let end = (next.standing, next.previous_length);
         let begun = match open(segment)? {
-            Lies::Headed(headed) => {
+            SegmentCondition::Headed(headed) => {
                 let (file, header) = *headed;
                 let damaged = file.read_readable()?;
                 let pieces = pieces::take_apart(&file, &damaged, header.standing, end);
                 pieces.map(|pieces| (header, pieces, Some(damaged)))
             }
-            Lies::Headless(damaged) => {
+            SegmentCondition::Headless(damaged) => {
                 let header = match recover_before(&*disk, &dir, &owner, segment) {
                     Ok(before) if before.birth.is_none_or(|birth| birth == next.birth) => {
                         Some(SegmentHeader {
@@ -107,11 +107,11 @@ impl Mend {
                 let pieces = header.as_ref().and_then(|header| pieces::all_missing(header.standing, end));
                 header.zip(pieces).map(|(header, pieces)| (header, pieces, damaged))
             }
-            Lies::Newer => None,
+            SegmentCondition::Newer => None,
         };
         let Some((header, pieces, damaged)) = begun else { return Ok(None) };
         let keys = owner.keys;
-        Ok(Some(Mend { disk, dir, keys, header, end, pieces, damaged }))
+        Ok(Some(SegmentRepair { disk, dir, keys, header, end, pieces, damaged }))
     }
 
     /// The first entry that is still missing.
@@ -149,11 +149,15 @@ impl Mend {
     }
 
     /// Writes the new file beside the log; none, without any change, if it would contradict the next segment.
-    pub fn write(self, entropy: &dyn Entropy) -> Result<Option<Mended>, StorageError> {
+    pub fn write(self, entropy: &dyn Entropy) -> Result<Option<RepairedSegment>, StorageError> {
         let Some(bytes) = self.written_anew(entropy) else { return Ok(None) };
         let path = segment_path(&self.dir, self.header.identity.segment);
-        let mended =
-            Mended { path, temporary: self.dir.join("mended.tmp"), disk: self.disk, damaged: self.damaged };
+        let mended = RepairedSegment {
+            path,
+            temporary: self.dir.join("mended.tmp"),
+            disk: self.disk,
+            damaged: self.damaged,
+        };
         match mended.write(&bytes) {
             Ok(()) => Ok(Some(mended)),
             Err(error) => {
@@ -180,7 +184,7 @@ impl Mend {
     }
 }
 
-impl Mended {
+impl RepairedSegment {
     fn write(&self, bytes: &[u8]) -> Result<(), StorageError> {
         let temporary = &self.temporary;
         remove_if_there(&*self.disk, temporary)?;
@@ -191,9 +195,9 @@ impl Mended {
 
     /// History as it would be with this segment in its place.
     #[must_use]
-    pub fn history(&self, history: &Archive) -> Archive {
+    pub fn history(&self, history: &NodeHistory) -> NodeHistory {
         let (path, with) = (self.path.clone(), self.temporary.clone());
-        history.on(Arc::new(Instead { disk: Arc::clone(&self.disk), path, with }))
+        history.on(Arc::new(OverlayDisk { disk: Arc::clone(&self.disk), path, with }))
     }
 
     /// Puts it into its place.
@@ -223,20 +227,25 @@ impl Mended {
     }
 }
 
-fn look_at(disk: &dyn Disk, dir: &Path, segment: u64, owner: &Owner) -> Result<Lies, StorageError> {
+fn look_at(
+    disk: &dyn Disk,
+    dir: &Path,
+    segment: u64,
+    owner: &Owner,
+) -> Result<SegmentCondition, StorageError> {
     let path = segment_path(dir, segment);
     let file = match disk.open_read(&path) {
         Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Lies::Headless(None)),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(SegmentCondition::Headless(None)),
         Err(error) => return Err(StorageError::io("opening", &path)(error)),
     };
     match SegmentFile::open(path.clone(), Arc::clone(&file), segment, owner) {
-        Ok(Ok(headed)) => return Ok(Lies::Headed(Box::new(headed))),
-        Err(StorageError::Corrupt(damage)) if !damage.is_repairable() => return Ok(Lies::Newer),
+        Ok(Ok(headed)) => return Ok(SegmentCondition::Headed(Box::new(headed))),
+        Err(StorageError::Corrupt(damage)) if !damage.is_repairable() => return Ok(SegmentCondition::Newer),
         Ok(Err(_)) | Err(StorageError::Corrupt(_)) => {}
         Err(other) => return Err(other),
     }
     let reading = || StorageError::io("reading", &path);
     let length = file.length().map_err(reading())? as usize;
-    Ok(Lies::Headless(Some(read_readable(&*file, 0, length).map_err(reading())?.bytes)))
+    Ok(SegmentCondition::Headless(Some(read_readable(&*file, 0, length).map_err(reading())?.bytes)))
 }

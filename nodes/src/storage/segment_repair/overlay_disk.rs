@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(super) struct Instead {
+pub(super) struct OverlayDisk {
     pub(super) disk: Arc<dyn Disk>,
     /// The replaced file; it may be missing.
     pub(super) path: PathBuf,
@@ -17,7 +17,7 @@ fn refused<T>() -> io::Result<T> {
     Err(ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl Disk for Instead {
+impl Disk for OverlayDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = self.disk.list(dir)?;
         let name = self.path.file_name().and_then(|name| name.to_str());

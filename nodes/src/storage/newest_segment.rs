@@ -31,7 +31,7 @@ pub(super) const FILE: &str = "newest.json";
 /// The segment that was begun last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Newest {
+pub(super) struct NewestSegment {
     pub(super) segment: u64,
     pub(super) generation: u64,
     /// The birth mark of this segment; none in a file of an older version.
@@ -42,10 +42,10 @@ pub(super) struct Newest {
     pub(super) closed_at: Option<u64>,
 }
 
-impl Newest {
-    pub(super) fn of(header: &SegmentHeader) -> Newest {
+impl NewestSegment {
+    pub(super) fn of(header: &SegmentHeader) -> NewestSegment {
         let SegmentHeader { identity, birth, .. } = header;
-        Newest {
+        NewestSegment {
             segment: identity.segment,
             generation: identity.generation,
             birth: Some(*birth),
@@ -81,8 +81,12 @@ impl Newest {
     }
 
     /// The file's contents; `None` in a folder of an older version, or if the file is damaged.
-    pub(super) fn read(disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<Option<Newest>, StorageError> {
-        match Newest::examine(disk, dir, owner) {
+    pub(super) fn read(
+        disk: &dyn Disk,
+        dir: &Path,
+        owner: &Owner,
+    ) -> Result<Option<NewestSegment>, StorageError> {
+        match NewestSegment::examine(disk, dir, owner) {
             Err(error @ StorageError::Corrupt(_)) => {
                 tracing::error!(%error, "the file that names the newest segment is damaged; it is written again");
                 Ok(None)
@@ -91,12 +95,12 @@ impl Newest {
         }
     }
 
-    /// As [`Newest::read`], for a check of the folder, which reports a damaged file.
+    /// As [`NewestSegment::read`], for a check of the folder, which reports a damaged file.
     pub(super) fn examine(
         disk: &dyn Disk,
         dir: &Path,
         owner: &Owner,
-    ) -> Result<Option<Newest>, StorageError> {
+    ) -> Result<Option<NewestSegment>, StorageError> {
         let path = dir.join(FILE);
         json_file::read_sealed(disk, &path, owner).map_err(|error| match error {
             // The key's number may be damaged too.

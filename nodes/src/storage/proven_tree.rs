@@ -15,25 +15,25 @@ const FILE: &str = "proven.json";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Proven {
+struct ProvenFile {
     frontier: String,
 }
 
 /// When this returns it is durable.
 pub(super) fn persist(disk: &dyn Disk, dir: &Path, tree: &Frontier) -> Result<(), StorageError> {
-    json_file::persist(disk, &dir.join(FILE), &Proven { frontier: HEXLOWER.encode(&tree.encode()) })
+    json_file::persist(disk, &dir.join(FILE), &ProvenFile { frontier: HEXLOWER.encode(&tree.encode()) })
 }
 
 /// The tree of the proven entries; empty if the file is missing or damaged.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Frontier, StorageError> {
-    let proven = match json_file::read::<Proven>(disk, &dir.join(FILE)) {
+    let proven = match json_file::read::<ProvenFile>(disk, &dir.join(FILE)) {
         Err(error) if json_file::is_malformed(&error) => {
             tracing::warn!(%error, "the record of this node's proven history is damaged: history is proven again");
             None
         }
         read => read?,
     };
-    let decoded = |proven: Proven| HEXLOWER.decode(proven.frontier.as_bytes()).ok();
+    let decoded = |proven: ProvenFile| HEXLOWER.decode(proven.frontier.as_bytes()).ok();
     let tree = proven.and_then(decoded).and_then(|bytes| Frontier::decode(&bytes).ok());
     Ok(tree.unwrap_or_default())
 }

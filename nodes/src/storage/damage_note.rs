@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 /// The file's name within the log's directory.
-pub const SUSPECT_FILE: &str = "damaged.json";
+pub const DAMAGE_NOTE_FILE: &str = "damaged.json";
 
 /// A damaged place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Suspect {
+pub struct DamageNote {
     pub segment: u64,
     /// The file, where in it, and what was found: for people.
     pub file: String,
@@ -22,27 +22,31 @@ pub struct Suspect {
     pub what: String,
 }
 
-impl Suspect {
+impl DamageNote {
     /// Records damage of a segment; when this returns the record is durable. Damage of other files is not recorded.
-    pub fn note(disk: &dyn Disk, dir: &Path, damage: &Corruption) -> Result<Option<Suspect>, StorageError> {
+    pub fn note(
+        disk: &dyn Disk,
+        dir: &Path,
+        damage: &Corruption,
+    ) -> Result<Option<DamageNote>, StorageError> {
         let Some(segment) = segment_number_of(&damage.path) else { return Ok(None) };
-        let suspect = Suspect {
+        let suspect = DamageNote {
             segment,
             file: damage.path.display().to_string(),
             offset: damage.offset,
             what: damage.what.to_string(),
         };
-        let path = dir.join(SUSPECT_FILE);
+        let path = dir.join(DAMAGE_NOTE_FILE);
         // Only the earliest is kept, since the segments after it are read anyhow.
-        if Suspect::read(disk, dir)?.is_none_or(|noted| noted.segment > segment) {
+        if DamageNote::read(disk, dir)?.is_none_or(|noted| noted.segment > segment) {
             json_file::persist(disk, &path, &suspect)?;
         }
         Ok(Some(suspect))
     }
 
     /// The record in `dir`; none if the file is damaged.
-    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Suspect>, StorageError> {
-        match json_file::read(disk, &dir.join(SUSPECT_FILE)) {
+    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<DamageNote>, StorageError> {
+        match json_file::read(disk, &dir.join(DAMAGE_NOTE_FILE)) {
             Err(error @ StorageError::Corrupt(_)) => {
                 tracing::error!(%error, "the record of damage cannot be read and is ignored: the next check finds the damage again");
                 Ok(None)
@@ -53,7 +57,7 @@ impl Suspect {
 
     /// Removes the record, since the segment was read and is intact.
     pub fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
-        remove_if_there(disk, &dir.join(SUSPECT_FILE))?;
+        remove_if_there(disk, &dir.join(DAMAGE_NOTE_FILE))?;
         disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
     }
 }

@@ -1,21 +1,21 @@
-//! Mends damaged history in its place (storage/mend.rs) with what peers have, beside the running node.
+//! Mends damaged history in its place (storage/segment_repair.rs) with what peers have, beside the running node.
 //!
 //! Index and term do not prove an entry's contents. So fetched entries are compared with a signed checkpoint before
-//! they are put into place (vouching.rs), since false history would make the true history around it look false for
+//! they are put into place (history_verifier.rs), since false history would make the true history around it look false for
 //! ever. If no checkpoint covers them yet, or other history is missing too, they cannot be checked and are put into
 //! place nevertheless: raft does not need them, and with a hole nothing could ever be checked.
 
-use super::doubts::Doubts;
+use super::history_verifier::HistoryVerifier;
+use super::peer_ranking::PeerRanking;
 use super::ranges;
-use super::vouching::Vouching;
 use crate::entropy::Entropy;
 use crate::peers::{PeerTransport, Roster};
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::{Corruption, StorageError};
 use crate::storage::log::DurableLog;
-use crate::storage::mend::Mend;
 use crate::storage::scrub::Scrub;
 use crate::storage::segment_number_of;
+use crate::storage::segment_repair::SegmentRepair;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 /// later, and the next check is a day away.
 const AGAIN_AFTER_SECONDS: [u64; 8] = [1, 2, 4, 8, 15, 30, 60, 120];
 
-pub(super) struct Mending {
+pub(super) struct SegmentRepairer {
     pub own: Arc<Scrub>,
     pub log: Arc<DurableLog>,
     /// To the peers that have the damaged entries.
@@ -36,11 +36,11 @@ pub(super) struct Mending {
     /// A repair needs twice the space of the segment, so it waits while the disk is nearly full.
     pub disk_space: watch::Receiver<DiskSpace>,
     /// Checks fetched entries against signed checkpoints.
-    pub vouching: Vouching,
-    pub doubts: Doubts,
+    pub verifier: HistoryVerifier,
+    pub ranking: PeerRanking,
 }
 
-impl Mending {
+impl SegmentRepairer {
     /// Repairs a damaged segment; true if it succeeded.
     pub async fn mend(&mut self, damage: &Corruption) -> bool {
         let segment = segment_number_of(&damage.path).filter(|segment| !self.log.reads(*segment));
@@ -64,12 +64,14 @@ impl Mending {
     }
 
     /// False if the peers' entries cannot repair it. Fetched entries stay in `begun` while more are missing.
-    async fn attempt(&mut self, segment: u64, begun: &mut Option<Mend>) -> Result<bool, String> {
+    async fn attempt(&mut self, segment: u64, begun: &mut Option<SegmentRepair>) -> Result<bool, String> {
         let mut mend = match begun.take() {
             Some(begun) => begun,
             None => {
                 let own = self.own.clone();
-                let begin = move || Mend::begin(own.disk.clone(), own.dir.clone(), own.keys.clone(), segment);
+                let begin = move || {
+                    SegmentRepair::begin(own.disk.clone(), own.dir.clone(), own.keys.clone(), segment)
+                };
                 let Some(mend) = blocking(begin).await? else { return Ok(false) };
                 mend
             }
@@ -81,7 +83,7 @@ impl Mending {
             };
             mend.take(entries);
             if mend.missing_from() == Some(from) {
-                self.doubts.doubt();
+                self.ranking.doubt();
                 return Err(format!("no peer gave entry {from}"));
             }
         }
@@ -89,17 +91,17 @@ impl Mending {
         let _ = self.disk_space.wait_for(DiskSpace::is_enough).await;
         let (given, entropy) = (mend.given(), self.entropy.clone());
         let Some(mended) = blocking(move || mend.write(&*entropy)).await? else {
-            self.doubts.doubt();
+            self.ranking.doubt();
             return Err(
                 "peers' entries do not fill the damage: if this stays, restore that file from a copy".into(),
             );
         };
         let is_true = match given {
-            Some(given) => self.vouching.judge(mended.history(&self.vouching.history), given).await,
+            Some(given) => self.verifier.judge(mended.history(&self.verifier.history), given).await,
             None => Some(true),
         };
         if is_true == Some(false) {
-            let from = self.doubts.doubt();
+            let from = self.ranking.doubt();
             mended.discard();
             return Err(format!(
                 "entries from nodes {from:?} are not what a signed checkpoint vouches for, and others are asked"
@@ -109,20 +111,20 @@ impl Mending {
         match is_true {
             // The peer may still turn out to have given false entries.
             None => tracing::warn!(segment, "no signed checkpoint covers the repaired entries yet"),
-            Some(_) => self.doubts.settle(),
+            Some(_) => self.ranking.settle(),
         }
         Ok(true)
     }
 
     /// Entries from `from` on: this node's archive may hold a copy.
     async fn find(&mut self, from: LogIndex) -> Option<Vec<LogEntry>> {
-        let held = self.vouching.held(from).await;
+        let held = self.verifier.held(from).await;
         if !held.is_empty() {
             return Some(held);
         }
         let peers = self.roster.peers();
-        let (peer, entries) = ranges::fetch(&*self.transport, self.doubts.order(&peers), from).await?;
-        self.doubts.gave(peer);
+        let (peer, entries) = ranges::fetch(&*self.transport, self.ranking.order(&peers), from).await?;
+        self.ranking.gave(peer);
         Some(entries)
     }
 }

@@ -5,7 +5,7 @@
 //! records without any lasting effect. They are filled with records that change nothing: the committed index again
 //! (56 bytes), a truncation to the last entry (57), the vote again (65).
 
-use crate::storage::salvage::{Salvage, Salvaged};
+use crate::storage::salvage::{Salvage, SalvagedPiece};
 use crate::storage::segment_file::SegmentFile;
 use crate::storage::view::LogEntry;
 use bytes::Bytes;
@@ -69,9 +69,9 @@ pub(super) fn take_apart(
         let from = u64::from(salvage.offset);
         match salvage.next() {
             // Two holes without an entry between them: it is unknown which missing entry belongs to which.
-            Some(Salvaged::Hole { .. }) if hole.is_some() => return None,
-            Some(Salvaged::Hole { .. }) => hole = Some((from, u64::from(salvage.offset))),
-            Some(Salvaged::Record(record)) => {
+            Some(SalvagedPiece::Hole { .. }) if hole.is_some() => return None,
+            Some(SalvagedPiece::Hole { .. }) => hole = Some((from, u64::from(salvage.offset))),
+            Some(SalvagedPiece::Record(record)) => {
                 let record = record.map_body(Bytes::from);
                 let at = match &record {
                     Record::Entry { at, .. } => Some(*at),

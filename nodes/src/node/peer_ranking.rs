@@ -15,7 +15,7 @@ const REST_MIN: Duration = Duration::from_secs(30);
 const REST_MAX: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Default)]
-pub(super) struct Doubts {
+pub(super) struct PeerRanking {
     /// How often each peer was among those that gave a false history.
     times: BTreeMap<NodeId, u32>,
     /// The peers that gave the unproven entries on this disk.
@@ -24,7 +24,7 @@ pub(super) struct Doubts {
     in_a_row: u32,
 }
 
-impl Doubts {
+impl PeerRanking {
     /// Sorts peers; those with the fewest doubts come first.
     pub fn order<'a>(&self, peers: impl IntoIterator<Item = &'a PeerAddress>) -> Vec<&'a PeerAddress> {
         let mut ordered: Vec<_> = peers.into_iter().collect();
@@ -77,46 +77,46 @@ impl Doubts {
 mod tests {
     use super::*;
 
-    fn order(doubts: &Doubts) -> Vec<NodeId> {
+    fn order(ranking: &PeerRanking) -> Vec<NodeId> {
         let peers = [1, 2, 3].map(|node| PeerAddress { node, address: String::new() });
-        doubts.order(&peers).into_iter().map(|peer| peer.node).collect()
+        ranking.order(&peers).into_iter().map(|peer| peer.node).collect()
     }
 
     #[test]
     fn peers_that_gave_a_false_history_are_asked_last_and_a_lying_one_is_found_among_several() {
-        let mut doubts = Doubts::default();
-        assert_eq!(order(&doubts), [1, 2, 3]);
-        doubts.gave(1);
-        doubts.gave(2);
-        assert_eq!(doubts.doubt(), [1, 2]);
-        assert_eq!(order(&doubts), [3, 1, 2]);
+        let mut ranking = PeerRanking::default();
+        assert_eq!(order(&ranking), [1, 2, 3]);
+        ranking.gave(1);
+        ranking.gave(2);
+        assert_eq!(ranking.doubt(), [1, 2]);
+        assert_eq!(order(&ranking), [3, 1, 2]);
         // Peer 3 lacks it, so peer 1, which lies, gives all of it alone.
-        doubts.gave(1);
-        doubts.doubt();
-        assert_eq!(order(&doubts), [3, 2, 1]);
-        assert!(doubts.doubt().is_empty(), "each history is told once");
+        ranking.gave(1);
+        ranking.doubt();
+        assert_eq!(order(&ranking), [3, 2, 1]);
+        assert!(ranking.doubt().is_empty(), "each history is told once");
     }
 
     #[test]
     fn a_peer_with_false_entries_is_asked_last_and_its_earlier_entries_are_reported() {
-        let mut doubts = Doubts::default();
-        assert!(!doubts.refuse(1));
-        assert_eq!(order(&doubts), [2, 3, 1]);
-        doubts.gave(2);
-        assert!(doubts.refuse(2));
-        assert_eq!(order(&doubts), [3, 1, 2]);
+        let mut ranking = PeerRanking::default();
+        assert!(!ranking.refuse(1));
+        assert_eq!(order(&ranking), [2, 3, 1]);
+        ranking.gave(2);
+        assert!(ranking.refuse(2));
+        assert_eq!(order(&ranking), [3, 1, 2]);
     }
 
     #[test]
     fn after_one_lie_another_peer_is_asked_at_once_and_after_each_further_one_later() {
-        let mut doubts = Doubts::default();
-        let mut rests = vec![doubts.rest().as_secs()];
+        let mut ranking = PeerRanking::default();
+        let mut rests = vec![ranking.rest().as_secs()];
         for _ in 0..12 {
-            doubts.doubt();
-            rests.push(doubts.rest().as_secs());
+            ranking.doubt();
+            rests.push(ranking.rest().as_secs());
         }
         assert_eq!(rests, [0, 0, 30, 60, 120, 240, 480, 960, 1920, 3600, 3600, 3600, 3600]);
-        doubts.settle();
-        assert_eq!(doubts.rest(), Duration::ZERO);
+        ranking.settle();
+        assert_eq!(ranking.rest(), Duration::ZERO);
     }
 }
