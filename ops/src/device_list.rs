@@ -1,9 +1,9 @@
 //! Reads lists of devices: a file with an id a line, or a table that contains them.
 
-use crate::exit::{USAGE, coded, in_words};
-use crate::files::read_list;
-use crate::output::{lines_in_words, say};
 use anyhow::{Error, Result};
+use control::exit::{USAGE, coded, in_words};
+use control::files::read_list;
+use control::output::{lines_in_words, say};
 use events::ids::DeviceId;
 use provisioning::table::{Devices, read_devices};
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl DeviceList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::{REFUSED, code_of};
+    use control::exit::{REFUSED, code_of};
 
     #[test]
     fn devices_that_a_refusal_names_are_found_in_their_lines() {

@@ -1,8 +1,8 @@
 //! Reads scenarios from files. Each file may have its cases beside it (`NAME.cases.toml`).
 
-use crate::exit::{USAGE, coded};
-use crate::files::read_toml;
 use anyhow::{Context as _, Result};
+use control::exit::{USAGE, coded};
+use control::files::read_toml;
 use projector::RuleError;
 use projector::scenario::cases::{self, Case};
 use projector::scenario::{SHIPPED, ScenarioSet, ShippedFile};

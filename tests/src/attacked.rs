@@ -1,15 +1,15 @@
 //! A cluster under attack: one node whose log is that of a made fleet with copied devices.
 
 use anyhow::{Context as _, Result, bail};
+use control::api::Api;
+use control::context::Context;
 use nodes::api::shapes::Status;
-use ops::api::Api;
-use ops::context::Context;
-use ops::dev::children::{Child, spawn};
-use ops::dev::ports;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use testbed::dev::children::{Child, spawn};
+use testbed::dev::ports;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

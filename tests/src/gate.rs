@@ -2,19 +2,19 @@
 
 use anyhow::{Context as _, Result};
 use async_nats::Auth;
+use control::offline::read_keyring;
 use events::identity::nkey::NatsKey;
 use events::ids::{DeviceId, RegionName};
 use events::keyring::Keyring;
 use nodes::gate::GatePublic;
-use ops::dev::cluster::{DevCluster, DevClusterPlan};
-use ops::dev::factory::{Burned, burn_lot};
-use ops::dev::nats::{NatsServer, Permissions, User, start_with_gate};
-use ops::dev::stage::import;
-use ops::dev::{ports, sources};
-use ops::offline::read_keyring;
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::path::Path;
+use testbed::dev::cluster::{DevCluster, DevClusterPlan};
+use testbed::dev::factory::{Burned, burn_lot};
+use testbed::dev::nats::{NatsServer, Permissions, User, start_with_gate};
+use testbed::dev::stage::import;
+use testbed::dev::{ports, sources};
 
 pub const REGION: &str = "home";
 

@@ -8,13 +8,13 @@ pub mod bench;
 pub mod gate;
 pub mod regions;
 
-use ops::dev::DevPlan;
-use ops::dev::nats::find_binary;
-use ops::dev::programs::{Fetch, Programs};
-use ops::dev::stage::{Stage, set_up};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
+use testbed::dev::DevPlan;
+use testbed::dev::nats::find_binary;
+use testbed::dev::programs::{Fetch, Programs};
+use testbed::dev::stage::{Stage, set_up};
 
 /// A stage with its directory. Dropping it kills the processes and deletes the directory.
 pub struct Staged {
@@ -82,7 +82,7 @@ pub async fn staged_with(programs: &Programs, devices: u32) -> Staged {
     let stand = async {
         let mut stage = set_up(programs, &plan, dir.path(), &silent).await?;
         stage.wait_until_all_legitimate(Duration::from_secs(60)).await?;
-        Ok::<_, ops::Error>(stage)
+        Ok::<_, anyhow::Error>(stage)
     };
     let stage = stand.await.unwrap_or_else(|error| panic!("the stage is not ready: {error:#}"));
     Staged { stage, dir }

@@ -7,8 +7,18 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CRATES: [&str; 8] =
-    ["events", "projector", "nodes", "edge-agent", "provisioning", "simulation", "ops", "tests"];
+const CRATES: [&str; 10] = [
+    "events",
+    "projector",
+    "nodes",
+    "edge-agent",
+    "provisioning",
+    "simulation",
+    "control",
+    "testbed",
+    "ops",
+    "tests",
+];
 const FILE_LINES_MAX: usize = 500;
 
 /// The crates that a crate may import.
@@ -18,8 +28,21 @@ fn may_import(member: &str) -> &'static [&'static str] {
         "projector" | "edge-agent" | "provisioning" => &["events"],
         "nodes" => &["events", "projector"],
         "simulation" => &["events", "projector", "nodes", "edge-agent"],
-        "ops" => &["events", "projector", "nodes", "edge-agent", "provisioning", "simulation"],
-        "tests" => &["events", "projector", "nodes", "edge-agent", "provisioning", "ops"],
+        "control" => &["events", "projector", "nodes", "provisioning"],
+        "testbed" => &["events", "projector", "nodes", "edge-agent", "provisioning", "simulation", "control"],
+        "ops" => &[
+            "events",
+            "projector",
+            "nodes",
+            "edge-agent",
+            "provisioning",
+            "simulation",
+            "control",
+            "testbed",
+        ],
+        "tests" => {
+            &["events", "projector", "nodes", "edge-agent", "provisioning", "control", "testbed", "ops"]
+        }
         other => panic!("{other} is no crate of this workspace"),
     }
 }

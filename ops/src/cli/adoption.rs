@@ -1,8 +1,8 @@
 //! What people are shown before they put other rules in force: which rules change, and whom that would hit at once.
 
-use crate::api::Api;
-use crate::output::{Table, agrees, say};
 use anyhow::Result;
+use control::api::Api;
+use control::output::{Table, agrees, say};
 use events::ids::LogIndex;
 use nodes::api::shapes::{Done, Policies, ScenariosInForce};
 use projector::view::FlagSubject;

@@ -1,7 +1,7 @@
 //! Prints a back-test for people.
 
 use super::device::when;
-use crate::output::Table;
+use control::output::Table;
 use events::time::Timestamp;
 use projector::policy::takes;
 use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};

@@ -2,15 +2,15 @@
 
 use super::Global;
 use super::replay::moment;
-use crate::api::Api;
-use crate::exit::{REFUSED, USAGE, answered, coded};
-use crate::listing::{Column, Listing, pages};
-use crate::offline::Moment;
-use crate::output::{agrees, thousands};
-use crate::times::from_now;
-use crate::views::counted::counted;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::api::Api;
+use control::exit::{REFUSED, USAGE, answered, coded};
+use control::listing::{Column, Listing, pages};
+use control::offline::Moment;
+use control::output::{agrees, thousands};
+use control::times::from_now;
+use control::views::counted::counted;
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
@@ -400,14 +400,14 @@ pub(super) fn human_lines(case: &CaseView, now: Timestamp) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::views::cases::example;
+    use crate::fixtures::example_case;
     use serde_json::json;
 
     /// Two hours before the example ends.
     const NOW: Timestamp = Timestamp::from_millis(1_790_079_200_000);
 
     fn text(changes: serde_json::Value) -> String {
-        let (case, legitimacy) = (example(changes), Some(Legitimacy::Restricted));
+        let (case, legitimacy) = (example_case(changes), Some(Legitimacy::Restricted));
         human_detail(&CaseDetail { case, legitimacy, ladders: Vec::new() }, NOW)
     }
 
@@ -455,7 +455,7 @@ mod tests {
             lot: None,
             since,
         };
-        let case = example(json!({}));
+        let case = example_case(json!({}));
         let [of_lot, of_another] = [1, 2].map(|byte| BTreeSet::from([DeviceId::from_bytes([byte; 16])]));
         let opened = |millis| Some(Moment::Time(Timestamp::from_millis(millis)));
         assert!(which(Some("clone"), opened(1_790_000_000_000)).hold(&case, Some(&of_lot)));

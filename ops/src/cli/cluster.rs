@@ -5,16 +5,16 @@ mod status;
 mod transfer;
 
 use super::Global;
-use crate::cluster::regions::{NatsHost, Regions, round_trip};
-use crate::cluster::{
-    ClusterPlan, Extended, Extension, NatsAccess, NewPlaces, NodePlan, certify_again, extend, init,
-};
-use crate::exit::{USAGE, coded};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::cluster::regions::{NatsHost, Regions, round_trip};
+use control::cluster::{
+    ClusterPlan, Extended, Extension, NatsAccess, NewPlaces, NodePlan, certify_again, extend, init,
+};
+use control::exit::{USAGE, coded};
+use control::times::this_year;
 use events::ids::RegionName;
 use nodes::api::shapes::{Done, Restored};
-use nodes::clock::{Clock, SystemClock};
 use nodes::entropy::OsEntropy;
 use serde::Serialize;
 use std::net::Ipv6Addr;
@@ -373,7 +373,7 @@ impl InitArguments {
             nodes.push(NodePlan { id, region, host, peers_port, api_port });
         }
         let login = match (&self.nats_user, &self.nats_password_file) {
-            (Some(user), Some(file)) => Some((user.clone(), crate::files::read_one_secret(file)?)),
+            (Some(user), Some(file)) => Some((user.clone(), control::files::read_one_secret(file)?)),
             _ => None,
         };
         let authority = self.nats_ca.as_deref().map(authority_in).transpose()?;
@@ -436,10 +436,5 @@ fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
 /// The text of a file with certificate authorities for the nodes.
 fn authority_in(file: &Path) -> Result<String> {
     nodes::tls::roots(file).map_err(|unfit| coded(USAGE, format!("--nats-ca: {unfit}")))?;
-    Ok(crate::files::read_pem(file)?.to_string())
-}
-
-/// The civil year in UTC, from which certificates are valid for some years.
-pub fn this_year() -> i32 {
-    SystemClock::default().now().to_string().get(..4).and_then(|year| year.parse().ok()).unwrap_or(2026)
+    Ok(control::files::read_pem(file)?.to_string())
 }

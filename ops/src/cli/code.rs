@@ -6,18 +6,19 @@ use super::Global;
 use super::interrupt::Interrupt;
 use super::license::state_text;
 use super::lists::{Consent, Sending};
-use crate::api::Api;
-use crate::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
-use crate::listing::pages;
-use crate::output::Table;
-use crate::times::{self, Unit};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
+use control::api::Api;
+use control::api::uploads::register_codes;
+use control::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
+use control::listing::pages;
+use control::output::Table;
+use control::times::{self, Unit};
 use events::ids::CodeBatchId;
 use events::license::code::{ActivationCode, CodeError};
 use events::text::trim;
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::{CodeFate, CodeFound, CodePage, Done, FindCode, IssueCodes, PlainCode, VoidCode};
+use nodes::api::shapes::{CodeFate, CodeFound, CodePage, Done, FindCode, PlainCode, VoidCode};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, Sold, VoidOrder, read_void_list};
 use serde::Serialize;
@@ -186,7 +187,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     if arguments.resume.is_none() {
         unsent.write(&file).context(unsent.what_to_do.clone())?;
     }
-    let done = interrupt.or_result_of(register(&api, &codes, unsent.reference)).await;
+    let done = interrupt.or_result_of(register_codes(&api, &codes, unsent.reference)).await;
     let done = done.context(unsent.what_to_do)?;
     Unsent::remove(&file);
     let said = Issued {
@@ -244,21 +245,6 @@ fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     ))
 }
 
-/// Sends codes to the cluster, which stores keyed digests of them.
-pub(crate) async fn register(api: &Api, codes: &IssuedCodes, reference: Option<String>) -> Result<Done> {
-    let plain = codes.codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string())));
-    let Sold { plan, reseller } = codes.sold.clone();
-    let issue = IssueCodes {
-        batch: Some(codes.batch),
-        plan,
-        reseller,
-        codes: plain.collect(),
-        count: None,
-        reference,
-    };
-    api.patient().post("/v1/codes", &issue).await
-}
-
 /// The result for one line of a list.
 #[derive(Serialize)]
 struct Voided {
@@ -303,7 +289,7 @@ async fn find(global: &Global) -> Result<()> {
 async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let api = global.api()?;
     let orders = read_void_list(list)?;
-    let count = crate::views::counted::counted(orders.len() as u64, "code");
+    let count = control::views::counted::counted(orders.len() as u64, "code");
     consent.ask(global, &format!("{} lists {count}. Void each, for ever?", list.display()))?;
     let mut sending = Sending::begin(global, orders.len())?;
     let (mut said, mut unreachable) = (Vec::with_capacity(orders.len()), None);
@@ -312,7 +298,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
         let code = PlainCode(Zeroizing::new(code.to_string()));
         let request = VoidCode { code, reason: reason.clone() };
         let (done, refused) = match &unreachable {
-            Some(error) if code_of(error) == crate::exit::INTERRUPTED => {
+            Some(error) if code_of(error) == control::exit::INTERRUPTED => {
                 (None, Some("not tried: interrupted".to_owned()))
             }
             Some(_) => (None, Some("not tried: no node could answer".to_owned())),

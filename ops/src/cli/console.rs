@@ -2,9 +2,9 @@
 
 use super::Global;
 use crate::console::{Console, Guard};
-use crate::exit::{USAGE, coded};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{USAGE, coded};
 use nodes::entropy::OsEntropy;
 use std::net::Ipv4Addr;
 use tokio::net::TcpListener;
@@ -25,7 +25,7 @@ pub(crate) struct ConsoleArguments {
 }
 
 pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<()> {
-    let stop = crate::stop::asked()?;
+    let stop = control::stop::asked()?;
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
     let listener = listener.map_err(|error| {

@@ -1,13 +1,13 @@
 //! `muster dev`: arguments of the development cluster and of the scene.
 
 use super::{Global, now};
-use crate::dev::programs::Fetch;
-use crate::dev::{DevPlan, live, scene};
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{NOT_HELD, USAGE, answered, coded};
 use std::path::PathBuf;
 use std::time::Duration;
+use testbed::dev::programs::Fetch;
+use testbed::dev::{DevPlan, live, scene};
 
 /// A whole muster on this machine: nats-server, nodes as separate processes, an offline station that burns a lot,
 /// codes, three real agents and a fleet for the rest.
@@ -47,7 +47,7 @@ pub(crate) struct DevArguments {
 
 pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> {
     let plan = arguments.plan()?;
-    crate::tls::install_provider();
+    control::tls::install_provider();
     if !arguments.once {
         return live::run(&plan, &say).await;
     }
@@ -62,7 +62,7 @@ pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> 
 
 /// Progress goes to stderr, because standard output is for the report.
 fn say(what: &str) {
-    crate::output::say(&format!("[{}] {what}", now()));
+    control::output::say(&format!("[{}] {what}", now()));
 }
 
 impl DevArguments {

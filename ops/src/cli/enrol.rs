@@ -1,10 +1,10 @@
 //! `muster cluster enrol`: creates a certificate for somebody who uses the cluster.
 
 use super::Global;
-use super::cluster::this_year;
-use crate::cluster::enrol;
 use anyhow::Result;
 use clap::Args;
+use control::cluster::enrol;
+use control::times::this_year;
 use events::time::Timestamp;
 use nodes::config::AccessRole;
 use serde::Serialize;

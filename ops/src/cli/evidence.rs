@@ -12,10 +12,10 @@ pub(crate) use checkpoint::{CheckpointArguments, checkpoint};
 pub(crate) use prove::{ProveArguments, prove};
 
 use super::Global;
-use crate::exit::{NOT_HELD, USAGE, coded};
-use crate::files::{read_text, read_verified, write_public};
-use crate::output::{Format, line};
 use anyhow::Result;
+use control::exit::{NOT_HELD, USAGE, coded};
+use control::files::{read_text, read_verified, write_public};
+use control::output::{Format, line};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use events::identity::key::PublicKey;
 use events::json;

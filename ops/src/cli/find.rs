@@ -2,11 +2,11 @@
 
 use super::Global;
 use super::device::{ask_story, human_present};
-use crate::api::Api;
-use crate::exit::{NOT_HELD, answered};
-use crate::output::{Format, Table};
 use anyhow::Result;
 use clap::Args;
+use control::api::Api;
+use control::exit::{NOT_HELD, answered};
+use control::output::{Format, Table};
 use events::ids::DeviceId;
 use nodes::api::shapes::{Found, FoundBy, FoundLicense, SearchAnswer};
 use std::collections::BTreeSet;

@@ -6,14 +6,14 @@ mod report;
 
 use super::Global;
 use super::device::{human_flag, when};
-use crate::api::Api;
-use crate::listing::pages::{self, Page};
-use crate::listing::whole::Whole;
-use crate::newer::MaybeKnown;
-use crate::output::Table;
-use crate::views::counted::counted;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::api::Api;
+use control::listing::pages::{self, Page};
+use control::listing::whole::Whole;
+use control::newer::MaybeKnown;
+use control::output::Table;
+use control::views::counted::counted;
 use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{ClearFlag, Done, FlagDetail, FlagPage};
@@ -139,11 +139,6 @@ async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
     let way_back = super::case::way_back(&case)?;
     let (number, until) = (case.case, super::case::until_when(case.until, super::now()));
     Some(format!("\nwhat was taken in case {number} stays so {until}: {way_back}"))
-}
-
-/// All open flags, or all flags, in the order in which they were raised.
-pub(crate) async fn all_flags(api: &Api, open: bool) -> Result<Vec<FlagView>> {
-    flags::<FlagPage>(api, &ListArguments { all: !open, ..ListArguments::default() }, usize::MAX).await
 }
 
 impl ListArguments {

@@ -1,11 +1,10 @@
 //! `muster fleet`: many simulated terminals in one process.
 
 use super::Global;
-use super::terminal::{SLOT_BYTES, read_fingerprint};
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
-use crate::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
 use anyhow::{Context as _, Result};
 use clap::Args;
+use control::components::{SLOT_BYTES, read_fingerprint};
+use control::exit::{NOT_HELD, USAGE, answered, coded};
 use edge_agent::machine::Settings;
 use events::ids::{RegionName, SourceName};
 use events::vocabulary::shared::ComponentKind;
@@ -16,6 +15,7 @@ use provisioning::lot::load_firmware;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use testbed::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
 
 /// Simulate many terminals over one NATS connection. Each has its own keys and uses the same protocol code as
 /// `muster-agent`.
@@ -75,9 +75,9 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
     let context = global.context()?;
     let nats = arguments.nats.clone().or_else(|| context.nats.first().cloned());
     let nats = nats.ok_or_else(|| coded(USAGE, "the context has no NATS server; give --nats URL"))?;
-    let password = crate::files::read_one_secret(&arguments.password_file)?;
+    let password = control::files::read_one_secret(&arguments.password_file)?;
     // The NATS client reads this file itself, whatever its size.
-    arguments.nats_ca.as_deref().map(crate::files::read_pem).transpose()?;
+    arguments.nats_ca.as_deref().map(control::files::read_pem).transpose()?;
     let options = FleetOptions {
         connection: FleetConnection {
             url: nats,
@@ -125,7 +125,7 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
 
 async fn end_of(seconds: Option<u64>) {
     let interrupted = async {
-        match crate::stop::asked() {
+        match control::stop::asked() {
             Ok(stop) => stop.await,
             // If signals do not work, only --seconds ends the fleet.
             Err(_) => std::future::pending().await,
@@ -161,7 +161,7 @@ fn read_terminals(arguments: &FleetArguments) -> Result<Vec<TerminalSpec>> {
     homes
         .iter()
         .map(|home| {
-            let record = crate::files::read_bytes(&home.join("otp.bin"))?.to_vec();
+            let record = control::files::read_bytes(&home.join("otp.bin"))?.to_vec();
             anyhow::ensure!(record.len() <= SLOT_BYTES, "{}: otp.bin is larger than a slot", home.display());
             let components = read_fingerprint(&hardware_of(home))?.components().to_vec();
             Ok(TerminalSpec { record, fuse_secret: None, components, code: codes.pop(), snapshot: None })

@@ -1,9 +1,9 @@
 //! Handles Ctrl-C in long commands: they end in an orderly way, and leave no incomplete files.
 
-use crate::exit::{INTERRUPTED, coded};
-use crate::output::say;
-use crate::unfinished;
 use anyhow::Result;
+use control::exit::{INTERRUPTED, coded};
+use control::output::say;
+use control::unfinished;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -4,9 +4,9 @@ mod rotation;
 
 use super::Global;
 use super::now;
-use crate::offline::read_keyring;
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
+use control::offline::read_keyring;
 use data_encoding::HEXLOWER;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{
@@ -114,7 +114,7 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
         KeysCommand::Status(arguments) => rotation::status(global, &arguments).await,
         KeysCommand::Public { keyring, out } => {
             let public = read_keyring(&keyring)?.public();
-            crate::files::write_public(&out, cluster_public_text(&public).as_bytes())
+            control::files::write_public(&out, cluster_public_text(&public).as_bytes())
                 .with_context(|| format!("writing {}", out.display()))?;
             global.format().print(&public, |public| {
                 format!("public keys of {} written to {} at {}", public.cluster, out.display(), now())

@@ -1,9 +1,9 @@
 //! `muster link`: simulates distant regions on one machine.
 
 use super::Global;
-use crate::exit::{USAGE, coded};
 use anyhow::{Context as _, Result};
 use clap::Args;
+use control::exit::{USAGE, coded};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -34,7 +34,7 @@ fn round_trip(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()> {
-    let stop = crate::stop::asked()?;
+    let stop = control::stop::asked()?;
     let delay = Duration::from_micros(arguments.round_trip * 500);
     let mut listening = tokio::task::JoinSet::new();
     for way in &arguments.ways {

@@ -3,10 +3,10 @@
 use super::Global;
 use super::interrupt::Interrupt;
 use super::progress::Progress;
-use crate::exit::{FAILED, coded};
-use crate::output::{agrees, lines_in_words, thousands};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{FAILED, coded};
+use control::output::{agrees, lines_in_words, thousands};
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 

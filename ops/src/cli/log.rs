@@ -10,9 +10,9 @@ use super::Global;
 use super::evidence::{self, CheckArguments, CheckpointArguments, ProveArguments};
 use super::progress::Progress;
 use super::replay::{moment, until};
-use crate::offline::{Mended, Moment, entries_end, read_keyring, refusal};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::offline::{Mended, Moment, entries_end, read_keyring, refusal};
 use events::batch::{BatchId, access, split_stamp};
 use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::log::record::EntryBody;
@@ -236,7 +236,7 @@ fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
         if !until.includes(&entry, stamp) {
             break;
         }
-        stamp = stamp.max(crate::offline::moment::stamp_of(&entry).unwrap_or(stamp));
+        stamp = stamp.max(control::offline::moment::stamp_of(&entry).unwrap_or(stamp));
         if !from.is_after(entry.entry.at.index, stamp) {
             let entry = Line::of(&entry)?;
             progress.make_way();

@@ -2,10 +2,10 @@
 
 use super::interrupt::Interrupt;
 use super::{Global, factory_dir};
-use crate::api::Api;
-use crate::output::Table;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use control::api::Api;
+use control::output::Table;
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;

@@ -1,15 +1,15 @@
 //! `muster manifest`: imports the units that stations burned.
 
 use super::{Global, factory_public};
-use crate::api::Api;
-use crate::exit::{REFUSED, answered};
-use crate::views::counted::counted;
 use anyhow::{Context as _, Error, Result};
 use clap::Subcommand;
+use control::api::uploads::import_manifest;
+use control::exit::{REFUSED, answered};
+use control::views::counted::counted;
 use events::identity::key::PublicKey;
 use events::identity::lot::DeclarationError;
 use events::identity::manifest::{Manifest, ManifestError};
-use nodes::api::shapes::{Base64, ImportManifest, ImportReport};
+use nodes::api::shapes::ImportReport;
 use provisioning::ceremony::load_factory_public;
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()>
     let api = global.api()?;
     let mut reports = Vec::new();
     for (file, manifest) in files.iter().zip(&manifests) {
-        let report = import(&api, manifest, &factory_key).await;
+        let report = import_manifest(&api, manifest, &factory_key).await;
         let report = report.map_err(|refused| name_factory(refused, manifest, &factory_key, &key_file));
         let imported = reports.len();
         reports.push(match files.len() {
@@ -69,15 +69,6 @@ fn name_factory(refused: Error, manifest: &Manifest, factory: &PublicKey, file: 
         )),
         _ => refused,
     }
-}
-
-/// Sends a manifest to the cluster, which opens and checks it.
-pub(crate) async fn import(api: &Api, manifest: &Manifest, factory: &PublicKey) -> Result<ImportReport> {
-    let request = ImportManifest {
-        manifest: Base64(manifest.encode()),
-        factory_key: Base64(factory.as_bytes().to_vec()),
-    };
-    api.patient().post("/v1/manifests", &request).await
 }
 
 fn human(report: &ImportReport) -> String {

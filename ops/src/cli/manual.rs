@@ -1,10 +1,10 @@
 //! `muster manual`: generates man pages and shell completions from the `--help` texts.
 
 use super::Global;
-use crate::files::{create_dir, write_public};
 use anyhow::{Context, Result};
 use clap::{Args, Command};
 use clap_complete::Shell;
+use control::files::{create_dir, write_public};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 

@@ -1,10 +1,10 @@
 //! `muster member`: lists, adds and removes members of the cluster.
 
 use super::Global;
-use crate::exit::{USAGE, coded};
-use crate::output::Table;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::exit::{USAGE, coded};
+use control::output::Table;
 use events::ids::NodeId;
 use nodes::api::shapes::{AddMember, Done, MemberStanding, MemberView, RemoveMember, Status};
 use nodes::config::NodeConfig;

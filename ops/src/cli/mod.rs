@@ -42,15 +42,15 @@ mod typed_values;
 pub(crate) mod update;
 mod webhook;
 
-use crate::api::Api;
-use crate::context::Context;
-use crate::exit;
-use crate::output::{Format, say};
-use crate::times;
 use anyhow::Result;
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use control::api::Api;
+use control::context::Context;
+use control::exit;
+use control::output::{Format, say};
+use control::times;
+use control::times::now;
 use events::time::Timestamp;
-use nodes::clock::{Clock, SystemClock};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -155,11 +155,6 @@ fn keyring_path(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
     }
 }
 
-/// Wall-clock time.
-pub(crate) fn now() -> Timestamp {
-    SystemClock::new().now()
-}
-
 /// The end from `--until`.
 fn until(text: &str, far_off: bool) -> Result<Timestamp> {
     times::end(text, now(), far_off).map_err(|why| exit::coded(exit::USAGE, format!("--until: {why}")))
@@ -255,7 +250,6 @@ enum Command {
     Manual(manual::ManualArguments),
 }
 
-pub(crate) use cluster::this_year;
 pub use node::HEALTH_WITHIN;
 
 /// The longest time that the end of the program waits for unfinished tasks, such as a node that still reads its log.
@@ -291,7 +285,7 @@ pub fn run() -> ExitCode {
             runtime.shutdown_timeout(ABANDONED_WITHIN);
             done
         });
-    for part in crate::newer::left_out().values() {
+    for part in control::newer::left_out().values() {
         say(&format!("muster: {part}. What has this kind was left out; upgrade this program"));
     }
     let Err(error) = done else { return ExitCode::SUCCESS };
@@ -304,8 +298,8 @@ pub fn run() -> ExitCode {
             error: exit::in_words(&error),
             exit_code: code,
             code: exit::refusal_of(&error)
-                .map(|known| crate::output::name_of(&known))
-                .or_else(|| Some(error.downcast_ref::<crate::newer::AnyRefusal>()?.code.clone())),
+                .map(|known| control::output::name_of(&known))
+                .or_else(|| Some(error.downcast_ref::<control::newer::AnyRefusal>()?.code.clone())),
         };
         let _ = Format::Json.print(&document, |_| String::new());
     }

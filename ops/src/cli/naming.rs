@@ -2,10 +2,10 @@
 
 use super::Global;
 use super::lists::{Consent, ROWS_UNASKED_MAX, Sending, by_reason};
-use crate::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
-use crate::views::counted::counted;
 use anyhow::{Context as _, Result};
 use clap::Args;
+use control::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
+use control::views::counted::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
@@ -160,7 +160,7 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
 }
 
 fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
-    let rows = table::read(&crate::files::read_list(list)?, columns);
+    let rows = table::read(&control::files::read_list(list)?, columns);
     rows.map_err(|error| coded(USAGE, format!("{}: {error}", list.display())))
 }
 

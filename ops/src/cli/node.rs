@@ -1,9 +1,9 @@
 //! `muster node`: runs one member of the control plane in the foreground, or checks one on the same machine.
 
 use super::Global;
-use crate::exit::{DISK_FAILED, LOG_DAMAGED, NOT_HELD, UNREACHABLE, USAGE, answered, coded};
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
+use control::exit::{DISK_FAILED, LOG_DAMAGED, NOT_HELD, UNREACHABLE, USAGE, answered, coded};
 use nodes::api::shapes::Ready;
 use nodes::config::{NodeConfig, TokenDigest};
 use nodes::entropy::{Entropy, OsEntropy};
@@ -76,11 +76,11 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
         }
         (Some(NodeCommand::Openapi), _) => {
             let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
-            crate::output::line(&document.context("encoding the document")?)
+            control::output::line(&document.context("encoding the document")?)
         }
         (Some(NodeCommand::Token), _) => token(global),
         (None, Some(RunArguments { config: path, check })) => {
-            crate::tls::install_provider();
+            control::tls::install_provider();
             let config = load(&path)?;
             if check {
                 let warnings =
@@ -166,13 +166,13 @@ async fn health(global: &Global, config: &NodeConfig, asked: Asked) -> Result<()
 }
 
 fn why_not(why: &nodes::api::shapes::WhyNot) -> String {
-    format!("  {}: {}; {}", crate::output::name_of(&why.code), why.message, why.what_to_do)
+    format!("  {}: {}; {}", control::output::name_of(&why.code), why.message, why.what_to_do)
 }
 
 /// The certificate is not verified as a client would: it may be a wildcard, name only addresses, or come from an authority that
 /// this machine does not know, and no restart would change that. The request holds no secret.
 async fn ask(config: &NodeConfig, path: &str) -> Result<(bool, Vec<u8>)> {
-    crate::tls::install_provider();
+    control::tls::install_provider();
     let http = reqwest::Client::builder()
         .tls_backend_rustls()
         .tls_danger_accept_invalid_certs(true)
@@ -223,7 +223,7 @@ fn token(global: &Global) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::{FAILED, code_of};
+    use control::exit::{FAILED, code_of};
     use nodes::storage::error::{Corruption, CorruptionKind};
     use std::io::{Error, ErrorKind};
 

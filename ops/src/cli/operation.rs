@@ -3,9 +3,9 @@
 mod held;
 
 use super::Global;
-use crate::listing::{Column, Listing};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::listing::{Column, Listing};
 use events::case_number::CaseNumber;
 use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;

@@ -1,7 +1,7 @@
 //! Shows the progress of a long command on stderr: a bar in a terminal, lines elsewhere.
 
 use super::Global;
-use crate::offline::Fold;
+use control::offline::Fold;
 use events::ids::LogIndex;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::{IsTerminal as _, Write as _};

@@ -2,13 +2,13 @@
 
 use super::progress::Progress;
 use super::{Global, now};
-use crate::dev::programs::Fetch;
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
-use crate::output::Table;
-use crate::redteam::{self, Attack, ClusterPlan, attacks, delay, farms};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::output::Table;
 use std::path::PathBuf;
+use testbed::dev::programs::Fetch;
+use testbed::redteam::{self, Attack, ClusterPlan, attacks, delay, farms};
 
 #[derive(Subcommand)]
 pub(crate) enum RedteamCommand {
@@ -90,7 +90,7 @@ pub(crate) async fn run(global: &Global, command: RedteamCommand) -> Result<()> 
 
 async fn play(global: &Global, arguments: &RunArguments) -> Result<()> {
     let (attacks, plan) = (arguments.attacks()?, arguments.cluster.plan()?);
-    crate::tls::install_provider();
+    control::tls::install_provider();
     let report = redteam::run(&attacks, &plan, &say).await?;
     global.format().print(&report, ToString::to_string)?;
     held(report.ok, || format!("the suite failed:\n  {}", report.not_held.join("\n  ")))
@@ -98,7 +98,7 @@ async fn play(global: &Global, arguments: &RunArguments) -> Result<()> {
 
 async fn measure_delay(global: &Global, arguments: &DelayArguments) -> Result<()> {
     let plan = arguments.cluster.plan()?;
-    crate::tls::install_provider();
+    control::tls::install_provider();
     let report = delay::measure(arguments.copies, &plan, &say).await?;
     global.format().print(&report, ToString::to_string)?;
     held(report.met, || format!("the p99 is {} ms, above {} ms", report.from_commit.p99_ms, report.goal_ms))
@@ -124,7 +124,7 @@ async fn measure_farms(global: &Global, &FarmsArguments { farms, seed }: &FarmsA
 }
 
 fn say(what: &str) {
-    crate::output::say(&format!("[{}] {what}", now()));
+    control::output::say(&format!("[{}] {what}", now()));
 }
 
 fn held(ok: bool, why_not: impl FnOnce() -> String) -> Result<()> {

@@ -8,14 +8,14 @@ pub(crate) mod what_if;
 use super::Global;
 use super::device::{human_lines, when};
 use super::progress::Progress;
-use crate::exit::{USAGE, coded};
-use crate::offline::story::{Told, tell};
-use crate::offline::{Fold, Moment, open_logs, read_keyring};
-use crate::output::say;
 use crate::spent::{Spent, memory_peak_bytes};
-use crate::times::Sense;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use control::exit::{USAGE, coded};
+use control::offline::story::{Told, tell};
+use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::output::say;
+use control::times::Sense;
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -316,7 +316,7 @@ pub(super) fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
 }
 
 impl Since {
-    fn add(&mut self, folded: &crate::offline::Folded) -> Result<()> {
+    fn add(&mut self, folded: &control::offline::Folded) -> Result<()> {
         self.first = self.first.or(Some(folded.index));
         let Some((bytes, _)) = &folded.batch else { return Ok(()) };
         let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;

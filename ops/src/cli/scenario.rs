@@ -3,14 +3,14 @@
 mod adopt;
 
 use super::Global;
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
-use crate::files::{create_dir, write_public};
-use crate::output::Table;
 use crate::scenarios;
-use crate::times;
 use adopt::HowArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::files::{create_dir, write_public};
+use control::output::Table;
+use control::times;
 use nodes::api::shapes::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
 use projector::scenario::cases::CaseResult;
 use projector::scenario::{SHIPPED, Scenario, ScenarioSet, shipped};

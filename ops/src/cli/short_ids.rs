@@ -8,12 +8,12 @@
 //!
 //! A few letters alone may be a label with a typing error, and by chance the beginning of a stranger's id.
 
-use crate::api::Api;
-use crate::context::Context;
-use crate::exit::in_words;
-use crate::listing::pages;
-use crate::output::say;
 use anyhow::Result;
+use control::api::Api;
+use control::context::Context;
+use control::exit::in_words;
+use control::listing::pages;
+use control::output::say;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
 use nodes::api::shapes::{CodePage, FlagPage, Found, FoundBy, LotPage, SearchAnswer, UpdateList};
 use std::collections::BTreeSet;

@@ -2,10 +2,10 @@
 
 use super::Global;
 use super::progress::Progress;
-use crate::exit;
-use crate::output::Table;
 use anyhow::{Context as _, Result};
 use clap::Args;
+use control::exit;
+use control::output::Table;
 use simulation::{Report, Trouble};
 use std::fmt::Write as _;
 use std::time::Instant;

@@ -4,12 +4,12 @@ mod bans;
 mod gate;
 
 use super::Global;
-use crate::exit::{USAGE, coded};
-use crate::files::read_pem;
-use crate::nats::{Inbox, NODES, Registry, ServerTls};
-use crate::output::Table;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
+use control::exit::{USAGE, coded};
+use control::files::read_pem;
+use control::nats::{Inbox, NODES, Registry, ServerTls};
+use control::output::Table;
 use events::ids::{DeviceId, LotId, RegionName, SourceName};
 use nodes::entropy::OsEntropy;
 use serde::Serialize;
@@ -220,7 +220,7 @@ fn check_plain(file: &Path) -> Result<()> {
     let sections = |text: &[u8]| {
         text.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"-----BEGIN ")).count()
     };
-    if sections(&crate::files::read_bytes(file)?) == sections(read_pem(file)?.as_bytes()) {
+    if sections(&control::files::read_bytes(file)?) == sections(read_pem(file)?.as_bytes()) {
         return Ok(());
     }
     bail!(

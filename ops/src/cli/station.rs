@@ -3,11 +3,11 @@
 use super::interrupt::Interrupt;
 use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
-use crate::api::Api;
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
-use crate::views::counted::counted;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::api::Api;
+use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::views::counted::counted;
 use events::identity::certificate::CertifiedStation;
 use events::identity::key::PublicKey;
 use events::identity::otp::SealError;

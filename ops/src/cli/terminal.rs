@@ -1,20 +1,15 @@
 //! Flags for the memory and the components of the terminal that is connected to a station.
 
-use crate::exit::{USAGE, check_failed, coded};
-use crate::output::say;
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
-use events::identity::fingerprint::{Component, Fingerprint};
+use control::components::{SLOT_BYTES, Value, fingerprint_of, read_values};
+use control::exit::{USAGE, check_failed, coded};
+use control::output::say;
 use events::identity::otp::{FuseSecret, RECORD_BYTES};
 use events::vocabulary::shared::ComponentKind;
 use provisioning::otp::{FileOtp, NvmemOtp, OtpMemory};
-use provisioning::saved_value::{self, UnlikelyValue};
 use provisioning::station::{Memory, Spellings, Station, Terminal, VerifiedUnit};
 use std::path::PathBuf;
-use zeroize::Zeroizing;
-
-/// Size of a development slot, which is larger than a record.
-pub(crate) const SLOT_BYTES: usize = 256;
 
 #[derive(Args)]
 pub(crate) struct TerminalArguments {
@@ -122,45 +117,6 @@ impl TerminalArguments {
             _ => Err(coded(USAGE, "give --otp FILE or --nvmem DIR")),
         }
     }
-}
-
-/// The value of a component. Its file is read once, because it may be a pipe.
-struct Value {
-    kind: ComponentKind,
-    file: PathBuf,
-    bytes: Zeroizing<Vec<u8>>,
-}
-
-impl Value {
-    /// Why somebody probably saved or copied it in another form than a terminal reads, also in words. Values in the kernel's
-    /// files are right.
-    fn doubt(&self) -> Option<(UnlikelyValue, String)> {
-        let real = self.file.canonicalize().unwrap_or_default();
-        let is_of_kernel = real.starts_with("/sys") || real.starts_with("/proc");
-        let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !is_of_kernel)?;
-        Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))
-    }
-}
-
-fn read_values(files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
-    let read = |(kind, file): &(ComponentKind, PathBuf)| {
-        let bytes = crate::files::read_bytes(file).with_context(|| format!("component {kind}"))?;
-        Ok(Value { kind: *kind, file: file.clone(), bytes })
-    };
-    files.iter().map(read).collect()
-}
-
-/// Reads every component as the terminal's agent does.
-pub(crate) fn read_fingerprint(files: &[(ComponentKind, PathBuf)]) -> Result<Fingerprint> {
-    fingerprint_of(&read_values(files)?)
-}
-
-fn fingerprint_of(values: &[Value]) -> Result<Fingerprint> {
-    let component = |Value { kind, file, bytes }: &Value| {
-        Component::new(*kind, bytes).map_err(|why| coded(USAGE, format!("{}: {why}", file.display())))
-    };
-    let components = values.iter().map(component).collect::<Result<_>>()?;
-    Fingerprint::new(components).map_err(|why| coded(USAGE, why.to_string()))
 }
 
 fn parse_component_file(text: &str) -> Result<(ComponentKind, PathBuf), String> {

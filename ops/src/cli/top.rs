@@ -1,10 +1,10 @@
 //! `muster top`: an overview of the fleet.
 
 use super::Global;
-use crate::output::Format;
-use crate::views::now::Reader;
 use anyhow::Result;
 use clap::Args;
+use control::output::Format;
+use control::views::now::Reader;
 use std::time::Duration;
 
 /// The time between two readings, from which the rate of heartbeats is computed.
@@ -19,7 +19,7 @@ pub(crate) struct TopArguments {}
 pub(crate) async fn run(global: &Global, _: TopArguments) -> Result<()> {
     let mut reader = Reader::new(global.api()?.for_pages());
     if global.format() == Format::Human {
-        return crate::top::run(reader).await;
+        return control::top::run(reader).await;
     }
     reader.read().await?;
     tokio::time::sleep(BETWEEN_READINGS).await;

@@ -3,12 +3,12 @@
 use super::Global;
 use super::device::when;
 use super::now;
-use crate::exit::{USAGE, coded};
-use crate::output::Table;
-use crate::times::{self, Unit, in_words};
-use crate::views::counted::counted;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use control::exit::{USAGE, coded};
+use control::output::Table;
+use control::times::{self, Unit, in_words};
+use control::views::counted::counted;
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
@@ -186,7 +186,7 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     let (rollout, firmware, not_after) = (offer.rollout, offer.firmware, offer.not_after);
     let signed = offer.sign(&key).map_err(|error| coded(USAGE, error.to_string()))?;
     let text = armor::encode_bytes(Kind::UpdateOffer, &note, &signed.encode());
-    crate::files::write_public(&arguments.out, text.as_bytes())
+    control::files::write_public(&arguments.out, text.as_bytes())
         .with_context(|| format!("writing {}", arguments.out.display()))?;
     let sha384 = data_encoding::HEXLOWER.encode(&digest);
     let said = Signed { rollout, firmware, size, sha384, file: arguments.out };

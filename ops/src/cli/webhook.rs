@@ -1,10 +1,10 @@
 //! `muster webhook`: creates secrets, and tests receivers.
 
 use super::Global;
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
-use crate::output::Table;
 use anyhow::Result;
 use clap::Subcommand;
+use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::output::Table;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::{NodeConfig, WebhookConfig};
 use nodes::entropy::{Entropy, OsEntropy};
@@ -59,7 +59,7 @@ fn secret(global: &Global, out: Option<PathBuf>) -> Result<()> {
             return Err(coded(USAGE, why));
         }
         Some(file) => {
-            crate::files::write_secret(&file, text.as_bytes())?;
+            control::files::write_secret(&file, text.as_bytes())?;
             Secret { secret: None, file: Some(file) }
         }
         None => Secret { secret: Some(text.to_string()), file: None },

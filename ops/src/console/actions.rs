@@ -5,14 +5,14 @@ use super::form::Form;
 use super::pages::cases::SHOWN;
 use super::pages::find::{only_device, search};
 use super::{Console, Shared};
-use crate::exit::{REFUSED, code_of};
-use crate::times;
-use crate::views::cases::undecided_items;
-use crate::views::scenarios::in_force;
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
+use control::exit::{REFUSED, code_of};
+use control::times;
+use control::views::cases::undecided_items;
+use control::views::scenarios::in_force;
 use events::ids::{DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use nodes::api::shapes::{
     AnsweredHeld, Done, DropHeld, LabelUnits, Labelled, LicenseDone, Ordered, ReferToLicense, RefusedHeld,
@@ -105,7 +105,7 @@ async fn license(console: &Console, form: &Form, what: &str) -> Result<String> {
             body["from"] = json!(device(form)?);
             body["to"] = json!(meant(console, form.get("to")).await?);
         }
-        "renew" => body["expires"] = json!(times::end(form.get("until"), crate::cli::now(), true)?),
+        "renew" => body["expires"] = json!(times::end(form.get("until"), control::times::now(), true)?),
         _ => {}
     }
     let done: LicenseDone = console.api.post(&format!("/v1/licenses/{license}/{what}"), &body).await?;

@@ -17,8 +17,6 @@ mod pages;
 
 pub use guard::Guard;
 
-use crate::api::Api;
-use crate::views::now::Reader;
 use anyhow::{Context as _, Result};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
@@ -26,6 +24,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
+use control::api::Api;
+use control::views::now::Reader;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 

@@ -6,14 +6,14 @@ use super::processes::CpuMark;
 use super::report::Measured;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use control::nats::server_command;
 use events::envelope::heartbeat::HEARTBEAT_BYTES;
 use futures::{FutureExt as _, StreamExt as _};
-use ops::dev::children::{Child, spawn};
-use ops::dev::ports;
-use ops::nats::server_command;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use testbed::dev::children::{Child, spawn};
+use testbed::dev::ports;
 
 const SUBJECT: &str = "echo";
 const GROUP: &str = "echoes";

@@ -8,14 +8,14 @@ use super::processes::CpuMark;
 use super::report::Measured;
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
+use control::nats::server_command;
 use events::envelope::heartbeat::HEARTBEAT_BYTES;
-use ops::dev::children::{Child, spawn};
-use ops::dev::ports;
-use ops::nats::server_command;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
+use testbed::dev::children::{Child, spawn};
+use testbed::dev::ports;
 
 const SUBJECT: &str = "beats";
 const STREAM: &str = "BEATS";

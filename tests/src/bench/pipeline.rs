@@ -15,11 +15,11 @@ use events::envelope::heartbeat::HeartbeatHead;
 use events::envelope::{HeartbeatStatus, RequestDigest, SessionKeys};
 use events::ids::{DeviceId, Sequence};
 use events::vocabulary::heartbeat::HeartbeatBody;
-use ops::dev::children::{Child, spawn};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
+use testbed::dev::children::{Child, spawn};
 
 /// Heartbeats go to `judged.<worker>.<connection>.<device>`. The answer to each goes to the same tokens below `verdicts`,
 /// followed by its sequence, since JetStream does not keep the inbox of a message.

@@ -8,17 +8,17 @@ use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
 use events::ids::RegionName;
 use events::keyring::ClusterPublic;
-use ops::dev::attack::connect;
-use ops::dev::cluster::{DevCluster, DevClusterPlan};
-use ops::dev::factory::{Burned, burn_lot};
-use ops::dev::nats::{self, NatsServer, Permissions};
-use ops::dev::stage::{import, issue_codes};
-use ops::dev::{ports, simulated_fleet, sources};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use testbed::dev::attack::connect;
+use testbed::dev::cluster::{DevCluster, DevClusterPlan};
+use testbed::dev::factory::{Burned, burn_lot};
+use testbed::dev::nats::{self, NatsServer, Permissions};
+use testbed::dev::stage::{import, issue_codes};
+use testbed::dev::{ports, simulated_fleet, sources};
 
 /// The shortest interval that a cluster may grant. Nodes enforce it, and there are enough terminals to respect it.
 const HEARTBEAT_MILLIS: u32 = 100;

@@ -23,7 +23,7 @@ use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::provisioning::ComponentDigest;
 use getrandom::SysRng;
 use getrandom::rand_core::{Rng as _, UnwrapErr};
-use ops::fleet::TerminalSpec;
+use testbed::fleet::TerminalSpec;
 
 const FIRMWARE: u32 = 1;
 /// The most heartbeats of one terminal in flight. Earlier ones count as answered.

@@ -3,9 +3,9 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand};
-use ops::dev::nats::find_binary;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use testbed::dev::nats::find_binary;
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};

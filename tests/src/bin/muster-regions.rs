@@ -3,10 +3,10 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
-use ops::dev::programs::Programs;
-use ops::output::Table;
+use control::output::Table;
 use std::path::PathBuf;
 use std::time::Duration;
+use testbed::dev::programs::Programs;
 use tests::regions::faults::{Pace, SCENES, UPGRADE};
 use tests::regions::{Plan, SceneReport, World};
 
@@ -40,7 +40,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let own = std::env::current_exe().context("finding this program")?;
-    let nats_server = ops::dev::nats::find_binary(&tests::root())?;
+    let nats_server = testbed::dev::nats::find_binary(&tests::root())?;
     let programs = Programs::of(own.with_file_name("muster"), nats_server.clone())?;
     let released =
         arguments.released.map(|folder| Programs::of(folder.join("muster"), nats_server)).transpose()?;
@@ -93,12 +93,12 @@ fn main() -> Result<()> {
     for (_, scene) in SCENES.into_iter().filter(|(name, _)| wanted(name)) {
         let report = scene(&mut world, pace)?;
         if !arguments.json {
-            ops::output::line(&human(&report))?;
+            control::output::line(&human(&report))?;
         }
         reports.push(report);
     }
     if arguments.json {
-        ops::output::line(&serde_json::to_string_pretty(&reports)?)?;
+        control::output::line(&serde_json::to_string_pretty(&reports)?)?;
     }
     let failed: Vec<&str> =
         reports.iter().filter(|report| !report.held()).map(|report| report.scene).collect();

@@ -4,10 +4,10 @@
 use super::terminals::Terminals;
 use super::world::{REGIONS, World};
 use anyhow::{Result, ensure};
-use ops::dev::tap::HeartbeatName;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use testbed::dev::tap::HeartbeatName;
 
 /// Logs are equal within this time after the last verdict.
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);

@@ -5,14 +5,14 @@ use super::wan::Region;
 use super::world::{World, runtime};
 use anyhow::{Context as _, Result};
 use edge_agent::machine::Settings;
-use ops::dev::simulated_fleet::spec;
-use ops::fleet::{self, FleetConnection, FleetOptions, TerminalSpec};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use testbed::dev::simulated_fleet::spec;
+use testbed::fleet::{self, FleetConnection, FleetOptions, TerminalSpec};
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
@@ -39,7 +39,7 @@ impl Terminals {
             connection: FleetConnection {
                 url: format!("nats://{address}:4222"),
                 user: "fleet".to_owned(),
-                password: Zeroizing::new(ops::files::read_text(&nats.join("fleet.password"))?),
+                password: Zeroizing::new(control::files::read_text(&nats.join("fleet.password"))?),
                 authority: Some(nats.join("ca.pem")),
                 region: region.parse().context("a fixed name")?,
                 source: "fleet".parse().context("a fixed name")?,

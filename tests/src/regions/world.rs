@@ -5,14 +5,9 @@ use super::agents::{Agent, AgentPlan};
 use super::layout::Layout;
 use super::wan::Wan;
 use anyhow::{Context as _, Result, bail, ensure};
+use control::api::Api;
+use control::context::Context;
 use nodes::api::shapes::{MemberStanding, MemberView, Role, Status};
-use ops::api::Api;
-use ops::context::Context;
-use ops::dev::children::{Child, spawn};
-use ops::dev::evidence::{self, Evidence};
-use ops::dev::factory::{Burned, burn_lot};
-use ops::dev::programs::Programs;
-use ops::dev::stage::{import, issue_codes};
 use provisioning::ceremony::load_cluster_public;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -20,6 +15,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use testbed::dev::children::{Child, spawn};
+use testbed::dev::evidence::{self, Evidence};
+use testbed::dev::factory::{Burned, burn_lot};
+use testbed::dev::programs::Programs;
+use testbed::dev::stage::{import, issue_codes};
 use toml::Value;
 
 /// The round trips between regions, in milliseconds.

@@ -2,25 +2,25 @@
 //! configuration files mean the same inside and outside, and logs can be read from here.
 
 use super::docker::{self, Network};
+use control::api::Api;
+use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
+use control::context::Context;
+use control::nats::{Permissions, config_text};
 use events::ids::{DeviceId, LogIndex, NodeId, RegionName};
 use events::vocabulary::shared::OperationKind;
 use nodes::api::shapes::{OrderOperation, Ordered, Role, Status};
 use nodes::entropy::OsEntropy;
-use ops::api::Api;
-use ops::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
-use ops::context::Context;
-use ops::dev::agents::{AgentHome, AgentPlan, Said, acknowledged, read_said};
-use ops::dev::factory::{Burned, burn_lot};
-use ops::dev::simulated_fleet::{CrowdPlan, SimulatedFleet};
-use ops::dev::tap::HeartbeatName;
-use ops::dev::{evidence, sources, stage};
-use ops::nats::{Permissions, config_text};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
+use testbed::dev::agents::{AgentHome, AgentPlan, Said, acknowledged, read_said};
+use testbed::dev::factory::{Burned, burn_lot};
+use testbed::dev::simulated_fleet::{CrowdPlan, SimulatedFleet};
+use testbed::dev::tap::HeartbeatName;
+use testbed::dev::{evidence, sources, stage};
 use testcontainers::core::{Mount, WaitFor};
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, GenericImage, ImageExt};

@@ -1,18 +1,18 @@
 //! The console as a person uses it: clones are found, understood and decided in the browser alone.
 
 use crate::browser::Browser;
+use control::api::Api;
 use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes::api::shapes::{DeviceDetail, Done, HeldPage, LabelUnits, Labelled};
 use nodes::entropy::OsEntropy;
-use ops::api::Api;
 use ops::console::{Console, Guard};
-use ops::dev::attack::copied_terminal;
-use ops::dev::red_team::RedTeam;
-use ops::dev::stage::Stage;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use testbed::dev::attack::copied_terminal;
+use testbed::dev::red_team::RedTeam;
+use testbed::dev::stage::Stage;
 use tokio::net::TcpListener;
 
 /// A screen opens within this, in milliseconds; on a busy machine within so many times of what a page without data takes.

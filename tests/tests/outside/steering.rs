@@ -3,13 +3,13 @@
 
 use crate::browser::Browser;
 use crate::console::{console_of, picture};
-use ops::dev::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use testbed::dev::agents::AgentHome;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 const NO_SPACE: &str = "slot B: no space left";

@@ -4,11 +4,11 @@
 //! A small file system needs the right to mount one (root). Without it the story cannot be told, and says so.
 
 use nodes::storage::disk::{Disk, OsDisk};
-use ops::dev::evidence;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use testbed::dev::evidence;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -1,17 +1,17 @@
 //! Rubbish on every subject, from a source that may speak, while honest terminals go on.
 
 use async_nats::Client;
+use control::offline::{Fold, open_log, read_keyring};
 use events::batch::access;
 use events::envelope::{Header, MessageKind};
 use events::ids::DeviceId;
 use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::Event;
 use futures::StreamExt;
-use ops::dev::attack::connect;
-use ops::dev::sources::{GUESSER, GUESSER_TOKEN};
-use ops::dev::stage::Stage;
-use ops::offline::{Fold, open_log, read_keyring};
 use std::time::{Duration, Instant};
+use testbed::dev::attack::connect;
+use testbed::dev::sources::{GUESSER, GUESSER_TOKEN};
+use testbed::dev::stage::Stage;
 
 const KINDS: [&str; 6] = ["hello", "activation", "resume", "heartbeat", "tamper", "update"];
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -45,9 +45,9 @@ const CONSTANTS: &[(&str, &str)] = &[
     ("projector/src/state/bans.rs", "BANS_MAX"),
     ("nodes/src/config/check.rs", "MEMBERS_MAX"),
     ("nodes/src/config/webhooks.rs", "WEBHOOKS_MAX"),
-    ("ops/src/made.rs", "DEVICES_MAX"),
-    ("ops/src/made.rs", "HEARTBEATS_MAX"),
-    ("ops/src/offline/export/commas.rs", "CELL_LENGTH_MAX"),
+    ("testbed/src/made.rs", "DEVICES_MAX"),
+    ("testbed/src/made.rs", "HEARTBEATS_MAX"),
+    ("control/src/offline/export/commas.rs", "CELL_LENGTH_MAX"),
 ];
 
 /// The value of `64 * 1_024`, or of `64 KiB`.

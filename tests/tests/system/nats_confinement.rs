@@ -2,9 +2,9 @@
 
 use async_nats::{Client, ConnectOptions, Event};
 use futures::{FutureExt, StreamExt};
-use ops::dev::nats::{NatsServer, Permissions, User, start};
-use ops::dev::ports;
 use std::time::Duration;
+use testbed::dev::nats::{NatsServer, Permissions, User, start};
+use testbed::dev::ports;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 

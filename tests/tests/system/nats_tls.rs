@@ -2,6 +2,7 @@
 
 use crate::support::{muster, muster_json};
 use crate::update::until;
+use control::cluster::certificates::Authority;
 use edge_agent::machine::Settings;
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::key::FactoryKey;
@@ -12,15 +13,14 @@ use events::vocabulary::shared::ComponentKind;
 use nodes::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use nodes::config::NodeConfig;
 use nodes::entropy::{EntropyRng, OsEntropy};
-use ops::cluster::certificates::Authority;
-use ops::dev::{children, ports};
-use ops::fleet::{FleetConnection, FleetOptions};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
+use testbed::dev::{children, ports};
+use testbed::fleet::{FleetConnection, FleetOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -204,7 +204,7 @@ async fn a_fleet_reaches_an_encrypted_server_with_its_authority_and_not_without(
     let _server = server(dir.path(), address).await;
     let password = std::fs::read_to_string(dir.path().join("nats/shop-1.password")).unwrap();
     let run = |authority| {
-        ops::fleet::run(fleet(&url, &password, authority), vec![], std::future::ready(()), |_| ())
+        testbed::fleet::run(fleet(&url, &password, authority), vec![], std::future::ready(()), |_| ())
     };
     run(Some(dir.path().join("ca.pem"))).await.unwrap();
     assert!(run(None).await.is_err(), "nobody it believes signed that server's certificate");

@@ -2,9 +2,9 @@
 
 use crate::support::{muster, muster_json};
 use crate::update::until;
-use ops::dev::{children, ports};
 use std::process::Command;
 use std::time::Duration;
+use testbed::dev::{children, ports};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -56,9 +56,9 @@ async fn a_node_is_alive_with_a_wildcard_certificate_of_any_authority_and_anothe
     let dir = tempfile::tempdir().unwrap();
     let config = laid_out(dir.path());
     let wildcard = rcgen::generate_simple_self_signed(["*.muster.example".to_owned()]).unwrap();
-    ops::files::write_public(&config.with_file_name("api.pem"), wildcard.cert.pem().as_bytes()).unwrap();
+    control::files::write_public(&config.with_file_name("api.pem"), wildcard.cert.pem().as_bytes()).unwrap();
     let key = wildcard.signing_key.serialize_pem();
-    ops::files::write_secret(&config.with_file_name("api.key"), key.as_bytes()).unwrap();
+    control::files::write_secret(&config.with_file_name("api.key"), key.as_bytes()).unwrap();
     let mut text: toml::Table = std::fs::read_to_string(&config).unwrap().parse().unwrap();
     (text["api"]["certificate"], text["api"]["key"]) = ("api.pem".into(), "api.key".into());
     std::fs::write(config.with_file_name("wildcard.toml"), text.to_string()).unwrap();

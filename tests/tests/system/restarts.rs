@@ -1,8 +1,8 @@
 //! Nodes are stopped, killed and started again: nothing that was acknowledged is lost, and terminals go on.
 
-use ops::dev::evidence;
-use ops::dev::stage::Stage;
 use std::time::{Duration, Instant};
+use testbed::dev::evidence;
+use testbed::dev::stage::Stage;
 use tests::Staged;
 
 const PATIENCE: Duration = Duration::from_secs(30);

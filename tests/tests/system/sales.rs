@@ -2,10 +2,10 @@
 //! redeemed.
 
 use crate::support::{CommandOutput, muster, muster_json};
-use ops::dev::factory::burn_lot;
-use ops::dev::stage::import;
 use serde_json::Value;
 use std::path::Path;
+use testbed::dev::factory::burn_lot;
+use testbed::dev::stage::import;
 
 /// The command line at this cluster.
 struct CommandLine<'a> {

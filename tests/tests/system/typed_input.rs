@@ -60,7 +60,8 @@ async fn what_people_type_is_read_as_meant_or_refused() {
     bans(&person, in_shop, shop);
 
     let api =
-        ops::api::Api::of(&ops::context::Context::load(Some(&staged.stage.context_file)).unwrap()).unwrap();
+        control::api::Api::of(&control::context::Context::load(Some(&staged.stage.context_file)).unwrap())
+            .unwrap();
     let path = format!("/v1/devices?legitimacy=Legitimate&source={}", shop.to_uppercase());
     let page: Value = api.get(&path).await.unwrap();
     assert!(page["devices"][0].is_object() && page["warning"].is_null(), "{page}");

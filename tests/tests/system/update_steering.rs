@@ -3,13 +3,13 @@
 
 use crate::support::{muster, muster_json};
 use crate::update::{RolloutCommands, prepare_terminal, serve_unless, until};
-use ops::dev::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use testbed::dev::agents::AgentHome;
 
 /// Fails while `full` lies beside the agent's configuration, and asks for another time while `sale` does.
 fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {

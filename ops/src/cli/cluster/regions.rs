@@ -1,6 +1,6 @@
 //! The cluster by region: nodes, terminals, round trips, and the effect of losing the region now.
 
-use crate::output::Table;
+use control::output::Table;
 use nodes::api::shapes::{MemberStanding, MemberView, Status};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

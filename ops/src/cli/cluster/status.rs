@@ -2,10 +2,10 @@
 
 use super::regions::{RegionStatus, by_region, human_regions, misfits};
 use crate::cli::Global;
-use crate::exit::{NOT_HELD, REFUSED, UNREACHABLE, answered, code_of, in_words};
-use crate::output::Table;
-use crate::views::leader::{agreed_leader, voters};
 use anyhow::{Context, Result};
+use control::exit::{NOT_HELD, REFUSED, UNREACHABLE, answered, code_of, in_words};
+use control::output::Table;
+use control::views::leader::{agreed_leader, voters};
 use events::time::Timestamp;
 use nodes::api::shapes::{ArchiveView, ClockView, DigestAt, KeyUse, Status};
 use projector::PartView;

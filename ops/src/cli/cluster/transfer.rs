@@ -1,10 +1,10 @@
 //! `muster cluster transfer-leader`: makes another node the leader.
 
 use crate::cli::Global;
-use crate::exit::{USAGE, coded};
-use crate::times;
 use anyhow::Result;
 use clap::Args;
+use control::exit::{USAGE, coded};
+use control::times;
 use events::ids::{NodeId, RegionName};
 use nodes::api::shapes::{Status, TransferLeader, Transferring};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 //!
 //! The reference is not a column of the file: that file goes to printers and shops, and a reference can be erased.
 
-use crate::exit::{USAGE, coded};
-use crate::files::{read_text, write_secret};
 use anyhow::Result;
+use control::exit::{USAGE, coded};
+use control::files::{read_text, write_secret};
 use events::ids::CodeBatchId;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};

@@ -1,16 +1,16 @@
 //! Orders that people give to devices: to one, or to all of a list.
 
 use super::ask_story;
-use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::lists::{Consent, ROWS_UNASKED_MAX, Sending};
 use crate::device_list::DeviceList;
-use crate::exit::{REFUSED, UNREACHABLE, USAGE, answered, code_of, coded, in_words, refusal_of};
-use crate::output::thousands;
-use crate::times::Unit;
-use crate::views::counted::counted;
 use anyhow::{Error, Result};
 use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, UNREACHABLE, USAGE, answered, code_of, coded, in_words, refusal_of};
+use control::output::thousands;
+use control::times::Unit;
+use control::views::counted::counted;
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
@@ -159,7 +159,7 @@ async fn standing(api: &Api, device: DeviceId) -> Option<String> {
 fn lasts(order: &OrderOperation) -> String {
     order
         .for_seconds
-        .map(|seconds| format!("\nthe order is for {}", crate::times::in_words(seconds)))
+        .map(|seconds| format!("\nthe order is for {}", control::times::in_words(seconds)))
         .unwrap_or_default()
 }
 

@@ -2,9 +2,9 @@
 
 use super::{open_checkpoint, open_note, public_key, read_document};
 use crate::cli::Global;
-use crate::exit::{FAILED, NOT_HELD, USAGE, coded};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{FAILED, NOT_HELD, USAGE, coded};
 use events::ids::{ClusterId, Generation, LogIndex, NodeId, Slot};
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::log::leaf::{BatchLeaf, Item};

@@ -3,11 +3,11 @@
 use super::put;
 use crate::cli::Global;
 use crate::cli::progress::Progress;
-use crate::exit::{REFUSED, coded};
-use crate::offline::audit::Audit;
-use crate::offline::{Fold, Moment, open_logs, read_keyring};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{REFUSED, coded};
+use control::offline::audit::Audit;
+use control::offline::{Fold, Moment, open_logs, read_keyring};
 use nodes::api::shapes::{CheckpointShown, CheckpointsShown, SignCheckpoint};
 use std::path::PathBuf;
 

@@ -3,11 +3,11 @@
 use super::{open_note, put, read_document};
 use crate::cli::Global;
 use crate::cli::progress::Progress;
-use crate::exit::{NOT_HELD, USAGE, coded};
-use crate::offline::audit::Audit;
-use crate::offline::{Fold, Moment, items_about, open_logs, read_keyring};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{NOT_HELD, USAGE, coded};
+use control::offline::audit::Audit;
+use control::offline::{Fold, Moment, items_about, open_logs, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;

@@ -1,13 +1,13 @@
 //! `muster flag clear`: closes one finding, or many at once.
 
 use super::{CLEAR, ListArguments, WhichArguments, flags, judge};
-use crate::api::Api;
 use crate::cli::Global;
-use crate::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
-use crate::output::{agrees, thousands};
-use crate::views::counted::counted;
 use anyhow::Result;
 use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
+use control::output::{agrees, thousands};
+use control::views::counted::counted;
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
 use nodes::api::shapes::{ClearFlag, Done, FlagPage, RefusedHeld};

@@ -1,15 +1,15 @@
 //! `muster flag export`: findings for a SIEM.
 
 use super::ListArguments;
-use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::replay::moment;
-use crate::newer::read_known;
 use crate::ocsf::{Told, detection_findings, findings_of_unknown_kind};
-use crate::offline::Moment;
-use crate::output::line;
 use anyhow::Result;
 use clap::Args;
+use control::api::Api;
+use control::newer::read_known;
+use control::offline::Moment;
+use control::output::line;
 use events::ids::{ClusterId, LogIndex};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Cursor, FlagPage};
@@ -72,7 +72,7 @@ async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result
             });
         }
         after = page.next;
-        crate::listing::pages::warn(page.warning.as_deref());
+        control::listing::pages::warn(page.warning.as_deref());
         if after.is_none() {
             break;
         }

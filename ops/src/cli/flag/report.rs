@@ -1,15 +1,15 @@
 //! `muster flag report`: an attack in a few lines.
 
-use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::replay::moment;
-use crate::offline::Moment;
-use crate::output::thousands;
-use crate::views::common::Common;
-use crate::views::counted::counted;
-use crate::views::report::{Found, Latest, Ordered, Report, Taken, read};
 use anyhow::Result;
 use clap::Args;
+use control::api::Api;
+use control::offline::Moment;
+use control::output::thousands;
+use control::views::common::Common;
+use control::views::counted::counted;
+use control::views::report::{Found, Latest, Ordered, Report, Taken, read};
 use events::vocabulary::shared::OperationKind;
 
 /// Sum up what was found, what followed, and what people ordered

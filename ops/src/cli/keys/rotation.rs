@@ -1,12 +1,12 @@
 //! `muster keys stage|promote|retire|status`: rotates key-encryption keys without rewriting the log.
 
 use crate::cli::Global;
-use crate::exit::{NOT_HELD, UNREACHABLE, USAGE, coded};
-use crate::files::write_secret;
-use crate::offline::read_keyring;
-use crate::output::Table;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
+use control::exit::{NOT_HELD, UNREACHABLE, USAGE, coded};
+use control::files::write_secret;
+use control::offline::read_keyring;
+use control::output::Table;
 use events::keyring::Keyring;
 use events::keyring::rotation::{KeyList, RotationError};
 use nodes::api::shapes::KeyUse;

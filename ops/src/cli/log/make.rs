@@ -3,13 +3,13 @@
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::progress::Progress;
-use crate::exit::{USAGE, coded};
-use crate::made::{BEGIN, LogPlan, MadeLog, PlanError, Written, make};
-use crate::times::{self, Sense, TimeError};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{USAGE, coded};
+use control::times::{self, Sense, TimeError};
 use events::time::Timestamp;
 use std::path::PathBuf;
+use testbed::made::{BEGIN, LogPlan, MadeLog, PlanError, Written, make};
 
 /// Generate the log of a simulated fleet, with the writer of the nodes, for measurements.
 ///
@@ -109,7 +109,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
 }
 
 fn time(text: &str) -> Result<Timestamp, TimeError> {
-    times::time(text, crate::cli::now(), Sense::Since)
+    times::time(text, control::times::now(), Sense::Since)
 }
 
 fn human(made: &MadeLog) -> String {

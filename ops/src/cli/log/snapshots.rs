@@ -1,7 +1,7 @@
 //! Checks the snapshots beside a log: their seals, their state, and that they belong to this log.
 
-use crate::offline::audit::Expected;
 use anyhow::Result;
+use control::offline::audit::Expected;
 use events::keyring::Keyring;
 use nodes::applied_tree::split_frontier;
 use nodes::storage::SNAPSHOT_FOLDER;

@@ -3,10 +3,10 @@
 use super::LogArguments;
 use crate::cli::Global;
 use crate::cli::progress::Progress;
-use crate::exit::{NOT_HELD, answered};
-use crate::offline::{Mended, entries_end, read_keyring, refusal};
-use crate::output::Table;
 use anyhow::{Context as _, Result};
+use control::exit::{NOT_HELD, answered};
+use control::offline::{Mended, entries_end, read_keyring, refusal};
+use control::output::Table;
 use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, LogIndex};
 use events::log::record::EntryBody;

@@ -3,9 +3,9 @@
 use super::{Gap, Line, LogArguments};
 use crate::cli::Global;
 use crate::cli::progress::Progress;
-use crate::offline::{Passed, entries_end, open_log, read_keyring, refusal};
 use anyhow::Result;
 use clap::Args;
+use control::offline::{Passed, entries_end, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
 use nodes::storage::log_reader::{History, LogReader};
 use std::collections::VecDeque;

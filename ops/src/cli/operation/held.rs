@@ -2,12 +2,12 @@
 
 use super::SayArguments;
 use crate::cli::Global;
-use crate::exit::{REFUSED, USAGE, answered, coded};
-use crate::listing::{Column, Listing, pages};
-use crate::output::thousands;
-use crate::views::counted::counted;
 use anyhow::Result;
 use clap::Args;
+use control::exit::{REFUSED, USAGE, answered, coded};
+use control::listing::{Column, Listing, pages};
+use control::output::thousands;
+use control::views::counted::counted;
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{AnsweredHeld, DropHeld, HeldPage, RefusedHeld, ReleaseHeld};

@@ -1,15 +1,15 @@
 //! `muster policy check` and `adopt`: shows what other policies would change, and whom they would hit at once.
 
 use super::{human_policies, human_policy, human_when, read};
-use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, human_preview};
 use crate::cli::{lot, scenario};
-use crate::exit::{NOT_HELD, answered};
-use crate::output::{Format, line};
 use crate::scenarios::at;
 use anyhow::{Context as _, Result};
 use clap::Args;
+use control::api::Api;
+use control::exit::{NOT_HELD, answered};
+use control::output::{Format, line};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText};
 use projector::AdoptionPreview;

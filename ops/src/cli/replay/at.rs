@@ -3,9 +3,9 @@
 use super::{Files, human_counts, human_skipped, moment, warn_of};
 use crate::cli::Global;
 use crate::cli::device::{human_detail, when};
-use crate::offline::{Fold, Moment, story};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control::offline::{Fold, Moment, story};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use nodes::api::shapes::DeviceDetail;

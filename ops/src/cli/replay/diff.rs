@@ -4,13 +4,13 @@
 use super::{Files, human_skipped, moment, until, warn_of};
 use crate::cli::Global;
 use crate::cli::device::{human_flag, when};
-use crate::exit::{NOT_HELD, USAGE, answered, coded};
-use crate::files::read_toml;
-use crate::offline::differences::{Differences, FactChange, Standpoint, between, of_logs};
-use crate::offline::what_if::of_settings;
-use crate::offline::{Fold, Logs, Moment};
 use anyhow::Result;
 use clap::Args;
+use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::files::read_toml;
+use control::offline::differences::{Differences, FactChange, Standpoint, between, of_logs};
+use control::offline::what_if::of_settings;
+use control::offline::{Fold, Logs, Moment};
 use projector::settings::Settings;
 use std::path::{Path, PathBuf};
 

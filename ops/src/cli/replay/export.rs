@@ -3,13 +3,13 @@
 use super::{Files, human_skipped, moment, skipped_in_words, until, warn_of};
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;
-use crate::exit::{USAGE, coded};
-use crate::offline::export::{Export, FileFormat, Filter, Table};
-use crate::offline::{Fold, Moment};
-use crate::output::say;
-use crate::times::DAY_MILLIS;
 use anyhow::Result;
 use clap::Args;
+use control::exit::{USAGE, coded};
+use control::offline::export::{Export, FileFormat, Filter, Table};
+use control::offline::{Fold, Moment};
+use control::output::say;
+use control::times::DAY_MILLIS;
 use events::ids::{DeviceId, LogIndex};
 use events::vocabulary::Event;
 use events::vocabulary::shared::{FlagKind, OperationKind};

@@ -1,17 +1,17 @@
 //! `muster scenario adopt`, `add` and `remove`: shows what other scenarios would change, tests them on history where that
 //! tells something new, and adopts them.
 
-use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::Files;
 use crate::cli::replay::what_if::{Kept, back_test};
-use crate::exit::{REFUSED, code_of, in_words, refusal_of, refused};
-use crate::offline::Moment;
-use crate::output::{Format, line};
 use anyhow::Result;
 use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, code_of, in_words, refusal_of, refused};
+use control::offline::Moment;
+use control::output::{Format, line};
 use nodes::api::shapes::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
     TryScenarios, UNTESTED,

@@ -1,11 +1,11 @@
 //! `muster source ban`, `unban`, `bans`.
 
 use crate::cli::Global;
-use crate::exit::{USAGE, coded};
-use crate::listing::{Column, Listing, pages};
-use crate::times;
 use anyhow::Result;
 use clap::Args;
+use control::exit::{USAGE, coded};
+use control::listing::{Column, Listing, pages};
+use control::times;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use nodes::api::shapes::{BanPage, BanSource, Done, UnbanSource};

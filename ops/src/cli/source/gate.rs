@@ -2,10 +2,10 @@
 
 use super::Place;
 use crate::cli::{Global, keyring_path};
-use crate::nats::Registry;
-use crate::offline::read_keyring;
 use anyhow::Result;
 use clap::Args;
+use control::nats::Registry;
+use control::offline::read_keyring;
 use std::path::PathBuf;
 
 /// Open the gate: the server asks the nodes about every login that is not in its configuration. Terminals then log in

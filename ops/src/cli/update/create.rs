@@ -2,13 +2,13 @@
 
 use super::plan::PlanArguments;
 use super::{Signature, phase_lines, standing, time_lines};
-use crate::api::Api;
 use crate::cli::Global;
 use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
-use crate::exit::{REFUSED, USAGE, coded, in_words};
-use crate::times::{self, Unit};
 use anyhow::{Error, Result};
 use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, USAGE, coded, in_words};
+use control::times::{self, Unit};
 use events::identity::key::PublicKey;
 use events::ids::RolloutId;
 use events::update::{SignedOffer, UpdateScope};
@@ -235,7 +235,7 @@ fn permille_of_percent(percent: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::code_of;
+    use control::exit::code_of;
 
     #[test]
     fn an_offer_for_a_sku_that_no_lot_has_is_refused_with_the_name_of_the_sku() {

@@ -3,9 +3,9 @@
 use super::now;
 use super::windows::{minute, read_windows};
 use crate::device_list::DeviceList;
-use crate::times::{self, Sense, Unit};
 use anyhow::Result;
 use clap::Args;
+use control::times::{self, Sense, Unit};
 use events::ids::DeviceId;
 use events::text::is_dash;
 use events::time::Timestamp;

@@ -10,8 +10,8 @@ use super::parts::{
 };
 use super::{Page, page};
 use crate::console::Shared;
-use crate::views::cases::{Told, Waiting, decided, waiting};
 use axum::extract::{Query, State};
+use control::views::cases::{Told, Waiting, decided, waiting};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
@@ -42,7 +42,7 @@ pub(in crate::console) struct Conditions {
 
 pub(in crate::console) async fn show(State(console): Shared, Query(conditions): Query<Conditions>) -> Page {
     let kind = Some(conditions.kind.as_str()).filter(|kind| !kind.is_empty());
-    let now = crate::cli::now();
+    let now = control::times::now();
     let main = if conditions.decided.is_empty() {
         let waiting = waiting(&console.api, kind).await?;
         let held = read_held(&console.api, kind).await?;

@@ -1,7 +1,7 @@
 //! Draws bar charts as SVG, so that they need no script. A text beside them has the same information.
 
 use super::parts::{number, short_number};
-use crate::views::series::{DAY_MILLIS, Part, Series};
+use control::views::series::{DAY_MILLIS, Part, Series};
 use events::time::Timestamp;
 use maud::{Markup, html};
 use std::fmt::Write as _;
@@ -166,7 +166,7 @@ fn moment(at: Timestamp, step: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::views::series::HOUR_MILLIS;
+    use control::views::series::HOUR_MILLIS;
 
     fn series(values: [u64; 3]) -> Series {
         let part = |name: &str, color: usize| Part { name: name.to_owned(), color, values: values.to_vec() };

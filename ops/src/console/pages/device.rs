@@ -9,8 +9,8 @@ use super::parts::{
 };
 use super::{Page, page};
 use crate::console::Shared;
-use crate::views::series::DAY_MILLIS;
 use axum::extract::{Path, State};
+use control::views::series::DAY_MILLIS;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -28,7 +28,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<
         tokio::join!(console.api.get::<DeviceDetail>(&detail_path), console.api.get::<Story>(&story_path));
     let (detail, story) = (detail?, story?);
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
-    Ok(page(&console, "/device", &title, &screen(&detail, &story, crate::cli::now())))
+    Ok(page(&console, "/device", &title, &screen(&detail, &story, control::times::now())))
 }
 
 fn screen(detail: &DeviceDetail, story: &Story, now: Timestamp) -> Markup {
@@ -254,20 +254,20 @@ fn orders(orders: &[OperationView], now: Timestamp) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::views::cases::example;
+    use crate::fixtures::example_case;
     use serde_json::json;
 
     #[test]
     fn a_case_says_what_was_taken_until_when_and_what_its_buttons_do() {
         let device = DeviceId::from_bytes([1; 16]);
-        let open = open_case(device, &example(json!({}))).into_string();
+        let open = open_case(device, &example_case(json!({}))).into_string();
         assert!(open.contains("This ends <strong><time datetime=\"2026-09-22T14:13:20.000Z\""), "{open}");
         assert!(open.contains("The device takes software updates") && open.contains(CONFIRM), "{open}");
         assert!(open.contains("value=\"reversed\"") && open.contains("value=\"upheld\""), "{open}");
 
         let decision =
             json!({ "decision": "upheld", "index": 9, "at": 0, "by": "<b>kim</b>", "reason": "seen" });
-        let endless = example(json!({ "decision": decision, "until": 0 }));
+        let endless = example_case(json!({ "decision": decision, "until": 0 }));
         let decided = open_case(device, &endless).into_string();
         assert!(decided.contains("This has no end.") && decided.contains("&lt;b&gt;kim"), "{decided}");
         assert!(!decided.contains("<button"), "a case is decided once: {decided}");

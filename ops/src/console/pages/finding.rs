@@ -26,7 +26,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<St
         &console,
         "/cases",
         &title(&detail.flag, labels.get(detail.flag.subject.device())),
-        &screen(&detail, &labels, crate::cli::now()),
+        &screen(&detail, &labels, control::times::now()),
     ))
 }
 

@@ -1,7 +1,7 @@
 //! The labels of devices that a list names only by their ids.
 
 use super::parts::device_link;
-use crate::api::Api;
+use control::api::Api;
 use events::ids::DeviceId;
 use futures::StreamExt as _;
 use maud::{Markup, html};

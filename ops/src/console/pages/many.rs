@@ -3,9 +3,9 @@
 
 use super::finding::attack;
 use super::parts::number;
-use crate::api::Api;
-use crate::views::cases::{PAGE, Waiting};
-use crate::views::common::{Common, in_common};
+use control::api::Api;
+use control::views::cases::{PAGE, Waiting};
+use control::views::common::{Common, in_common};
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use projector::view::FlagSubject;

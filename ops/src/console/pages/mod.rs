@@ -25,9 +25,9 @@ mod source;
 
 use super::guard::IS_REFRESH;
 use super::{Console, Said};
-use crate::exit::{UNREACHABLE, code_of};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
+use control::exit::{UNREACHABLE, code_of};
 use icons::{icon, mark};
 use maud::{DOCTYPE, Markup, html};
 
@@ -97,7 +97,7 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
                     " did not answer in time. This page comes from another node."
                 }
             }
-            @for kind in crate::newer::left_out().keys() {
+            @for kind in control::newer::left_out().keys() {
                 p.said.warn { "The cluster is newer than this console, which leaves out all of the kind " strong { (kind) } "." }
             }
         }

@@ -26,7 +26,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(Begin { after
     query.extend((!after.is_empty()).then_some(("after", after)));
     let orders: OperationPage = console.api.get_where("/v1/operations", &query).await?;
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
-    Ok(page(&console, "/cases", "Orders", &screen(&orders, &labels, crate::cli::now())))
+    Ok(page(&console, "/cases", "Orders", &screen(&orders, &labels, control::times::now())))
 }
 
 fn screen(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {

@@ -1,6 +1,6 @@
 //! Small parts of pages: numbers, times, texts with commands.
 
-use crate::output::thousands;
+use control::output::thousands;
 use events::ids::{DeviceId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;

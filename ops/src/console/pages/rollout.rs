@@ -7,8 +7,8 @@ use super::rollouts::{progress, standing, steer};
 use super::{Page, page};
 use crate::cli::update::{last_words, windows_text};
 use crate::console::Shared;
-use crate::output::name_of;
 use axum::extract::{Path, Query, State};
+use control::output::name_of;
 use events::ids::RolloutId;
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -49,7 +49,7 @@ pub(in crate::console) async fn show(
     );
     let (view, devices) = (view?, devices?);
     let labels = Labels::of(&console.api, devices.devices.iter().map(|device| device.device).collect()).await;
-    let main = screen(&view, &devices, &labels, conditions.state, crate::cli::now());
+    let main = screen(&view, &devices, &labels, conditions.state, control::times::now());
     Ok(page(&console, "/rollouts", &format!("Firmware {}", view.firmware), &main))
 }
 

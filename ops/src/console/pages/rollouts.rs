@@ -5,8 +5,8 @@ use super::new_rollout::new_rollout;
 use super::parts::{cause, number, reason, since, time, words};
 use super::{Page, page};
 use crate::console::Shared;
-use crate::listing::pages;
 use axum::extract::State;
+use control::listing::pages;
 use events::time::Timestamp;
 use events::vocabulary::update::RolloutPhase;
 use maud::{Markup, html};
@@ -28,7 +28,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     // Nodes of an earlier version have no groups.
     let groups = groups.unwrap_or_default();
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
-    let now = crate::cli::now();
+    let now = control::times::now();
     let (ended, running): (Vec<_>, Vec<_>) =
         updates.updates.iter().partition(|update| matches!(update.standing, RolloutStanding::Ended(_)));
     let main = html! {

@@ -2,7 +2,7 @@
 
 use super::finding::title;
 use super::parts::{cause, number, reason, since, time, times};
-use crate::api::Api;
+use control::api::Api;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use maud::{Markup, html};

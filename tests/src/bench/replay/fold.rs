@@ -3,7 +3,7 @@
 
 use super::Log;
 use anyhow::{Context as _, Result, bail};
-use ops::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::{Fold, Moment, open_logs, read_keyring};
 use ops::spent::{Spent, memory_bytes};
 use serde::{Deserialize, Serialize};
 use std::path::Path;

@@ -20,7 +20,7 @@ mod report;
 pub use report::ReplayReport;
 
 use anyhow::{Context as _, Result, bail};
-use ops::offline::read_keyring;
+use control::offline::read_keyring;
 use report::SizeFigures;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};

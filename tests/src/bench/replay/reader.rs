@@ -2,12 +2,12 @@
 
 use super::Log;
 use anyhow::{Result, ensure};
+use control::offline::open_log;
 use events::batch::{access, split_stamp};
 use events::keyring::Keyring;
 use events::log::frame::FRAME_OVERHEAD_BYTES;
 use events::log::record::EntryBody;
 use nodes::storage::log_reader::History;
-use ops::offline::open_log;
 use ops::spent::Spent;
 use serde::Serialize;
 

@@ -10,8 +10,8 @@ use events::vocabulary::operation::Cause;
 use futures::StreamExt;
 use nodes::api::shapes::{AdoptPolicies, BanPage, BanSource, Done, UnbanSource};
 use nodes::gate::SourcePasswords;
-use ops::dev::sources::crowd_by_gate;
 use std::time::{Duration, Instant};
+use testbed::dev::sources::crowd_by_gate;
 use tokio::time::timeout;
 
 /// A connection is cut so soon after the order.

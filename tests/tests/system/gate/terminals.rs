@@ -1,18 +1,18 @@
 //! Terminals that work behind the gate, each over its own connection.
 
 use super::support::{PATIENCE, REGION, World};
+use control::offline::{Fold, open_log};
 use events::batch::access;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ConnectionSeen, Event};
 use nodes::api::shapes::{OrderOperation, Ordered};
-use ops::dev::simulated_fleet::{Login, SimulatedFleet, TerminalsPlan, spec};
-use ops::dev::stage::issue_codes;
-use ops::fleet::TerminalReport;
-use ops::offline::{Fold, open_log};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
+use testbed::dev::simulated_fleet::{Login, SimulatedFleet, TerminalsPlan, spec};
+use testbed::dev::stage::issue_codes;
+use testbed::fleet::TerminalReport;
 use tokio::time::sleep;
 
 const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 7);

@@ -2,10 +2,10 @@
 
 use super::link::Link;
 use super::{Operator, text, wait_until};
-use ops::dev::children::{Child, spawn_with_output};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
+use testbed::dev::children::{Child, spawn_with_output};
 
 pub(super) struct Browser {
     tunnel: Link,

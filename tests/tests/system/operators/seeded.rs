@@ -5,10 +5,10 @@
 //! another one, and `MUSTER_OPERATORS_SECONDS` a longer run.
 
 use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text, wait_until};
-use ops::dev::chance::Chance;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use testbed::dev::chance::Chance;
 
 const OPERATORS_AT_WORK: usize = 4;
 /// So few licenses and devices that operators meet at them.

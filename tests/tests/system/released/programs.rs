@@ -3,20 +3,20 @@
 use super::{recorded, releases_with, text_of};
 use crate::support::{muster_json, ran};
 use crate::update::until;
+use control::api::Api;
+use control::context::Context;
 use events::ids::{GATE, NodeId};
 use nodes::api::shapes::Status;
-use ops::api::Api;
-use ops::context::Context;
-use ops::dev::agents::{AgentHome, AgentPlan, Said};
-use ops::dev::evidence::{self, ARCHIVE};
-use ops::dev::programs::Programs;
-use ops::dev::red_team::RedTeam;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use testbed::dev::agents::{AgentHome, AgentPlan, Said};
+use testbed::dev::evidence::{self, ARCHIVE};
+use testbed::dev::programs::Programs;
+use testbed::dev::red_team::RedTeam;
 use tests::Staged;
 
 /// A member that missed a snapshot needs it, and what is a day old is removed.

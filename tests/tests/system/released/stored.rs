@@ -2,11 +2,11 @@
 
 use super::text_of;
 use crate::support::CommandOutput;
+use control::cluster::certificates::Authority;
 use events::time::Timestamp;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
-use ops::cluster::certificates::Authority;
 use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -55,8 +55,8 @@ impl RestartedNode {
     pub(super) async fn start(release: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
-        ops::files::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
-        let free = ops::dev::ports::free(PORTS.len()).unwrap();
+        control::files::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
+        let free = testbed::dev::ports::free(PORTS.len()).unwrap();
         for name in [CONFIG, "cluster/context.json", "terminal/agent.toml"] {
             let put = |text: String, (old, new): (&u16, &SocketAddr)| {
                 text.replace(&format!("127.0.0.1:{old}"), &new.to_string())
@@ -64,17 +64,17 @@ impl RestartedNode {
             fs::write(file(name), PORTS.iter().zip(&free).fold(text_of(file(name)), put)).unwrap();
         }
         close(dir.path());
-        let cluster = ops::offline::read_keyring(&file("cluster/keyring.json")).unwrap().cluster;
+        let cluster = control::offline::read_keyring(&file("cluster/keyring.json")).unwrap().cluster;
         let year = SystemClock::new().now().to_string()[..4].parse().unwrap();
         let authority = Authority::generate(cluster, year).unwrap();
         let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
         for (name, certified) in [("cluster/ca", authority.own()), ("cluster/nodes/1/node", &node)] {
-            ops::files::write_secret(&file(&format!("{name}.pem")), certified.certificate.as_bytes())
+            control::files::write_secret(&file(&format!("{name}.pem")), certified.certificate.as_bytes())
                 .unwrap();
-            ops::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes()).unwrap();
+            control::files::write_secret(&file(&format!("{name}.key")), certified.key.as_bytes()).unwrap();
         }
 
-        ops::tls::install_provider();
+        control::tls::install_provider();
         let root = reqwest::Certificate::from_pem(authority.own().certificate.as_bytes()).unwrap();
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
         let config = NodeConfig::load(&file(CONFIG)).unwrap();

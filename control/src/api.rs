@@ -1,0 +1,466 @@
+//! A client of the operators' API. Any node of the cluster may answer.
+//!
+//! It trusts only the cluster's own authority, and sends the operator's token and certificate only to the cluster.
+//!
+//! ```text
+//!   first node ──── no answer for a while ───▶ still waited for ──┐
+//!                            └─▶ next node, the same request ─────┴─▶ the first answer counts
+//! ```
+//!
+//! All copies of a write have one idempotency key, so that it is done once. A read sees every change that was confirmed before
+//! the command began: an answer from old state counts only if no node has a better one, and the person is told so.
+
+mod answer;
+mod freshness;
+mod silent;
+pub mod uploads;
+
+pub use freshness::OldState;
+
+use crate::context::{ClientCertificate, Context};
+use crate::exit::{UNREACHABLE, USAGE, coded, refusal_of, refused};
+use crate::output::say;
+use answer::Answer;
+use anyhow::{Context as _, Result, anyhow};
+use events::ids::LogIndex;
+use freshness::Freshness;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use nodes::api::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
+use reqwest::{Identity, Method};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use silent::Silent;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Once;
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+use zeroize::Zeroizing;
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// For requests that a node answers at once. A write waits for a commit, perhaps during an election.
+const USUAL: Patience = Patience {
+    next_node: Duration::from_secs(3),
+    read: Duration::from_secs(30),
+    write: Duration::from_secs(30),
+};
+/// For a person who waits for a page.
+const OF_PAGES: Patience =
+    Patience { next_node: Duration::from_millis(1_500), read: Duration::from_secs(10), ..USUAL };
+/// By default a node may take 150 s for a manifest, an issue of codes, a proof or a whole story
+/// (`api.request_ms_max`).
+const OF_LARGE_ANSWERS: Patience = Patience {
+    next_node: Duration::from_secs(20),
+    read: Duration::from_secs(160),
+    write: Duration::from_secs(160),
+};
+/// The time for nodes that did not answer a moment ago, once others have answered.
+const SILENT_WITHIN: Duration = Duration::from_millis(300);
+
+/// How long to wait.
+#[derive(Clone, Copy, Debug)]
+struct Patience {
+    /// Before the next node is asked, too.
+    next_node: Duration,
+    /// For the answer of one node.
+    read: Duration,
+    write: Duration,
+}
+
+/// Access to one cluster.
+#[derive(Clone)]
+pub struct Api {
+    http: reqwest::Client,
+    urls: Vec<String>,
+    token: Option<Zeroizing<String>>,
+    patience: Patience,
+    silent: Silent,
+    freshness: Freshness,
+    /// A page shows by itself that its state is old; a command warns on standard error.
+    is_for_pages: bool,
+}
+
+impl Api {
+    /// Reads the authority, and the token or the certificate from the context.
+    pub fn of(context: &Context) -> Result<Self> {
+        let wrong = |error: anyhow::Error| coded(USAGE, format!("{error:#}"));
+        let read = |path: &Path| crate::files::read_pem(path).map_err(wrong);
+        let token = context.token.as_deref().map(crate::files::read_one_secret).transpose()?;
+        let identity = match &context.client {
+            Some(ClientCertificate { certificate, key }) => {
+                let both = Zeroizing::new([read(certificate)?.as_str(), read(key)?.as_str()].concat());
+                let identity = Identity::from_pem(both.as_bytes()).with_context(|| {
+                    format!(
+                        "{} and {} are not a certificate and its key",
+                        certificate.display(),
+                        key.display()
+                    )
+                });
+                Some(identity.map_err(wrong)?)
+            }
+            None => None,
+        };
+        if token.is_none() && identity.is_none() {
+            let why =
+                "the context has no credentials: it needs `token`, or `client` with `certificate` and `key`";
+            return Err(coded(USAGE, why.to_owned()));
+        }
+        Api::new(context.apis.clone(), &read(&context.ca)?, token, identity)
+    }
+
+    /// An API behind any of `urls` whose certificates come from `ca` (PEM).
+    fn new(
+        urls: Vec<String>,
+        ca: &str,
+        token: Option<Zeroizing<String>>,
+        identity: Option<Identity>,
+    ) -> Result<Self> {
+        crate::tls::install_provider();
+        let authority =
+            reqwest::Certificate::from_pem(ca.as_bytes()).context("reading the cluster's ca.pem")?;
+        let http = reqwest::Client::builder();
+        let http = match identity {
+            Some(identity) => http.identity(identity),
+            None => http,
+        };
+        let http = http
+            .tls_backend_rustls()
+            .tls_certs_only([authority])
+            .https_only(true)
+            .user_agent(nodes::USER_AGENT)
+            .no_proxy()
+            .connect_timeout(CONNECT_WITHIN)
+            .build()
+            .context("preparing the HTTPS client")?;
+        Ok(Api::over(http, urls, token))
+    }
+
+    fn over(http: reqwest::Client, urls: Vec<String>, token: Option<Zeroizing<String>>) -> Self {
+        let (silent, freshness) = (Silent::default(), Freshness::default());
+        Api { http, urls, token, patience: USUAL, silent, freshness, is_for_pages: false }
+    }
+
+    /// For a request that a node may work on for minutes.
+    #[must_use]
+    pub fn patient(&self) -> Api {
+        Api { patience: OF_LARGE_ANSWERS, ..self.clone() }
+    }
+
+    /// For pages, which a person waits for.
+    #[must_use]
+    pub fn for_pages(self) -> Api {
+        Api { patience: OF_PAGES, is_for_pages: true, ..self }
+    }
+
+    /// The URLs of nodes that did not answer lately.
+    #[must_use]
+    pub fn silent_nodes(&self) -> Vec<String> {
+        self.urls.iter().filter(|url| self.silent.has(url)).cloned().collect()
+    }
+
+    /// Where the last read came from, if that state may lack changes.
+    #[must_use]
+    pub fn old_state(&self) -> Option<OldState> {
+        self.freshness.old.lock().clone()
+    }
+
+    /// Sends a GET request to one node after the other until one answers.
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        self.get_where(path, &[]).await
+    }
+
+    /// As [`Api::get`], with a query, whose values are encoded here.
+    pub async fn get_where<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
+        self.ask_any(Question { path, query, body: None::<&()>, kind: Kind::Read }).await
+    }
+
+    /// As [`Api::get`], for a POST request that changes nothing.
+    pub async fn look_up<B: Serialize + ?Sized, T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<T> {
+        self.ask_any(Question { path, query: &[], body: Some(body), kind: Kind::Read }).await
+    }
+
+    /// Sends a POST request to any node, which finds the leader by itself.
+    pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned>(&self, path: &str, body: &B) -> Result<T> {
+        let kind = Kind::Write { key: idempotency_key(), unchanged_since: None };
+        self.ask_any(Question { path, query: &[], body: Some(body), kind }).await
+    }
+
+    /// As [`Api::post`], for a write that was computed from a read. `since` is the log index of the last change that the read
+    /// showed, and `is_changed` reads again. Returns none, and writes nothing, if somebody else changed it meanwhile.
+    pub async fn post_unless_changed<
+        B: Serialize + ?Sized,
+        T: DeserializeOwned,
+        F: Future<Output = Result<bool>>,
+    >(
+        &self,
+        path: &str,
+        body: &B,
+        since: LogIndex,
+        is_changed: impl Fn() -> F,
+    ) -> Result<Option<T>> {
+        // A cluster with members of an earlier version ignores the condition.
+        self.freshness.forget_proof();
+        if is_changed().await? {
+            return Ok(None);
+        }
+        let kind = Kind::Write { key: idempotency_key(), unchanged_since: Some(since) };
+        let refused = match self.ask_any(Question { path, query: &[], body: Some(body), kind }).await {
+            Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
+            other => return other.map(Some),
+        };
+        self.freshness.forget_proof();
+        if matches!(is_changed().await, Ok(true)) { Ok(None) } else { Err(refused) }
+    }
+
+    /// As [`Api::post`], for a request that knows no idempotency key. If its answer is lost, no other node is asked.
+    pub async fn post_once<B: Serialize + ?Sized, T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<T> {
+        self.ask_any(Question { path, query: &[], body: Some(body), kind: Kind::WriteOnce }).await
+    }
+
+    /// Opens a stream of events at the first node that offers one. The stream does not end by itself.
+    pub async fn follow(&self, path: &str) -> Result<reqwest::Response> {
+        for url in self.best_first() {
+            let mut request = self.http.get(format!("{url}{path}"));
+            if let Some(token) = &self.token {
+                request = request.bearer_auth(token.as_str());
+            }
+            if let Ok(Ok(response)) = timeout(self.patience.next_node, request.send()).await
+                && response.status().is_success()
+            {
+                return Ok(response);
+            }
+        }
+        Err(refused(UNREACHABLE, None, "no node offers a stream of events"))
+    }
+
+    /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
+    /// answered, the others have only a short time.
+    pub async fn get_from_each<T: DeserializeOwned>(&self, path: &str) -> Vec<(String, Result<T>)> {
+        let question = &Question { path, query: &[], body: None::<&()>, kind: Kind::OfEachNode };
+        let were_silent = self.silent_nodes();
+        let asks = self.urls.iter().enumerate().map(|(at, url)| async move {
+            (at, self.ask(url, question).await.and_then(Answer::into_result))
+        });
+        let mut asked: FuturesUnordered<_> = asks.collect();
+        let (mut answers, mut first) = (BTreeMap::<usize, Result<T>>::new(), None::<Instant>);
+        loop {
+            let mut missing = (0..self.urls.len()).filter(|at| !answers.contains_key(at));
+            let is_known = missing.all(|at| were_silent.contains(&self.urls[at]));
+            let rest = if is_known { SILENT_WITHIN } else { self.patience.next_node };
+            let answer = match first {
+                None => asked.next().await,
+                Some(first) => timeout_at(first + rest, asked.next()).await.ok().flatten(),
+            };
+            let Some((at, answer)) = answer else { break };
+            first = first.or_else(|| answer.is_ok().then(Instant::now));
+            answers.insert(at, answer);
+        }
+        let answers = self.urls.iter().enumerate().map(|(at, url)| {
+            let answer = answers.remove(&at).unwrap_or_else(|| {
+                self.silent.note(url, true);
+                Err(refused(UNREACHABLE, None, "it is slow, or it hangs"))
+            });
+            (url.clone(), answer)
+        });
+        answers.collect()
+    }
+
+    /// The nodes in the order of the context, but those with old state later, and silent ones last.
+    fn best_first(&self) -> Vec<&str> {
+        let mut urls: Vec<&str> = self.urls.iter().map(String::as_str).collect();
+        urls.sort_by_cached_key(|url| (self.silent.has(url), self.freshness.behind.has(url)));
+        urls
+    }
+
+    /// Asks one node after the other, and goes on to the next one if there is no answer for a while.
+    async fn ask_any<B: Serialize + ?Sized, T: DeserializeOwned>(
+        &self,
+        question: Question<'_, B>,
+    ) -> Result<T> {
+        let question = &question;
+        let mut left = self.best_first().into_iter().peekable();
+        let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
+        // The newest of the answers from old state.
+        let mut old: Option<(OldState, Box<Answer<T>>)> = None;
+        loop {
+            let latest = left.next();
+            asked.extend(latest.map(|url| async move { (url, self.ask(url, question).await) }));
+            let (is_last, was_silent) =
+                (left.peek().is_none(), latest.is_some_and(|url| self.silent.has(url)));
+            let patience = match old {
+                None => (!is_last && question.may_come_twice()).then_some(self.patience.next_node),
+                Some(_) => Some(if was_silent { SILENT_WITHIN } else { self.patience.next_node }),
+            };
+            let answer = match patience {
+                None => Ok(asked.next().await),
+                Some(patience) => timeout(patience, asked.next()).await,
+            };
+            let Ok(answer) = answer else {
+                if let Some(url) = latest.filter(|_| !was_silent) {
+                    self.silent.note(url, true);
+                }
+                if is_last {
+                    break;
+                }
+                continue;
+            };
+            let Some((url, answer)) = answer else { break };
+            match answer {
+                Ok(Answer::Unavailable(why, code @ Some(RefusalCode::Unknown | RefusalCode::TimedOut)))
+                    if !question.may_come_twice() =>
+                {
+                    let why = format!("{url}: {why}; the request may have been carried out");
+                    return Err(refused(UNREACHABLE, code, why));
+                }
+                Ok(Answer::Unavailable(why, code)) => {
+                    last_code = code.or(last_code);
+                    failures.push(format!("{url}: {why}"));
+                }
+                Ok(Answer::Unreached(why)) => failures.push(format!("{url}: {why}")),
+                Ok(Answer::Old(age, answer)) => {
+                    if old.as_ref().is_none_or(|(known, _)| age < known.age) {
+                        old = Some((OldState { url: url.to_owned(), age }, answer));
+                    }
+                }
+                Ok(answer) => {
+                    *self.freshness.old.lock() = None;
+                    return answer.into_result();
+                }
+                Err(error) if !question.may_come_twice() => {
+                    let why = format!("{url}: {error:#}; the request may have been carried out");
+                    return Err(refused(UNREACHABLE, None, why));
+                }
+                Err(error) => failures.push(format!("{url}: {error:#}")),
+            }
+        }
+        if let Some((state, answer)) = old {
+            static WARNED: Once = Once::new();
+            if !self.is_for_pages {
+                WARNED.call_once(|| say(&format!("muster: warning: {state}")));
+            }
+            *self.freshness.old.lock() = Some(state);
+            return answer.into_result();
+        }
+        let tried = failures.join("\n  ");
+        Err(refused(
+            UNREACHABLE,
+            last_code,
+            format!("no node could answer; tried\n  {tried}\nAre the nodes up? `muster cluster status`"),
+        ))
+    }
+
+    async fn ask<B: Serialize + ?Sized, T: DeserializeOwned>(
+        &self,
+        url: &str,
+        Question { path, query, body, kind }: &Question<'_, B>,
+    ) -> Result<Answer<T>> {
+        let (method, within) = match body {
+            None => (Method::GET, self.patience.read),
+            Some(_) => (Method::POST, self.patience.write),
+        };
+        let request = self.http.request(method, format!("{url}{path}"));
+        let mut request = request.query(query).timeout(within);
+        if let Some(token) = &self.token {
+            request = request.bearer_auth(token.as_str());
+        }
+        if let Kind::Write { key, unchanged_since } = kind {
+            request = request.header("Idempotency-Key", key);
+            if let Some(index) = unchanged_since {
+                request = request.header(UNCHANGED_SINCE_HEADER, *index);
+            }
+        }
+        // Also for a write, which a node may compute from its state.
+        if *kind != Kind::OfEachNode && !self.freshness.is_proven(url) {
+            request = request.header(READ_HEADER, "current");
+        }
+        if let Some(body) = body {
+            request = request.json(body);
+        }
+        let response = request.send().await;
+        self.silent.note(url, response.is_err());
+        let response = match response {
+            Ok(response) => response,
+            Err(error) if error.is_connect() => return Ok(Answer::Unreached(root_cause(&error))),
+            Err(error) => return Err(anyhow!(root_cause(&error))),
+        };
+        let status = response.status();
+        let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
+        let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
+        let answer = if status.is_success() {
+            let value =
+                crate::newer::read_known(&bytes).with_context(|| format!("{path} answered another shape"))?;
+            Answer::Value(value)
+        } else {
+            Answer::of_failure(status, &bytes)
+        };
+        match answer {
+            Answer::Unavailable(_, None) => self.silent.note(url, true),
+            Answer::Value(_) | Answer::Refused(..) if *kind != Kind::OfEachNode => {
+                self.freshness.note(url, age.is_none());
+                if let Some(seconds) = age.filter(|_| *kind == Kind::Read) {
+                    return Ok(Answer::Old(Duration::from_secs(seconds), Box::new(answer)));
+                }
+            }
+            _ => {}
+        }
+        Ok(answer)
+    }
+}
+
+/// Names and values of a query.
+pub type Query<'a> = &'a [(&'a str, String)];
+
+/// A POST request if it has a body, and otherwise a GET request.
+struct Question<'a, B: ?Sized> {
+    path: &'a str,
+    query: Query<'a>,
+    body: Option<&'a B>,
+    kind: Kind,
+}
+
+#[derive(PartialEq, Eq)]
+enum Kind {
+    /// It reads the state of the cluster.
+    Read,
+    /// It reads what one node knows, however old that is.
+    OfEachNode,
+    /// All nodes get one key, so that the next node does not repeat what the first one may have done.
+    Write { key: String, unchanged_since: Option<LogIndex> },
+    /// It has no key.
+    WriteOnce,
+}
+
+impl<B: ?Sized> Question<'_, B> {
+    /// Whether two nodes may get it, without a second effect.
+    fn may_come_twice(&self) -> bool {
+        self.kind != Kind::WriteOnce
+    }
+}
+
+/// 16 random bytes as hexadecimal digits.
+fn idempotency_key() -> String {
+    use nodes::entropy::Entropy;
+    let mut bytes = [0_u8; 16];
+    nodes::entropy::OsEntropy.fill(&mut bytes);
+    data_encoding::HEXLOWER.encode(&bytes)
+}
+
+/// reqwest wraps the reason several times, and people need the innermost one.
+fn root_cause(error: &reqwest::Error) -> String {
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(deeper) = cause.source() {
+        cause = deeper;
+    }
+    cause.to_string()
+}
+
+#[cfg(test)]
+mod tests;

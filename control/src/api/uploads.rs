@@ -1,0 +1,33 @@
+//! Sends the cluster what the factory and sales made offline.
+
+use super::Api;
+use anyhow::Result;
+use events::identity::key::PublicKey;
+use events::identity::manifest::Manifest;
+use nodes::api::shapes::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode};
+use provisioning::codes::{IssuedCodes, Sold};
+use zeroize::Zeroizing;
+
+/// Sends a manifest to the cluster, which opens and checks it.
+pub async fn import_manifest(api: &Api, manifest: &Manifest, factory: &PublicKey) -> Result<ImportReport> {
+    let request = ImportManifest {
+        manifest: Base64(manifest.encode()),
+        factory_key: Base64(factory.as_bytes().to_vec()),
+    };
+    api.patient().post("/v1/manifests", &request).await
+}
+
+/// Sends codes to the cluster, which stores keyed digests of them.
+pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<String>) -> Result<Done> {
+    let plain = codes.codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string())));
+    let Sold { plan, reseller } = codes.sold.clone();
+    let issue = IssueCodes {
+        batch: Some(codes.batch),
+        plan,
+        reseller,
+        codes: plain.collect(),
+        count: None,
+        reference,
+    };
+    api.patient().post("/v1/codes", &issue).await
+}

@@ -1,0 +1,30 @@
+//! Creates the files of a new cluster: identity, keys, certificates, one configuration file per node.
+//!
+//! ```text
+//!   DIR/
+//!     context.json        for operators' commands            cluster.public.json   for stations and agents: pinned keys
+//!     keyring.json        0600, for every node               ca.pem, ca.key  (key 0600)
+//!     operator.token      0600, the bearer token of the API
+//!     nats.password, nats-ca.pem   the nodes' NATS password, and the authority of the NATS servers
+//!     nodes/<n>/node.toml, node.pem, node.key, data/birth.json (allows the node's first start, once)
+//!     cluster.toml        regions, round trips and nats-servers, from the plan
+//!     nats/<region>/      its nats-servers, if they are part of the plan (nats_servers.rs); nats-ca.key  0600, signs them
+//! ```
+//!
+//! This module does not contact a running node. The operator copies the files to their machines, and `muster node
+//! --config` reads them.
+
+pub mod certificates;
+mod certify;
+mod described;
+mod extend;
+mod init;
+mod nats_servers;
+mod node_config;
+pub mod regions;
+
+pub use certify::{certify_again, enrol};
+pub use described::NewPlaces;
+pub use extend::{Extended, Extension, extend};
+pub use init::random_text;
+pub use init::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};

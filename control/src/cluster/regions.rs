@@ -1,0 +1,213 @@
+//! A cluster's regions and the round trips between them. `muster cluster init` writes them to `DIR/cluster.toml`, and
+//! later commands use them.
+
+use crate::exit::{USAGE, coded};
+use crate::files::{read_toml, write_public};
+use anyhow::{Context as _, Result};
+use events::ids::RegionName;
+use events::span::{self, Unit};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
+
+/// The assumed round trip between two regions, in milliseconds. Most places on earth are nearer.
+pub const ROUND_TRIP_MS_ASSUMED: u64 = 250;
+
+/// A cluster's regions, round trips and NATS servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Regions {
+    /// In the order of preference for the leader.
+    pub order: Vec<RegionName>,
+    pub round_trips: Vec<RoundTrip>,
+    pub nats_servers: Vec<NatsHost>,
+}
+
+/// The round trip between two regions, in milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RoundTrip {
+    pub between: (RegionName, RegionName),
+    pub ms: u64,
+}
+
+/// A nats-server. It also uses the port 2000 above `port` for servers of its region, and 3000 above it for those of
+/// others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NatsHost {
+    pub region: RegionName,
+    pub host: String,
+    pub port: u16,
+}
+
+impl NatsHost {
+    /// The URL for nodes and terminals.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("nats://{}:{}", self.host, self.port)
+    }
+}
+
+impl Regions {
+    /// Reads `DIR/cluster.toml`. A cluster without this file counts as one region.
+    pub fn load(dir: &Path) -> Result<Regions> {
+        let file = dir.join(DESCRIPTION_FILE);
+        if !file.exists() {
+            return Ok(Regions::default());
+        }
+        let described = toml::from_str(&read_toml(&file)?);
+        described.map_err(|error| coded(USAGE, format!("{}: {error}", file.display())))
+    }
+
+    pub fn save(&self, dir: &Path) -> Result<()> {
+        let text = toml::to_string(self).context("writing the cluster's description")?;
+        let head = "# The plan of this cluster. `muster cluster extend` reads and updates it.\n";
+        write_public(&dir.join(DESCRIPTION_FILE), format!("{head}{text}").as_bytes())
+    }
+
+    /// Adds a region, as the last preference for the leader.
+    pub fn add(&mut self, region: &RegionName) {
+        if !self.order.contains(region) {
+            self.order.push(region.clone());
+        }
+    }
+
+    /// The round trip in milliseconds; none if it is unknown.
+    #[must_use]
+    pub fn round_trip(&self, one: &RegionName, other: &RegionName) -> Option<u64> {
+        let is_it = |(a, b): &(RegionName, RegionName)| (a, b) == (one, other) || (a, b) == (other, one);
+        match one == other {
+            true => Some(0),
+            false => self.round_trips.iter().find(|trip| is_it(&trip.between)).map(|trip| trip.ms),
+        }
+    }
+
+    /// Sets the round trip between two regions.
+    pub fn set_round_trip(&mut self, new: RoundTrip) {
+        let (a, b) = &new.between;
+        let old =
+            |trip: &RoundTrip| trip.between == new.between || (&trip.between.1, &trip.between.0) == (a, b);
+        self.round_trips.retain(|trip| !old(trip));
+        self.round_trips.push(new);
+    }
+
+    /// The longest round trip between any two of these regions, and whether it is assumed.
+    #[must_use]
+    pub fn longest(&self, voters: &BTreeSet<RegionName>) -> (u64, bool) {
+        let pairs = voters.iter().flat_map(|a| voters.iter().filter(move |b| a < *b).map(move |b| (a, b)));
+        let told: Vec<Option<u64>> = pairs.map(|(a, b)| self.round_trip(a, b)).collect();
+        let known = told.iter().flatten().max().copied().unwrap_or(0);
+        match told.iter().any(Option::is_none) {
+            true => (known.max(ROUND_TRIP_MS_ASSUMED), true),
+            false => (known, false),
+        }
+    }
+
+    /// Regions that have a server, each once.
+    pub fn nats_regions(&self) -> impl Iterator<Item = &RegionName> {
+        let has_server = |region: &&RegionName| self.nats_servers.iter().any(|host| host.region == **region);
+        self.order.iter().filter(has_server)
+    }
+
+    /// URLs of the servers for nodes and terminals in `region`: its own first, then those of other regions, the
+    /// nearest first. A region without a server uses the nearest region's.
+    #[must_use]
+    pub fn nats_urls(&self, region: &RegionName) -> (Vec<String>, Vec<String>) {
+        let distance =
+            |host: &&NatsHost| self.round_trip(region, &host.region).unwrap_or(ROUND_TRIP_MS_ASSUMED);
+        let mut servers: Vec<&NatsHost> = self.nats_servers.iter().collect();
+        servers.sort_by_key(distance);
+        let Some(home) = servers.first().map(|nearest| nearest.region.clone()) else {
+            return (Vec::new(), Vec::new());
+        };
+        let (own, far): (Vec<_>, Vec<_>) = servers.into_iter().partition(|host| host.region == home);
+        let urls = |hosts: Vec<&NatsHost>| hosts.into_iter().map(NatsHost::url).collect();
+        (urls(own), urls(far))
+    }
+}
+
+/// Reads `eu:us=30` or `eu-us=30ms`: two known regions, and milliseconds.
+pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
+    let unfit = |why: String| coded(USAGE, format!("--round-trip {text}: {why}"));
+    let (pair, ms) = text
+        .split_once('=')
+        .ok_or_else(|| unfit("expected REGION:REGION=MS, such as eu:us=30".to_owned()))?;
+    let ms = span::count(ms, Unit::Millis, Unit::Millis)
+        .map_err(|_| unfit(format!("expected the round trip in whole milliseconds, got `{ms}`")))?;
+    if !(1..=2_000).contains(&ms) {
+        return Err(unfit(format!("expected 1 to 2000 ms, got {ms}")));
+    }
+    let region = |name: &str| known.iter().find(|region| region.as_str() == name.trim()).cloned();
+    // A region's name may contain a hyphen, which is also a separator.
+    let places = pair.match_indices([':', '-', '/']).map(|(place, _)| (&pair[..place], &pair[place + 1..]));
+    let mut between = places.filter_map(|(one, other)| Some((region(one)?, region(other)?)));
+    match (between.next(), between.next()) {
+        (Some((one, other)), None) if one != other => Ok(RoundTrip { between: (one, other), ms }),
+        (Some((one, _)), None) => Err(unfit(format!("`{one}` stands there twice"))),
+        (Some(_), Some(_)) => Err(unfit("these names are ambiguous; put `:` between them".to_owned())),
+        (None, _) => {
+            let known: Vec<&str> = known.iter().map(RegionName::as_str).collect();
+            Err(unfit(format!("expected two of the regions that --host names: {}", known.join(", "))))
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    fn region(name: &str) -> RegionName {
+        name.parse().unwrap()
+    }
+
+    pub fn three_regions() -> Regions {
+        let order: Vec<RegionName> = ["eu", "us", "ap"].map(region).into();
+        let trips = ["eu:us=30", "eu-ap=80ms", "us/ap = 150"].map(|text| round_trip(text, &order).unwrap());
+        let host =
+            |(name, host): (&str, &str)| NatsHost { region: region(name), host: host.into(), port: 4222 };
+        let servers = [("eu", "n-eu"), ("us", "n-us"), ("ap", "n-ap"), ("ap", "n-ap2")].map(host);
+        Regions { order, round_trips: trips.into(), nats_servers: servers.into() }
+    }
+
+    #[test]
+    fn a_region_has_its_own_servers_first_and_then_the_nearest() {
+        let (own, far) = three_regions().nats_urls(&region("ap"));
+        assert_eq!(own, ["nats://n-ap:4222", "nats://n-ap2:4222"]);
+        assert_eq!(far, ["nats://n-eu:4222", "nats://n-us:4222"]);
+    }
+
+    #[test]
+    fn timers_go_by_the_voters_that_are_furthest_apart_and_by_a_long_way_where_nobody_told_it() {
+        let regions = three_regions();
+        let voters = |names: &[&str]| names.iter().map(|name| region(name)).collect::<BTreeSet<_>>();
+        assert_eq!(regions.longest(&voters(&["eu", "us", "ap"])), (150, false));
+        assert_eq!(regions.longest(&voters(&["eu", "us"])), (30, false));
+        assert_eq!(regions.longest(&voters(&["eu"])), (0, false));
+        assert_eq!(regions.longest(&voters(&["eu", "moon"])), (ROUND_TRIP_MS_ASSUMED, true));
+    }
+
+    #[test]
+    fn a_round_trip_names_two_regions_whatever_stands_between_them() {
+        let known: Vec<RegionName> = ["eu-west", "us", "eu", "west-us"].map(region).into();
+        assert_eq!(
+            round_trip("eu-west-us=80", &known[..2]).unwrap().between,
+            (region("eu-west"), region("us"))
+        );
+        assert!(round_trip("eu-west-us=80", &known).unwrap_err().to_string().contains("ambiguous"));
+        for wrong in ["eu:us", "eu:us=soon", "eu:us=0", "eu:moon=3", "us:us=3", "=3", "eu:us=-1"] {
+            let error = round_trip(wrong, &known).unwrap_err();
+            assert_eq!(crate::exit::code_of(&error), USAGE, "{error}");
+        }
+    }
+
+    #[test]
+    fn what_was_described_is_read_back() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(Regions::load(dir.path()).unwrap(), Regions::default());
+        three_regions().save(dir.path()).unwrap();
+        assert_eq!(Regions::load(dir.path()).unwrap(), three_regions());
+    }
+}

@@ -1,0 +1,51 @@
+//! Reads the values of a terminal's hardware components from files.
+
+use crate::exit::{USAGE, coded};
+use anyhow::{Context as _, Result};
+use events::identity::fingerprint::{Component, Fingerprint};
+use events::vocabulary::shared::ComponentKind;
+use provisioning::saved_value::{self, UnlikelyValue};
+use std::path::PathBuf;
+use zeroize::Zeroizing;
+
+/// Size of a development slot, which is larger than a record.
+pub const SLOT_BYTES: usize = 256;
+
+/// The value of a component. Its file is read once, because it may be a pipe.
+pub struct Value {
+    pub kind: ComponentKind,
+    file: PathBuf,
+    pub bytes: Zeroizing<Vec<u8>>,
+}
+
+impl Value {
+    /// Why somebody probably saved or copied it in another form than a terminal reads, also in words. Values in the kernel's
+    /// files are right.
+    pub fn doubt(&self) -> Option<(UnlikelyValue, String)> {
+        let real = self.file.canonicalize().unwrap_or_default();
+        let is_of_kernel = real.starts_with("/sys") || real.starts_with("/proc");
+        let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !is_of_kernel)?;
+        Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))
+    }
+}
+
+pub fn read_values(files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
+    let read = |(kind, file): &(ComponentKind, PathBuf)| {
+        let bytes = crate::files::read_bytes(file).with_context(|| format!("component {kind}"))?;
+        Ok(Value { kind: *kind, file: file.clone(), bytes })
+    };
+    files.iter().map(read).collect()
+}
+
+/// Reads every component as the terminal's agent does.
+pub fn read_fingerprint(files: &[(ComponentKind, PathBuf)]) -> Result<Fingerprint> {
+    fingerprint_of(&read_values(files)?)
+}
+
+pub fn fingerprint_of(values: &[Value]) -> Result<Fingerprint> {
+    let component = |Value { kind, file, bytes }: &Value| {
+        Component::new(*kind, bytes).map_err(|why| coded(USAGE, format!("{}: {why}", file.display())))
+    };
+    let components = values.iter().map(component).collect::<Result<_>>()?;
+    Fingerprint::new(components).map_err(|why| coded(USAGE, why.to_string()))
+}

@@ -1,0 +1,28 @@
+//! What commands are made of. `ops` has the commands themselves, and `testbed` drives a cluster with the same parts.
+//!
+//! ```text
+//!   context.rs ──▶ api.rs ──HTTPS, token──▶ a running node (the only way to one) ──▶ listing.rs, views/ ──▶ top.rs
+//!   offline.rs            a node's log, read-only
+//!   cluster/, nats/       the files of a new cluster and of its NATS servers
+//!   exit.rs, output.rs, files.rs, times.rs    exit codes, text and JSON, files, times as people type them
+//! ```
+
+#![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
+
+pub mod api;
+pub mod cluster;
+pub mod components;
+pub mod context;
+pub mod exit;
+pub mod files;
+pub mod listing;
+pub mod nats;
+pub mod newer;
+pub mod offline;
+pub mod output;
+pub mod stop;
+pub mod times;
+pub mod tls;
+pub mod top;
+pub mod unfinished;
+pub mod views;

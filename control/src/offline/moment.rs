@@ -1,0 +1,97 @@
+//! A moment of the log: an index (4711), or a time ([`crate::times`]).
+
+use crate::times::{Sense, TimeError, time};
+use events::batch::split_stamp;
+use events::ids::LogIndex;
+use events::log::record::EntryBody;
+use events::text::trim;
+use events::time::Timestamp;
+use nodes::storage::log_reader::HistoryEntry;
+use projector::Projector;
+
+/// The end of a fold. The state at a time is the one after the last entry with that time or an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    Index(LogIndex),
+    Time(Timestamp),
+}
+
+/// Why a text is not a moment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a log index (4711), or a time: {0}")]
+pub struct MomentError(#[from] TimeError);
+
+impl Moment {
+    /// After every entry.
+    pub const END: Moment = Moment::Index(LogIndex::MAX);
+
+    /// Reads a moment that a person typed at `now`. `sense` decides what a day means.
+    pub fn parse(text: &str, now: Timestamp, sense: Sense) -> Result<Self, MomentError> {
+        let plain = trim(text);
+        let is_number = plain.bytes().all(|byte| byte.is_ascii_digit());
+        match plain.parse() {
+            Ok(index) if is_number => Ok(Moment::Index(index)),
+            _ => Ok(Moment::Time(time(text, now, sense)?)),
+        }
+    }
+
+    /// Whether `entry` belongs to the log up to this moment, if log time was `stamp` before it.
+    pub fn includes(self, entry: &HistoryEntry, stamp: Timestamp) -> bool {
+        match self {
+            Moment::Index(until) => entry.entry.at.index <= until,
+            Moment::Time(until) => stamp_of(entry).unwrap_or(stamp).max(stamp) <= until,
+        }
+    }
+
+    /// Whether it is before a state, because a fold cannot go back.
+    #[must_use]
+    pub(super) fn is_before(self, state: &Projector) -> bool {
+        match self {
+            Moment::Index(index) => index < state.applied(),
+            Moment::Time(time) => time < state.stamp(),
+        }
+    }
+
+    /// Whether this moment is after a folded entry.
+    #[must_use]
+    pub fn is_after(self, index: LogIndex, stamp: Timestamp) -> bool {
+        match self {
+            Moment::Index(from) => index < from,
+            Moment::Time(from) => stamp < from,
+        }
+    }
+}
+
+impl std::fmt::Display for Moment {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Moment::Index(index) => write!(f, "log index {index}"),
+            Moment::Time(time) => write!(f, "{time}"),
+        }
+    }
+}
+
+/// The leader's time in an entry, if it has a batch.
+pub fn stamp_of(entry: &HistoryEntry) -> Option<Timestamp> {
+    match &entry.entry.body {
+        EntryBody::Batch(payload) => split_stamp(payload).ok().map(|(stamp, _)| stamp),
+        EntryBody::Blank | EntryBody::Membership(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_a_log_index_and_all_else_a_time() {
+        let now = Timestamp::from_millis(1_795_374_203_042);
+        let read = |text| Moment::parse(text, now, Sense::Until);
+        assert_eq!(read("0"), Ok(Moment::Index(0)));
+        assert_eq!(read(" 4711\r"), Ok(Moment::Index(4711)));
+        assert_eq!(read("2026-11-22").unwrap().to_string(), "2026-11-22T23:59:59.999Z");
+        for wrong in ["", "+4", "99999999999999999999", "tomorrow 10", "22.11.2026"] {
+            assert!(read(wrong).unwrap_err().to_string().contains("log index"), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Errors in files, with messages for commands that only read them, and with an exit code.
+
+use crate::exit::{NOT_HELD, USAGE, coded};
+use events::ids::LogIndex;
+use nodes::storage::error::StorageError;
+
+/// Describes the error and what can still be read. `readable` is the last entry before it.
+pub fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow::Error {
+    match error {
+        StorageError::OtherCluster { path, found, expected } => coded(
+            USAGE,
+            format!(
+                "{} belongs to cluster {found}, and the keyring to cluster {expected}; give --keyring with the keyring \
+                 of {found}",
+                path.display()
+            ),
+        ),
+        StorageError::Key { path, source } => coded(
+            USAGE,
+            format!(
+                "{} cannot be opened: {source}; give --keyring with the keyring that it was written with",
+                path.display()
+            ),
+        ),
+        StorageError::Corrupt(damage) => coded(
+            NOT_HELD,
+            format!(
+                "{} is corrupt at offset {}: {}. {}",
+                damage.path.display(),
+                damage.offset,
+                damage.what,
+                advice(readable)
+            ),
+        ),
+        mixed @ StorageError::MixedArchive { .. } => {
+            coded(NOT_HELD, format!("{mixed}. {}", advice(readable)))
+        }
+        other => anyhow::Error::new(other),
+    }
+}
+
+/// What to do about missing entries.
+pub(super) fn advice(readable: Option<LogIndex>) -> String {
+    let others = "Give --data with another node's directory, too, to read them from there";
+    match readable {
+        Some(last) => format!("Earlier entries can be read with --until {last}. {others}"),
+        None => format!("Nothing can be read before it. {others}"),
+    }
+}

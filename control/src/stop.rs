@@ -1,0 +1,25 @@
+//! When a command that serves until Ctrl-C must end.
+
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Listens from now on. The future is ready after Ctrl-C, or after SIGHUP once the command's terminal is closed.
+/// SIGHUP alone ends nothing, because tools send it after they rotated a log.
+pub fn asked() -> io::Result<impl Future<Output = ()>> {
+    let (mut interrupt, mut hangup) = (signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?);
+    let had_terminal = io::stdout().is_terminal();
+    let terminal_closed = async move {
+        hangup.recv().await;
+        // A shell sends the signal before its terminal is closed.
+        while io::stdout().is_terminal() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            () = terminal_closed, if had_terminal => {}
+        }
+    })
+}

@@ -1,0 +1,347 @@
+//! Reads times as people type them. Dates and clock times are read by `nodes::api::shapes::calendar`, and spans by
+//! [`events::span`], as in requests.
+//!
+//! ```text
+//!   2026-11-22T14:34:00Z       RFC 3339; also with a blank, without seconds, with an offset (+02:00)
+//!   2026-11-22                 a day: its beginning, or where an end is meant, all of it
+//!   yesterday, today           also tomorrow, and with a time: `yesterday 14:34`
+//!   2h, 3d, 1h30m              before now, or after now for an end in the future
+//!   -2h, 2h ago, +2h, in 2h    the same, in words
+//!   now
+//! ```
+//!
+//! A time without an offset is UTC, like all printed times. Ambiguous dates (`11/12/2026`) are refused.
+
+use crate::output::say;
+use events::span::{self, SpanError};
+use events::text::{is_dash, trim};
+use events::time::Timestamp;
+use nodes::api::shapes::calendar::{self, Written};
+use nodes::clock::{Clock, SystemClock};
+
+pub use events::span::{Unit, in_words, read as lasting};
+
+pub const DAY_MILLIS: u64 = 86_400_000;
+/// The last moment that RFC 3339 can express.
+const LAST_MILLIS: u64 = 253_402_300_799_999;
+/// An end further away than this is probably a typing mistake, and gets a warning.
+const PLAUSIBLE_YEARS: u64 = 100;
+
+/// Wall-clock time.
+pub fn now() -> Timestamp {
+    SystemClock::new().now()
+}
+
+/// The civil year in UTC, from which certificates are valid for some years.
+pub fn this_year() -> i32 {
+    now().to_string().get(..4).and_then(|year| year.parse().ok()).unwrap_or(2026)
+}
+
+/// The purpose of a time, which decides what a day and a span mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sense {
+    /// The beginning of a past period: a day means its beginning, and a span is before now.
+    Since,
+    /// The end of a past period: a day means its end, and a span is before now.
+    Until,
+    /// The end of something in the future: a day means its end, and a span is after now.
+    End,
+}
+
+/// How long it is from `now` until `end`, for people: `2h 10m from now`. None if it has passed.
+#[must_use]
+pub fn from_now(end: Timestamp, now: Timestamp) -> Option<String> {
+    let seconds = end.millis_since(now).div_ceil(1_000);
+    let minutes = seconds / 60;
+    let left = match (seconds, minutes) {
+        (0, _) => return None,
+        (..120, _) => format!("{seconds}s"),
+        (_, ..120) => format!("{minutes}min"),
+        (_, ..2_880) => format!("{}h {}m", minutes / 60, minutes % 60),
+        _ => format!("{} days", minutes / 1_440),
+    };
+    Some(format!("{left} from now"))
+}
+
+/// Why a text is not a time.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimeError {
+    #[error(
+        "`{0}` is no time; expected a day (2026-11-22, yesterday), a time (2026-11-22T14:34:00Z, 2026-11-22 14:34, \
+         yesterday 14:34) or a span such as 2h or 3d; times are UTC unless they say otherwise"
+    )]
+    Unknown(String),
+    #[error("`{text}`: a date with the year last can be read in two ways; write {days}")]
+    YearLast { text: String, days: String },
+    #[error(transparent)]
+    Span(#[from] SpanError),
+    #[error("that would end after the year 9999")]
+    OutOfRange,
+    #[error("{0} has passed; give a time in the future")]
+    Passed(Timestamp),
+}
+
+/// Reads a time that a person typed at `now`.
+pub fn time(text: &str, now: Timestamp, sense: Sense) -> Result<Timestamp, TimeError> {
+    let plain = plain(text);
+    if let Some(time) = relative(&plain, now, sense)?.or_else(|| read(&plain, now, sense)) {
+        return Ok(time);
+    }
+    let text: String = trim(text).chars().take(40).collect();
+    Err(match year_last(&plain) {
+        Some(days) => TimeError::YearLast { text, days },
+        None => TimeError::Unknown(text),
+    })
+}
+
+/// The days that a date such as `11/12/2026` may mean, with the year first. A program that writes such dates would be
+/// understood on some days of a month only, so that none is accepted.
+fn year_last(text: &str) -> Option<String> {
+    let date = text.split([' ', 'T']).next()?;
+    let parts: Vec<_> = date.split(['/', '.', '-']).collect();
+    let &[one, other, year] = &parts[..] else { return None };
+    let dates =
+        [(other, one), (one, other)].map(|(month, day)| calendar::date_of(&format!("{year}-{month}-{day}")));
+    let mut days: Vec<_> =
+        dates.into_iter().flatten().filter(|date| calendar::read(date).is_some()).collect();
+    days.dedup();
+    (!days.is_empty()).then(|| days.join(" or "))
+}
+
+/// Replaces all dashes by hyphens, and several blanks by one.
+fn plain(text: &str) -> String {
+    let text: String = trim(text).chars().map(|c| if is_dash(c) { '-' } else { c }).collect();
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn read(text: &str, now: Timestamp, sense: Sense) -> Option<Timestamp> {
+    let today = now.as_millis() / DAY_MILLIS * DAY_MILLIS;
+    let (word, clock) = text.split_once(' ').unwrap_or((text, ""));
+    let day = match word.to_ascii_lowercase().as_str() {
+        "now" if clock.is_empty() => return Some(now),
+        "yesterday" => today.checked_sub(DAY_MILLIS)?,
+        "today" => today,
+        "tomorrow" => today + DAY_MILLIS,
+        _ => return calendar(text, sense),
+    };
+    match clock.is_empty() {
+        true => Some(whole_day(day, sense)),
+        false => time_of_day(clock).map(|clock| Timestamp::from_millis(day + clock)),
+    }
+}
+
+/// The first or last moment of a day.
+fn whole_day(begin: u64, sense: Sense) -> Timestamp {
+    Timestamp::from_millis(match sense {
+        Sense::Since => begin,
+        Sense::Until => begin + DAY_MILLIS - 1,
+        // Certificates and licenses end at a whole second.
+        Sense::End => begin + DAY_MILLIS - 1_000,
+    })
+}
+
+/// A time before or after now. None if the text is no span.
+fn relative(text: &str, now: Timestamp, sense: Sense) -> Result<Option<Timestamp>, SpanError> {
+    let ago = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"));
+    let ahead = text
+        .strip_prefix('+')
+        .or_else(|| text.strip_prefix("in "))
+        .or_else(|| text.strip_suffix(" from now"));
+    let (words, is_ahead) = match (ago, ahead) {
+        (Some(words), _) => (words, false),
+        (None, Some(words)) => (words, true),
+        (None, None) => (text, sense == Sense::End),
+    };
+    let span = match if sense == Sense::End && is_ahead { span::read_term(words) } else { span::read(words) }
+    {
+        Ok(span) => span,
+        // `20261122 1434Z` looks like two numbers with one unit.
+        Err(ambiguous @ SpanError::Ambiguous { .. }) if calendar::read(text).is_none() => {
+            return Err(ambiguous);
+        }
+        Err(_) => return Ok(None),
+    };
+    let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    let moved =
+        if is_ahead { now.as_millis().checked_add(millis) } else { now.as_millis().checked_sub(millis) };
+    Ok(moved.map(Timestamp::from_millis))
+}
+
+/// `14:34` or `14:34:05`, in milliseconds since midnight.
+fn time_of_day(clock: &str) -> Option<u64> {
+    calendar(&format!("1970-01-01 {clock}Z"), Sense::Since).map(Timestamp::as_millis)
+}
+
+/// RFC 3339, ISO 8601 without separators, and their shorter forms.
+fn calendar(text: &str, sense: Sense) -> Option<Timestamp> {
+    Some(match calendar::read(text)? {
+        Written::Day(begin) => whole_day(begin.as_millis(), sense),
+        Written::Moment(time) => time,
+    })
+}
+
+/// The end of something in the future, from `--until`.
+pub fn end(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
+    match time(text, now, Sense::End)? {
+        end if end <= now => Err(TimeError::Passed(end)),
+        end => plausible(end, now, far_off),
+    }
+}
+
+/// Refuses an end after the year 9999. Warns of one that is a hundred years away or more, unless `far_off` confirms it.
+pub fn plausible(end: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
+    if end.as_millis() > LAST_MILLIS {
+        return Err(TimeError::OutOfRange);
+    }
+    let years = end.millis_since(now) / (365 * DAY_MILLIS + DAY_MILLIS / 4);
+    if years >= PLAUSIBLE_YEARS && !far_off {
+        // A command may check one end several times.
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        let day = &end.to_string()[..10];
+        WARNED.call_once(|| say(&format!("muster: warning: this ends on {day}, {years} years from now")));
+    }
+    Ok(end)
+}
+
+/// A span in seconds: a number in `unit`, or a span with its own units, such as `90s`, `2h` or `3d`.
+pub fn span(text: &str, unit: Unit) -> Result<u64, SpanError> {
+    span::count(text, unit, Unit::Seconds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2026-11-22T19:03:23.042Z
+    const NOW: Timestamp = Timestamp::from_millis(1_795_374_203_042);
+
+    fn read_as(sense: Sense, text: &str) -> String {
+        time(text, NOW, sense).unwrap().to_string()
+    }
+
+    #[test]
+    fn people_read_how_long_something_still_lasts() {
+        let read = |seconds: u64| from_now(NOW.plus_millis(seconds * 1_000), NOW);
+        let said = [90, 540, 86_399, 259_200].map(|seconds| read(seconds).unwrap());
+        assert_eq!(said, ["90s", "9min", "23h 59m", "3 days"].map(|left| format!("{left} from now")));
+        assert_eq!(read(0), None);
+    }
+
+    #[test]
+    fn every_form_means_one_moment() {
+        for (text, moment) in [
+            ("now", "2026-11-22T19:03:23.042Z"),
+            ("2026-11-22T14:34:00Z", "2026-11-22T14:34:00.000Z"),
+            ("2026-11-22T14:34:00.250Z", "2026-11-22T14:34:00.250Z"),
+            ("2026-11-22t14:34z", "2026-11-22T14:34:00.000Z"),
+            ("2026-11-22 14:34", "2026-11-22T14:34:00.000Z"),
+            ("2026-11-22 14:34 UTC", "2026-11-22T14:34:00.000Z"),
+            ("2026/11/22 14:34", "2026-11-22T14:34:00.000Z"),
+            ("2026\u{2013}11\u{2013}22\u{a0}14:34\r", "2026-11-22T14:34:00.000Z"),
+            ("2026-11-22T14:34:00+02:00", "2026-11-22T12:34:00.000Z"),
+            ("2026-11-22T22:34-03:30", "2026-11-23T02:04:00.000Z"),
+            ("2026-11-22 14:34:00 +0200", "2026-11-22T12:34:00.000Z"),
+            ("2026-11-22T14:34+02", "2026-11-22T12:34:00.000Z"),
+            ("20261122T143400Z", "2026-11-22T14:34:00.000Z"),
+            ("2026.11.2 9:05 GMT", "2026-11-02T09:05:00.000Z"),
+            ("yesterday 9:05", "2026-11-21T09:05:00.000Z"),
+            ("Yesterday 14:34", "2026-11-21T14:34:00.000Z"),
+            ("yesterday 14:34:05", "2026-11-21T14:34:05.000Z"),
+            ("today 00:00", "2026-11-22T00:00:00.000Z"),
+            ("-2h", "2026-11-22T17:03:23.042Z"),
+            ("2h ago", "2026-11-22T17:03:23.042Z"),
+            ("-1h30m", "2026-11-22T17:33:23.042Z"),
+            ("20261122 1434Z", "2026-11-22T14:34:00.000Z"),
+            ("2h 10m from now", "2026-11-22T21:13:23.042Z"),
+            ("in 3 days", "2026-11-25T19:03:23.042Z"),
+        ] {
+            for sense in [Sense::Since, Sense::Until, Sense::End] {
+                assert_eq!(read_as(sense, text), moment, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_day_and_a_span_mean_what_they_are_said_for() {
+        for (text, since, until, end) in [
+            (
+                "2026-11-22",
+                "2026-11-22T00:00:00.000Z",
+                "2026-11-22T23:59:59.999Z",
+                "2026-11-22T23:59:59.000Z",
+            ),
+            ("20261121", "2026-11-21T00:00:00.000Z", "2026-11-21T23:59:59.999Z", "2026-11-21T23:59:59.000Z"),
+            ("yesterday", "2026-11-21T00:00:00.000Z", "2026-11-21T23:59:59.999Z", "2026-11-21T23:59:59.000Z"),
+            ("2h", "2026-11-22T17:03:23.042Z", "2026-11-22T17:03:23.042Z", "2026-11-22T21:03:23.042Z"),
+            ("3D", "2026-11-19T19:03:23.042Z", "2026-11-19T19:03:23.042Z", "2026-11-25T19:03:23.042Z"),
+        ] {
+            let read = [Sense::Since, Sense::Until, Sense::End].map(|sense| read_as(sense, text));
+            assert_eq!(read, [since, until, end], "{text}");
+        }
+    }
+
+    #[test]
+    fn what_could_be_read_in_two_ways_is_refused() {
+        for text in [
+            "",
+            "-",
+            "-2",
+            "2",
+            "14:34",
+            "tomorrow 25:00",
+            "22.11.2026",
+            "11/22/2026",
+            "2026-13-01",
+            "2026-02-30",
+            "2026-11-22T25:00Z",
+            "2026-11-22T14Z",
+            "2026-11-22T14:34+2",
+            "2026-11-22T14:34+02:75",
+            "2026-11-22T14:34+0:200",
+            "2026-11-22T::",
+            "2026-1122",
+            "202611221",
+            "26-11-22",
+            "99999999999999999999",
+            "yesterday 14:34Z",
+            "2026-11-22 14:34 +02:00x",
+            "é2026-11-22",
+            "-9999999999999999d",
+        ] {
+            assert!(time(text, NOW, Sense::Since).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_date_with_the_year_last_is_refused_with_the_days_that_it_may_mean() {
+        for (text, days) in [
+            ("11/12/2026", "write 2026-12-11 or 2026-11-12"),
+            ("31.12.2027", "write 2027-12-31"),
+            ("12/31/2027 14:00", "write 2027-12-31"),
+            ("1-1-2027", "write 2027-01-01"),
+        ] {
+            let refused = time(text, NOW, Sense::End).unwrap_err().to_string();
+            assert!(refused.ends_with(days), "{refused}");
+        }
+        assert!(matches!(time("31.31.2027", NOW, Sense::End), Err(TimeError::Unknown(_))));
+    }
+
+    #[test]
+    fn an_end_is_in_the_future_and_before_the_year_10000() {
+        assert_eq!(end("2099-12-31", NOW, false).unwrap().to_string(), "2099-12-31T23:59:59.000Z");
+        assert_eq!(end("9999-12-31", NOW, false).unwrap().to_string(), "9999-12-31T23:59:59.000Z");
+        assert_eq!(end("9999999d", NOW, true), Err(TimeError::OutOfRange));
+        for passed in ["yesterday", "now", "0d", "-1h", "2026-11-21"] {
+            assert!(end(passed, NOW, true).unwrap_err().to_string().contains("has passed"), "{passed}");
+        }
+        assert!(end("today", NOW, false).is_ok());
+    }
+
+    #[test]
+    fn a_time_that_may_be_minutes_or_months_away_is_refused() {
+        assert_eq!(read_as(Sense::Since, "3m"), "2026-11-22T19:00:23.042Z");
+        for (text, sense) in [("3M", Sense::Since), ("3M ago", Sense::Until), ("12m", Sense::End)] {
+            assert!(time(text, NOW, sense).unwrap_err().to_string().contains("is ambiguous"), "{text}");
+        }
+    }
+}

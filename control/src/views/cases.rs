@@ -1,0 +1,149 @@
+//! What needs a person's decision: cases, the worst first, and findings without a case.
+
+use crate::api::{Api, Query};
+use crate::exit::{REFUSED, code_of};
+use crate::listing::pages::Page;
+use anyhow::Result;
+use events::ids::{DeviceId, FlagId, LogIndex};
+use events::vocabulary::shared::OperationKind;
+use nodes::api::shapes::{CasePage, Cursor, FlagPage, Story};
+use projector::view::{FlagView, StoryLine};
+use projector::{CaseStanding, CaseView};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// Cases per request, and the most that are read.
+pub const PAGE: usize = 1_000;
+/// The time limit for searching old cases. Then the results so far are shown.
+pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
+/// The most undecided cases that are counted.
+pub const COUNTED_MAX: usize = 100;
+/// The number of cases, the worst ones, whose evidence is read for the list.
+const TOLD: usize = 12;
+const DECIDED_SHOWN: usize = 100;
+
+/// Everything that needs a decision.
+#[derive(Debug, Default)]
+pub struct Waiting {
+    /// Cases in which automation restricted a device or asks for an approval.
+    pub cases: Vec<Told<CaseView>>,
+    /// Open flags without a case.
+    pub findings: Vec<Told<FlagView>>,
+}
+
+/// A case or a flag, with its device's history.
+#[derive(Debug)]
+pub struct Told<T> {
+    pub what: T,
+    /// None if it is not about a device, or is further down in the list.
+    pub story: Option<Story>,
+}
+
+impl<T> Told<T> {
+    /// The lines of the device's history at these log indices.
+    pub fn lines_at(&self, evidence: &[LogIndex]) -> impl Iterator<Item = &StoryLine> {
+        let lines = self.story.iter().flat_map(|story| &story.lines);
+        lines.filter(|line| evidence.contains(&line.index))
+    }
+}
+
+/// Reads the open cases and findings, perhaps only of one kind, with the history of the first ones.
+pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<Waiting> {
+    let (cases, findings) = undecided_items(api, kind).await?;
+    let (cases, findings) = tokio::join!(
+        with_stories(api, cases, |case| case.subject.device()),
+        with_stories(api, findings, |flag| flag.subject.device())
+    );
+    Ok(Waiting { cases, findings })
+}
+
+/// The same without histories.
+pub async fn undecided_items(api: &Api, kind: Option<&str>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
+    let mut query = vec![("open", "true".to_owned())];
+    query.extend(kind.map(|kind| ("kind", kind.to_owned())));
+    let flags = pages::<FlagPage>(api, "/v1/flags", &query);
+    let (cases, flags) = tokio::join!(cases_where(api, &query), flags);
+    let mut cases = cases?;
+    let flags = flags.or_else(|error| if code_of(&error) == REFUSED { Ok(Vec::new()) } else { Err(error) });
+    let known: BTreeSet<FlagId> = cases.iter().map(|case| case.flag).collect();
+    let findings: Vec<_> = flags?.into_iter().filter(|flag| !known.contains(&flag.id)).collect();
+    cases.retain(needs_decision);
+    // Cases that need an approval come first, then those with the largest loss, then the oldest.
+    cases.sort_by_key(|case| {
+        (case.standing != CaseStanding::Asks, std::cmp::Reverse(weight(case)), case.opened_at)
+    });
+    Ok((cases, findings))
+}
+
+/// Adds the history to the first items.
+async fn with_stories<T>(api: &Api, items: Vec<T>, device: fn(&T) -> Option<DeviceId>) -> Vec<Told<T>> {
+    let devices: Vec<_> = items.iter().take(TOLD).map(device).collect();
+    let stories = futures::future::join_all(devices.into_iter().map(|device| story(api, device))).await;
+    let stories = stories.into_iter().chain(std::iter::repeat_with(|| None));
+    items.into_iter().zip(stories).map(|(what, story)| Told { what, story }).collect()
+}
+
+/// Cases that are decided or over, the latest first.
+pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
+    let query: Vec<_> = kind.map(|kind| ("kind", kind.to_owned())).into_iter().collect();
+    let mut cases = cases_where(api, &query).await?;
+    cases.retain(|case| case.decision.is_some() || case.standing == CaseStanding::Ended);
+    cases.truncate(DECIDED_SHOWN);
+    Ok(cases)
+}
+
+/// The number of open cases without a decision, at most [`COUNTED_MAX`].
+pub async fn undecided(api: &Api) -> Result<usize> {
+    let query = [("open", "true".to_owned()), ("limit", COUNTED_MAX.to_string())];
+    match api.get_where::<CasePage>("/v1/cases", &query).await {
+        Ok(page) => Ok(page.cases.iter().filter(|case| needs_decision(case)).count()),
+        Err(error) if code_of(&error) == REFUSED => Ok(0),
+        Err(error) => Err(error),
+    }
+}
+
+fn needs_decision(case: &CaseView) -> bool {
+    case.standing == CaseStanding::Asks || case.decision.is_none()
+}
+
+/// None from a node of an earlier version, which has no cases.
+async fn cases_where(api: &Api, query: Query<'_>) -> Result<Vec<CaseView>> {
+    match pages::<CasePage>(api, "/v1/cases", query).await {
+        Err(error) if code_of(&error) == REFUSED => Ok(Vec::new()),
+        cases => cases,
+    }
+}
+
+/// Reads the first items of a list, page by page. A page searches only a part of a long list, and may be nearly
+/// empty.
+async fn pages<P: Page>(api: &Api, path: &str, query: Query<'_>) -> Result<Vec<P::Item>> {
+    let (began, mut found, mut after) = (Instant::now(), Vec::new(), None);
+    loop {
+        let mut query = query.to_vec();
+        query.push(("limit", PAGE.to_string()));
+        query.extend(after.map(|Cursor(after)| ("after", after)));
+        let (some, next) = api.get_where::<P>(path, &query).await?.into_parts();
+        found.extend(some);
+        after = next;
+        if after.is_none() || found.len() >= PAGE || began.elapsed() > LOOK_FOR {
+            return Ok(found);
+        }
+    }
+}
+
+/// The case can be decided without the history.
+async fn story(api: &Api, device: Option<DeviceId>) -> Option<Story> {
+    let device = device?;
+    api.get(&format!("/v1/devices/{device}/story")).await.ok()
+}
+
+/// How severe the restriction is.
+fn weight(case: &CaseView) -> u8 {
+    match case.asks.as_ref().filter(|ask| !ask.settled).map(|ask| ask.kind).or(case.step) {
+        Some(OperationKind::Revoke) => 4,
+        Some(OperationKind::Restrict) => 3,
+        Some(OperationKind::SuspendLicense | OperationKind::BanSource) => 2,
+        Some(_) => 1,
+        None => 0,
+    }
+}

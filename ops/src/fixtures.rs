@@ -1,0 +1,22 @@
+//! Values for unit tests.
+
+use events::ids::{DeviceId, FlagId};
+use projector::CaseView;
+
+/// A restriction in force, with other values for some fields.
+pub(crate) fn example_case(changes: serde_json::Value) -> CaseView {
+    let device = DeviceId::from_bytes([1; 16]);
+    let mut case = serde_json::json!({
+        "case": "100-072", "standing": "in_force", "subject": { "device": device }, "device": device,
+        "label": "SN 0070-11", "reference": "order 4711", "flag": FlagId::from_bytes([2; 8]), "kind": "clone",
+        "reason": "Another terminal uses the identity of this one.", "evidence": [812, 815], "step": "restrict",
+        "effect": "the device takes software updates and does nothing else", "policy": "clone", "opened": 816,
+        "opened_at": 1_790_000_000_000_u64, "until": 1_790_086_400_000_u64, "ended_at": 0,
+        "way_back": "ask for the proof of purchase, then `muster case decide --reverse`", "asks": null,
+        "decision": null,
+    });
+    for (name, value) in changes.as_object().into_iter().flatten() {
+        case[name] = value.clone();
+    }
+    serde_json::from_value(case).expect("a case")
+}

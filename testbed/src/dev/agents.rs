@@ -1,0 +1,272 @@
+//! Runs `muster-agent` processes: a terminal's folder, its configuration, and its events on standard output.
+
+use super::children::{Child, spawn_with_output};
+use super::factory::{BurnedTerminal, hardware_files};
+use super::load;
+use super::nats::User;
+use super::tap::HeartbeatName;
+use anyhow::{Context as _, Result, bail};
+use control::files::{copy_dir, create_dir, write_secret};
+use events::envelope::HeartbeatStatus;
+use events::ids::{DeviceId, Epoch, GATE, RegionName, Sequence};
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+use tokio::process::Command as AsyncCommand;
+
+const SAID_WITHIN: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(25);
+
+/// What the terminals of the development cluster share.
+#[derive(Clone)]
+pub struct AgentPlan {
+    /// The `muster-agent` program.
+    pub binary: PathBuf,
+    pub region: RegionName,
+    pub nats_url: String,
+    pub cluster_public: PathBuf,
+    pub firmware: PathBuf,
+    /// Write spans to `spans.jsonl` in the terminal's folder.
+    pub traces: bool,
+}
+
+/// A terminal's folder, with everything that a copy of the terminal needs.
+#[derive(Clone)]
+pub struct AgentHome {
+    plan: AgentPlan,
+    pub device: DeviceId,
+    pub source: String,
+    dir: PathBuf,
+}
+
+/// A running agent; killed when dropped.
+pub struct RunningAgent {
+    child: Child,
+    events: PathBuf,
+}
+
+/// The events of an agent that the scene needs.
+#[derive(Deserialize, Debug, Clone, PartialEq, Eq)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub enum Said {
+    CodeNeeded,
+    Granted {
+        epoch: Epoch,
+        origin: String,
+    },
+    Acknowledged {
+        epoch: Epoch,
+        sequence: Sequence,
+        index: u64,
+        status: HeartbeatStatus,
+    },
+    LegitimacyChanged {
+        legitimacy: String,
+    },
+    TamperReported,
+    #[serde(other)]
+    Else,
+}
+
+impl AgentHome {
+    /// Writes the agent's configuration for a burned terminal.
+    pub fn set_up(plan: &AgentPlan, terminal: &BurnedTerminal, user: &User) -> Result<Self> {
+        let home = AgentHome {
+            plan: plan.clone(),
+            device: terminal.device,
+            source: user.name.clone(),
+            dir: terminal.dir.clone(),
+        };
+        home.configure(user)?;
+        Ok(home)
+    }
+
+    /// Makes a complete copy in `dir`: OTP, hardware and state. `user` is the NATS user of the copy.
+    pub fn copy_to(&self, dir: &Path, user: &User) -> Result<Self> {
+        copy_dir(&self.dir, dir, |name| name == "events.jsonl")?;
+        let home = AgentHome { dir: dir.to_owned(), source: user.name.clone(), ..self.clone() };
+        home.configure(user)?;
+        Ok(home)
+    }
+
+    fn configure(&self, user: &User) -> Result<()> {
+        let state = self.dir.join("state");
+        create_dir(&state)?;
+        control::files::close_dir(&state)?;
+        write_secret(&self.dir.join("nats.password"), user.password.as_bytes())?;
+        write_secret(&self.config(), self.config_text(user)?.as_bytes())
+    }
+
+    /// The terminal's files are beside the configuration, so that a copy of the folder is a copy of the terminal.
+    fn config_text(&self, user: &User) -> Result<String> {
+        let plan = &self.plan;
+        let absolute = |path: &Path| -> Result<String> {
+            let absolute = std::path::absolute(path).context("finding the working directory")?;
+            Ok(toml::Value::String(absolute.display().to_string()).to_string())
+        };
+        let (source, login) = match user.name.as_str() {
+            GATE => (String::new(), String::new()),
+            name => (
+                format!("source = \"{name}\"\n"),
+                format!("user = \"{name}\"\npassword_file = \"nats.password\"\n"),
+            ),
+        };
+        let mut text = format!(
+            "region = \"{}\"\n{source}firmware = 1\nstate_dir = \"state\"\ncluster_file = {}\n\
+             lot_firmware_file = {}\n{}\n[nats]\nurl = \"{}\"\n{login}\n\
+             [otp]\nrecord = \"otp.bin\"\n\n[timing]\nreply_timeout_ms = 1000\nbackoff_first_ms = 200\n\
+             backoff_max_ms = 2000\n\n[components]\n",
+            plan.region,
+            absolute(&plan.cluster_public)?,
+            absolute(&plan.firmware)?,
+            if plan.traces { "traces_file = \"spans.jsonl\"\n" } else { "" },
+            plan.nats_url,
+        );
+        for (kind, _) in hardware_files(&self.dir) {
+            let _ = writeln!(text, "{kind} = \"hardware/{kind}\"");
+        }
+        Ok(text)
+    }
+
+    #[must_use]
+    pub fn config(&self) -> PathBuf {
+        self.dir.join("agent.toml")
+    }
+
+    /// `muster-agent run`, its events in `events.jsonl` and its log in `agent.log`.
+    pub fn run(&self) -> Result<RunningAgent> {
+        let events = self.dir.join("events.jsonl");
+        let mut command = Command::new(&self.plan.binary);
+        command.arg("--json").arg("--config").arg(self.config()).arg("run");
+        let name = format!("agent of {} at {}", self.device, self.source);
+        let child = spawn_with_output(&name, command, &events, &self.dir.join("agent.log"))?;
+        Ok(RunningAgent { child, events })
+    }
+
+    /// `muster-agent activate` with a code on standard input; if an agent is running, this passes the code to it.
+    pub async fn activate(&self, code: &str) -> Result<()> {
+        let code_file = self.dir.join("code.txt");
+        write_secret(&code_file, code.as_bytes())?;
+        let output = self.command().arg("activate").arg("--code-file").arg(&code_file).output().await;
+        let output = output.context("running muster-agent activate")?;
+        std::fs::remove_file(&code_file).with_context(|| format!("removing {}", code_file.display()))?;
+        if !output.status.success() {
+            bail!("{} was not activated: {}", self.device, said(&output));
+        }
+        Ok(())
+    }
+
+    /// Runs `muster-agent boot-check`. Returns whether the result was `Full`, and the output.
+    pub async fn boot_check(&self) -> Result<(bool, String)> {
+        let output =
+            self.command().arg("boot-check").output().await.context("running muster-agent boot-check")?;
+        Ok((output.status.success(), said(&output)))
+    }
+
+    fn command(&self) -> AsyncCommand {
+        let mut command = AsyncCommand::new(&self.plan.binary);
+        command.arg("--json").arg("--config").arg(self.config()).kill_on_drop(true);
+        command
+    }
+}
+
+impl RunningAgent {
+    /// All its events so far.
+    pub fn said(&self) -> Result<Vec<Said>> {
+        Ok(read_said(&control::files::read_list(&self.events)?))
+    }
+
+    /// Waits until its events match a condition.
+    pub async fn wait_until_said(&mut self, what: &str, wanted: impl Fn(&Said) -> bool) -> Result<()> {
+        let deadline = Instant::now() + SAID_WITHIN;
+        while !self.said()?.iter().any(&wanted) {
+            self.still_running()?;
+            if Instant::now() > deadline {
+                bail!(
+                    "{} did not {what} within {SAID_WITHIN:?}; see {}{}",
+                    self.child.name(),
+                    self.child.log(),
+                    load::note()
+                );
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Heartbeats with a verified verdict that they are in the log.
+    pub fn acknowledged(&self, device: DeviceId) -> Result<BTreeSet<HeartbeatName>> {
+        Ok(acknowledged(self.said()?, device))
+    }
+
+    pub fn still_running(&mut self) -> Result<()> {
+        self.child.still_running()
+    }
+
+    /// The log file's path, for messages.
+    #[must_use]
+    pub fn log(&self) -> String {
+        self.child.log()
+    }
+
+    /// Sends SIGTERM, and waits for the agent's end.
+    pub async fn stop(&mut self) -> Result<()> {
+        let status = self.child.stop(Duration::from_secs(10)).await?;
+        if status.success() {
+            Ok(())
+        } else {
+            bail!("{} ended with {status}; see {}", self.child.name(), self.child.log())
+        }
+    }
+}
+
+/// Reads an agent's events from its standard output. The last line may be incomplete.
+#[must_use]
+pub fn read_said(text: &str) -> Vec<Said> {
+    text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
+}
+
+/// From the events of `device`'s agent, the heartbeats with a verified verdict that they are in the log.
+#[must_use]
+pub fn acknowledged(said: Vec<Said>, device: DeviceId) -> BTreeSet<HeartbeatName> {
+    let name = |said| match said {
+        Said::Acknowledged { epoch, sequence, status, .. } if is_in_log(status) => {
+            Some((device, epoch, sequence))
+        }
+        _ => None,
+    };
+    said.into_iter().filter_map(name).collect()
+}
+
+/// Whether a verdict of this status says that the heartbeat is on the disks of a majority.
+#[must_use]
+pub fn is_in_log(status: HeartbeatStatus) -> bool {
+    match status {
+        HeartbeatStatus::Committed | HeartbeatStatus::Retried => true,
+        HeartbeatStatus::EpochStale => false,
+    }
+}
+
+fn said(output: &Output) -> String {
+    let text = [&output.stdout[..], &output.stderr[..]].concat();
+    String::from_utf8_lossy(&text).trim().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agents_words_are_read_and_unknown_ones_passed_over() {
+        let read = |line: &str| serde_json::from_str::<Said>(line).unwrap();
+        let acknowledged =
+            read(r#"{"event":"acknowledged","epoch":2,"sequence":7,"index":40,"status":"committed"}"#);
+        let status = HeartbeatStatus::Committed;
+        assert_eq!(acknowledged, Said::Acknowledged { epoch: 2, sequence: 7, index: 40, status });
+        assert_eq!(read(r#"{"event":"license-renewed"}"#), Said::Else);
+        assert_eq!(read(r#"{"event":"started-over","why":"silence"}"#), Said::Else);
+    }
+}

@@ -1,0 +1,154 @@
+//! The development cluster that runs until Ctrl-C, with a live view and commands to try.
+
+use super::DevPlan;
+use super::programs::Programs;
+use super::ready::PATIENCE;
+use super::stage::{Stage, set_up};
+use anyhow::{Context as _, Result};
+use control::top::Below;
+use control::views::now::Reader;
+use nodes::api::shapes::{Role, Status};
+use std::io::IsTerminal as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// A pipe gets one line for ten readings.
+const REDRAW: Duration = Duration::from_secs(1);
+const LINES_SKIPPED_IN_A_PIPE: u64 = 10;
+
+/// Starts everything and shows it until Ctrl-C.
+pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
+    let programs = Programs::find(plan.fetch)?;
+    let dir = plan.prepare_dir()?;
+    // One listener for the whole time, because an interrupt between two listeners would be lost.
+    let interrupted = control::stop::asked().context("listening for Ctrl-C")?;
+    tokio::pin!(interrupted);
+    let mut stage = tokio::select! {
+        stage = set_up(&programs, plan, &dir, say) => stage?,
+        () = &mut interrupted => return Ok(()),
+    };
+    tokio::select! {
+        legitimate = stage.wait_and_tell(PATIENCE, say) => legitimate?,
+        () = &mut interrupted => return Ok(()),
+    }
+    control::output::line(&how_to_look_around(&stage))?;
+    tokio::select! {
+        shown = show(&mut stage) => shown?,
+        () = &mut interrupted => {}
+    }
+    say("stopping");
+    stop(stage, &dir, say).await
+}
+
+/// In a terminal this runs until Ctrl-C, which is then a key press and not a signal; otherwise, and in a terminal that
+/// cannot be drawn in, until a node ends.
+async fn show(stage: &mut Stage) -> Result<()> {
+    if std::io::stdout().is_terminal() && std::io::stdin().is_terminal() {
+        match Below::open() {
+            Ok(below) => {
+                let reader = Reader::new(stage.cluster.api.clone());
+                return below.run(reader, || stage.cluster.still_running()).await;
+            }
+            Err(error) => control::output::line(&format!("{error:#}: the state follows line by line"))?,
+        }
+    }
+    let mut beats_before = None;
+    for round in 0_u64.. {
+        stage.cluster.still_running()?;
+        let statuses = stage.cluster.statuses().await;
+        let beats = statuses.iter().map(|status| status.counts.heartbeats).max().unwrap_or(0);
+        let rate = beats_before
+            .map(|(before, at): (u64, Instant)| per_second(beats - before.min(beats), at.elapsed()));
+        beats_before = Some((beats, Instant::now()));
+        let text = view(&statuses, rate);
+        if round % LINES_SKIPPED_IN_A_PIPE == 1 {
+            control::output::line(&text.lines().collect::<Vec<_>>().join("; "))?;
+        }
+        tokio::time::sleep(REDRAW).await;
+    }
+    Ok(())
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a rate for people")]
+fn per_second(count: u64, time: Duration) -> f64 {
+    count as f64 / time.as_secs_f64().max(0.001)
+}
+
+/// The state as text for a pipe.
+fn view(statuses: &[Status], rate: Option<f64>) -> String {
+    let nodes: Vec<_> = statuses
+        .iter()
+        .map(|status| {
+            let role = if status.role == Role::Leader { "leads" } else { "follows" };
+            format!("{} {role} at {}", status.name, status.applied)
+        })
+        .collect();
+    let Some(newest) = statuses.iter().max_by_key(|status| status.applied) else {
+        return "nodes       none answers\ndevices     ?\nheartbeats  ?\nflags       ?".to_owned();
+    };
+    let counts = &newest.counts;
+    let devices: Vec<_> = counts.legitimacy.iter().map(|(state, count)| format!("{count} {state}")).collect();
+    let flags: Vec<_> = counts.flags.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    format!(
+        "nodes       {}\ndevices     {}\nheartbeats  {} committed, {:.0}/s\nflags       {}",
+        nodes.join(", "),
+        devices.join(", "),
+        counts.heartbeats,
+        rate.unwrap_or(0.0),
+        if flags.is_empty() { "none".to_owned() } else { flags.join(", ") }
+    )
+}
+
+fn how_to_look_around(stage: &Stage) -> String {
+    let muster = std::env::current_exe().map_or_else(|_| "muster".to_owned(), |path| called(&path));
+    let context = match stage.context_file == Path::new(control::context::DEFAULT_PATH) {
+        true => String::new(),
+        false => format!(" --context {}", stage.context_file.display()),
+    };
+    let device = stage.devices().next().map(|device| device.to_string()).unwrap_or_default();
+    let data = stage.cluster.data_directory(1).map(|path| shown(&path)).unwrap_or_default();
+    let (agent_dir, run_dir) =
+        (stage.agents.first().map(|(home, _)| shown(&home.config())), shown(&stage.dir));
+    format!(
+        "\nThe cluster is up. Look around from another terminal:\n  \
+         {muster} console{context}\n  \
+         {muster} cluster status{context}\n  \
+         {muster} device list{context}\n  \
+         {muster} device explain {device}{context}\n  \
+         {muster} flag list{context}\n  \
+         {muster} log cat --data {data}{context}\n  \
+         {muster} replay --data {data}{context}\n  \
+         {muster}-agent --config {} status\n\
+         See attacks found, on another cluster and within a minute:\n  \
+         {muster} dev --once\n\
+         Everything of this run is in {run_dir}. Ctrl-C ends it.\n",
+        agent_dir.unwrap_or_default(),
+    )
+}
+
+/// How this program is called here: by its name if that finds it.
+fn called(program: &Path) -> String {
+    let found = super::programs::on_path("muster").into_iter().find(|path| path.is_file());
+    let is_found = found.and_then(|path| path.canonicalize().ok()) == program.canonicalize().ok();
+    if is_found { "muster".to_owned() } else { shown(program) }
+}
+
+/// The path relative to the working directory, if it is inside.
+fn shown(path: &Path) -> String {
+    let here = std::env::current_dir().unwrap_or_default();
+    path.strip_prefix(&here).unwrap_or(path).display().to_string()
+}
+
+/// Stops the terminals first, then the nodes. NATS ends with the stage.
+async fn stop(mut stage: Stage, dir: &Path, say: &dyn Fn(&str)) -> Result<()> {
+    for (_, agent) in &mut stage.agents {
+        agent.stop().await?;
+    }
+    stage.crowd.stop().await?;
+    let nodes: Vec<_> = stage.cluster.ids().collect();
+    for node in nodes {
+        stage.cluster.stop(node).await?;
+    }
+    say(&format!("stopped; logs and data stay in {}", shown(dir)));
+    Ok(())
+}

@@ -1,0 +1,77 @@
+//! The development cluster: all of muster on one machine, in separate processes, with a real nats-server.
+//!
+//! ```text
+//!   cast.rs      the roles in the scene, from a seed (chance.rs)
+//!   programs.rs  which programs run, and where they are
+//!   local_cluster.rs ─┬─ nats.rs       the server; sources.rs: its users      ports.rs, children.rs
+//!                     └─ cluster.rs    nodes: `muster node` processes, or in this one
+//!   stage.rs ─┬─ local_cluster.rs                                        tap.rs: records the terminals' messages
+//!             ├─ factory.rs    an offline station burns the lot
+//!             ├─ agents.rs     `muster-agent` processes
+//!             └─ simulated_fleet.rs      all other terminals, in `fleet`
+//!
+//!   ready.rs   waits until all terminals are legitimate, or says what holds them up (load.rs)
+//!   live.rs    runs until Ctrl-C
+//!   scene.rs   runs red_team.rs (attack/) and kills the leader, then checks evidence.rs and writes report.rs
+//! ```
+
+pub mod agents;
+pub mod attack;
+pub mod cast;
+pub mod chance;
+pub mod children;
+pub mod cluster;
+pub mod evidence;
+pub mod factory;
+pub mod live;
+pub mod load;
+pub mod local_cluster;
+pub mod nats;
+pub mod ports;
+pub mod programs;
+pub mod ready;
+pub mod red_team;
+pub mod report;
+pub mod scene;
+pub mod simulated_fleet;
+pub mod sources;
+pub mod stage;
+pub mod tap;
+
+use anyhow::{Context as _, Result};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The plan of `muster dev`.
+pub struct DevPlan {
+    pub devices: u32,
+    pub nodes: u64,
+    /// How long terminals send heartbeats in a scene.
+    pub beat_for: Duration,
+    pub seed: u64,
+    /// The endpoint for the nodes' traces by OTLP over gRPC. Agents then write theirs to files.
+    pub otlp: Option<String>,
+    /// None for a new directory below `.dev`.
+    pub dir: Option<PathBuf>,
+    /// Whether a missing nats-server may be downloaded.
+    pub fetch: programs::Fetch,
+}
+
+impl DevPlan {
+    /// The directory of this run, new and closed to others.
+    fn prepare_dir(&self) -> Result<PathBuf> {
+        let dir = self.dir.clone().unwrap_or_else(|| {
+            // Colons are impractical in paths, so the time has none.
+            PathBuf::from(".dev").join(control::times::now().to_string().replace(':', "").replace('.', "-"))
+        });
+        if dir.exists() {
+            anyhow::bail!(
+                "{} exists already; each run needs a new directory: choose another --dir",
+                dir.display()
+            );
+        }
+        control::files::create_dir(&dir)?;
+        control::files::close_dir(&dir)?;
+        dir.canonicalize().with_context(|| format!("finding {}", dir.display()))
+    }
+}

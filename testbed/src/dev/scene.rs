@@ -1,0 +1,253 @@
+//! The scene: honest terminals send heartbeats, attacks run, the leader is killed, and then the logs are checked.
+
+use super::cluster::DevCluster;
+use super::evidence::{self, Evidence};
+use super::programs::Programs;
+use super::ready::PATIENCE;
+use super::red_team::{Attacks, RedTeam};
+use super::report::{Check, DeviceCounts, FlagCounts, HeartbeatCounts, LicenseCounts, Report};
+use super::stage::{Stage, set_up};
+use super::tap::HeartbeatName;
+use super::{DevPlan, sources};
+use anyhow::{Context as _, Result, bail};
+use control::api::Api;
+use control::listing::pages;
+use events::ids::{DeviceId, GATE};
+use events::vocabulary::shared::{FlagKind, Legitimacy};
+use nodes::api::shapes::DevicePage;
+use nodes::api::shapes::FlagPage;
+use projector::view::{DeviceSummary, FlagSubject, FlagView, LicenseState};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// How long the killed leader stays down.
+const LEADER_AWAY: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(50);
+
+/// How the leader was killed.
+struct Death {
+    at: Instant,
+    /// The term that ended with it.
+    term: u64,
+}
+
+/// Runs the scene and returns the report. An error means that the scene could not run.
+pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
+    let started = Instant::now();
+    let programs = Programs::find(plan.fetch)?;
+    let dir = plan.prepare_dir()?;
+    let mut stage = set_up(&programs, plan, &dir, say).await?;
+    stage.wait_and_tell(PATIENCE, say).await?;
+
+    say(&format!("all {} terminals are legitimate; the red team begins", plan.devices));
+    let beating = Instant::now();
+    let (attacks, death) = perform(&mut stage, beating, plan.beat_for, say).await?;
+    tokio::time::sleep_until((beating + plan.beat_for).into()).await;
+
+    say("the terminals have stopped; reading the nodes' states and logs");
+    let mut report = conclude(&mut stage, attacks, &death, plan).await?;
+    report.seconds = started.elapsed().as_secs_f64();
+    report.judge(plan.devices);
+    Ok(report)
+}
+
+/// Runs the attacks and kills the leader at the same time.
+async fn perform(
+    stage: &mut Stage,
+    beating: Instant,
+    beat_for: Duration,
+    say: &dyn Fn(&str),
+) -> Result<(Attacks, Death)> {
+    let dies_at = beating + beat_for.mul_f64(stage.cast.leader_dies_at);
+    let red_team = RedTeam {
+        cast: &stage.cast,
+        dir: &stage.dir,
+        region: &stage.region,
+        burned: &stage.burned,
+        public: &stage.public,
+        users: &stage.users,
+        agents: &stage.agents,
+        agent_plan: &stage.agent_plan,
+        tap: &stage.tap,
+        api: stage.cluster.api.clone(),
+    };
+    tokio::try_join!(red_team.attack(beating, beat_for, say), kill_leader(&mut stage.cluster, dies_at, say))
+}
+
+/// Kills the leader at `dies_at`, and starts it again later.
+async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&str)) -> Result<Death> {
+    tokio::time::sleep_until(dies_at.into()).await;
+    let leader = wait_for_leader(cluster).await?;
+    // The term in which it was the leader. Another node may already be a candidate for the next one.
+    let statuses = cluster.statuses().await;
+    let own = statuses.iter().find(|status| status.node == leader).or(statuses.first());
+    let term = own.context("no node answers")?.term;
+    cluster.kill(leader)?;
+    let at = Instant::now();
+    say(&format!("node {leader}, the leader, was killed"));
+    tokio::time::sleep(LEADER_AWAY).await;
+    cluster.start(leader)?;
+    say(&format!("node {leader} was started again"));
+    Ok(Death { at, term })
+}
+
+async fn wait_for_leader(cluster: &DevCluster) -> Result<u64> {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    loop {
+        if let Some(leader) = cluster.leader().await {
+            return Ok(leader);
+        }
+        if Instant::now() > deadline {
+            bail!("there is no leader to kill");
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Stops all terminals, then checks the nodes.
+async fn conclude(stage: &mut Stage, mut attacks: Attacks, death: &Death, plan: &DevPlan) -> Result<Report> {
+    let mut acknowledged = BTreeSet::new();
+    for (home, agent) in &mut stage.agents {
+        agent.stop().await?;
+        acknowledged.extend(agent.acknowledged(home.device)?);
+    }
+    attacks.copy.stop().await?;
+    attacks.board.stop().await?;
+    // Heartbeats of a copy that the cluster acknowledged must be in the log, too.
+    acknowledged.extend(attacks.copy.acknowledged(attacks.copied)?);
+    let crowd = stage.crowd.stop().await?;
+    acknowledged.extend(crowd.iter().map(|acknowledgement| acknowledgement.name));
+
+    let evidence = evidence::gather(&stage.cluster).await?;
+    let devices = devices(stage).await?;
+    let flags = open_flags(&stage.cluster.api).await?;
+
+    let takeover = evidence.first_after_term(death.term);
+    let next_verdict = crowd
+        .iter()
+        .filter(|acknowledgement| takeover.is_some_and(|index| acknowledgement.index >= index))
+        .map(|acknowledgement| acknowledgement.at)
+        .min();
+    let failover = next_verdict.map(|at| at.saturating_duration_since(death.at));
+    let dishonest = dishonest(stage, &attacks);
+    let mut checks = attacks.checks;
+    checks.push(Check::new(failover.is_some(), "a verdict of a new leader arrived after the kill"));
+    checks.push(flags_of_honest_sources(stage, &flags));
+    checks.extend(victims_unharmed(stage, &devices));
+    Ok(Report {
+        ok: false,
+        nodes: plan.nodes,
+        leader_kills: 1,
+        failover_ms: failover.map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
+        devices: count_devices(&devices),
+        licenses: LicenseCounts { active: active_licenses(&evidence) },
+        heartbeats: count_heartbeats(stage, &evidence, &acknowledged),
+        flags: count_flags(&flags),
+        wrongly_flagged: count_wrongly_flagged(&devices, &dishonest),
+        state_digests_equal: evidence.digests_equal(),
+        seconds: 0.0,
+        seed: plan.seed,
+        not_held: Vec::new(),
+        checks,
+    })
+}
+
+async fn devices(stage: &Stage) -> Result<Vec<DeviceSummary>> {
+    pages::all::<DevicePage>(&stage.cluster.api, "/v1/devices", &[]).await
+}
+
+/// Devices that an attacker has, or has a copy of.
+fn dishonest(stage: &Stage, attacks: &Attacks) -> BTreeSet<DeviceId> {
+    let owned = stage.cast.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
+    owned.map(|terminal| terminal.device).chain([attacks.copied]).collect()
+}
+
+fn count_devices(devices: &[DeviceSummary]) -> DeviceCounts {
+    let of =
+        |wanted| u32::try_from(devices.iter().filter(|d| d.legitimacy == wanted).count()).unwrap_or(u32::MAX);
+    DeviceCounts {
+        burned: u32::try_from(devices.len()).unwrap_or(u32::MAX),
+        legitimate: of(Legitimacy::Legitimate),
+        suspect: of(Legitimacy::Suspect),
+        restricted: of(Legitimacy::Restricted),
+    }
+}
+
+fn active_licenses(evidence: &Evidence) -> u32 {
+    let active = evidence.statuses.iter().map(|status| status.counts.licenses.get(&LicenseState::Active));
+    active.map(|count| count.copied().unwrap_or(0)).min().unwrap_or(0)
+}
+
+fn count_heartbeats(
+    stage: &Stage,
+    evidence: &Evidence,
+    acknowledged: &BTreeSet<HeartbeatName>,
+) -> HeartbeatCounts {
+    let senders = [GATE, sources::FLEET, sources::COPIER].map(str::to_owned);
+    let found = evidence.found_in_every_log(acknowledged);
+    HeartbeatCounts {
+        sent: stage.tap.sent_by(&senders).len() as u64,
+        acknowledged: acknowledged.len() as u64,
+        found_in_log: found as u64,
+        lost: (acknowledged.len() - found) as u64,
+    }
+}
+
+fn count_flags(flags: &[FlagView]) -> FlagCounts {
+    let of =
+        |wanted| u32::try_from(flags.iter().filter(|flag| flag.kind == wanted).count()).unwrap_or(u32::MAX);
+    FlagCounts {
+        clone: of(FlagKind::Clone),
+        replay: of(FlagKind::Replay),
+        code_bruteforce: of(FlagKind::CodeBruteforce),
+        tamper: of(FlagKind::Tamper),
+    }
+}
+
+fn count_wrongly_flagged(devices: &[DeviceSummary], dishonest: &BTreeSet<DeviceId>) -> u32 {
+    let honest = devices.iter().filter(|device| !dishonest.contains(&device.device));
+    let wrong =
+        honest.filter(|device| device.legitimacy != Legitimacy::Legitimate || !device.flags.is_empty());
+    u32::try_from(wrong.count()).unwrap_or(u32::MAX)
+}
+
+/// No source of honest terminals may have a flag, except the one that a copy uses, too.
+fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
+    let shared = stage.cast.copy_shares_connection.then_some(stage.cast.copied);
+    let honest = stage.agents.iter().enumerate().filter(|(number, _)| Some(*number) != shared);
+    let honest = honest.map(|(_, (home, _))| format!("{GATE}.{}", home.device));
+    let in_log = |name: String| format!("{}.{name}", stage.region);
+    let honest: BTreeSet<String> = honest.chain([sources::FLEET.to_owned()]).map(in_log).collect();
+    let wrong: Vec<String> = flags
+        .iter()
+        .filter(
+            |flag| matches!(&flag.subject, FlagSubject::Source(source) if honest.contains(source.as_str())),
+        )
+        .map(|flag| format!("{} on {}", flag.kind, flag.subject))
+        .collect();
+    Check::new(wrong.is_empty(), format!("no honest source is flagged: {}", wrong.join(", ")))
+}
+
+/// Terminals whose record was copied or whose heartbeats were replayed must still be legitimate.
+fn victims_unharmed(stage: &Stage, devices: &[DeviceSummary]) -> Vec<Check> {
+    let cast = &stage.cast;
+    let victims = [(cast.replayed, "heartbeats were replayed"), (cast.record_of, "OTP record was copied")];
+    let victims =
+        victims.into_iter().filter(|(index, _)| *index != cast.copied && !cast.guessers.contains(index));
+    victims
+        .map(|(index, what)| {
+            let device = stage.burned.terminals.get(index).map(|terminal| terminal.device);
+            let found = devices.iter().find(|summary| Some(summary.device) == device);
+            let unharmed =
+                found.is_some_and(|d| d.legitimacy == Legitimacy::Legitimate && d.flags.is_empty());
+            Check::new(unharmed, format!("the terminal whose {what} is still legitimate"))
+        })
+        .collect()
+}
+
+/// The open flags, in the order in which they were raised.
+pub(super) async fn open_flags(api: &Api) -> Result<Vec<FlagView>> {
+    let mut flags = pages::all::<FlagPage>(api, "/v1/flags", &[("open", "true".to_owned())]).await?;
+    flags.reverse();
+    Ok(flags)
+}

@@ -1,0 +1,82 @@
+//! The NATS users of the development cluster.
+
+use super::nats::{Permissions, User};
+use control::cluster::random_text;
+use events::ids::{DeviceId, GATE, RegionName, SourceName};
+use nodes::entropy::OsEntropy;
+use nodes::gate::{SourcePasswords, SpeaksFor};
+
+/// The token in the inboxes of a source for many devices, which may only subscribe to `_INBOX_<any
+/// device>.<token>.…`.
+pub const FLEET_TOKEN: &str = "fleet";
+pub const GUESSER_TOKEN: &str = "booth";
+
+/// The fleet's source.
+pub const FLEET: &str = "fleet";
+/// The attackers' sources.
+pub const COPIER: &str = "market";
+pub const REPLAYER: &str = "relay";
+pub const GUESSER: &str = "booth";
+/// The user that records all messages.
+pub const TAP: &str = "tap";
+/// The nodes' user.
+pub const NODES: &str = "nodes";
+
+/// The source of a shop with one terminal.
+#[must_use]
+pub fn shop(number: usize) -> String {
+    format!("shop-{number}")
+}
+
+/// A terminal that logs in with the key that the factory burned, and is not in the server's configuration.
+#[must_use]
+pub fn terminal_at_gate() -> User {
+    let inbox = "_INBOX_<device>.>".to_owned();
+    User {
+        name: GATE.to_owned(),
+        password: String::new(),
+        may: Permissions::Source { source: GATE.to_owned(), inbox },
+    }
+}
+
+/// As [`by_gate`], for a source with many devices.
+#[must_use]
+pub fn crowd_by_gate(
+    passwords: &SourcePasswords,
+    region: &RegionName,
+    source: &SourceName,
+    token: &str,
+) -> User {
+    by_gate(passwords, region, source, &SpeaksFor::Token(token.to_owned()))
+}
+
+/// A source whose password the nodes accept without a list.
+#[must_use]
+pub fn by_gate(
+    passwords: &SourcePasswords,
+    region: &RegionName,
+    source: &SourceName,
+    speaks_for: &SpeaksFor,
+) -> User {
+    let password = passwords.make(region, source, speaks_for).to_string();
+    let may = Permissions::Source { source: source.to_string(), inbox: speaks_for.inbox() };
+    User { name: source.to_string(), password, may }
+}
+
+/// A user whose password is random.
+#[must_use]
+pub fn user(name: &str, may: Permissions) -> User {
+    User { name: name.to_owned(), password: random_text(&OsEntropy, 16).to_string(), may }
+}
+
+/// A source with one terminal, which receives only the messages to this device.
+#[must_use]
+pub fn terminal_user(source: &str, device: DeviceId) -> User {
+    user(source, Permissions::Source { source: source.to_owned(), inbox: format!("_INBOX_{device}.>") })
+}
+
+/// A source for many devices.
+#[must_use]
+pub fn crowd_user(source: &str, token: &str) -> User {
+    user(source, Permissions::Source { source: source.to_owned(), inbox: format!("*.{token}.>") })
+}

@@ -1,0 +1,15 @@
+//! What plays terminals, attackers and history, for demonstrations, tests and measurements.
+//!
+//! ```text
+//!   fleet/     many terminals in one process, over real NATS          muster fleet
+//!   dev/       a whole cluster on one machine, with a fleet           muster dev
+//!   made.rs    generates a log without a cluster                      muster log make
+//!   redteam/   attacks on such a cluster, to test the detection       muster redteam
+//! ```
+
+#![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
+
+pub mod dev;
+pub mod fleet;
+pub mod made;
+pub mod redteam;

@@ -1,0 +1,221 @@
+//! Measures how fast a copy is answered: from the commit of the finding to a verdict that carries the order. Terminals
+//! are copied one after the other, and each copy speaks without pause, so that the interval of heartbeats does not count.
+
+use super::ground::{Ground, Lot};
+use super::{ClusterPlan, start};
+use crate::dev::attack::{Answered, HeldTerminal, Line};
+use anyhow::{Context as _, Result, bail, ensure};
+use control::output::Table;
+use events::envelope::{SuiteSet, VerdictBody};
+use events::ids::DeviceId;
+use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
+use events::vocabulary::shared::FlagKind;
+use nodes::shared_projector::Caused;
+use projector::view::FlagSubject;
+use projector::{Effect, Notice};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::{Duration, Instant};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::mpsc;
+
+/// The most that 99 of 100 orders may take.
+const GOAL_MS: f64 = 50.0;
+/// The time limit for an order.
+const ORDERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// The delays of all copies.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct DelayReport {
+    pub copies: usize,
+    /// From the commit of the finding to a verdict that carries the order.
+    pub from_commit: Delays,
+    /// The same from when the message was sent that proved the copy.
+    pub from_message: Delays,
+    /// The most that the p99 from the commit may be.
+    pub goal_ms: f64,
+    pub met: bool,
+}
+
+/// In milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct Delays {
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    pub most_ms: f64,
+}
+
+/// Copies `copies` terminals, one after the other.
+pub async fn measure(copies: u32, plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<DelayReport> {
+    let (mut ground, _folder) = start(plan, say).await?;
+    say(&format!("burning {copies} terminals"));
+    let lot = ground.lot(copies).await?;
+    let (at_home, elsewhere) = (ground.line().await?, ground.line().await?);
+    let mut findings = Findings::watch(&ground);
+    let (mut from_commit, mut from_message) = (Vec::new(), Vec::new());
+    for number in 0..copies as usize {
+        if number.is_multiple_of(50) {
+            say(&format!("copy {} of {copies}", number + 1));
+        }
+        let (sent, ordered, device) = copy_one(&ground, &lot, number, &at_home, &elsewhere).await?;
+        from_commit.push(ordered.saturating_duration_since(findings.committed(device).await?));
+        from_message.push(ordered.saturating_duration_since(sent));
+    }
+    ground.stop().await?;
+    DelayReport::of(from_commit, from_message).context("no terminal was copied")
+}
+
+/// Returns when the proving message was sent, and when a verdict asked the copy for proof.
+async fn copy_one(
+    ground: &Ground,
+    lot: &Lot,
+    number: usize,
+    at_home: &Line,
+    elsewhere: &Line,
+) -> Result<(Instant, Instant, DeviceId)> {
+    let begun = Instant::now();
+    let (mut first, code) = lot.held(number)?;
+    first.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
+    let answered = first.activate(at_home, &ground.local.public, Some(code)).await?;
+    ensure!(answered == Answered::Granted, "a sold code was not accepted: {answered:?}");
+    first.beat(at_home).await?;
+    let mut copy = first.clone();
+    ensure!(first.resume(at_home).await? == Answered::Granted, "a terminal does not boot again");
+    first.beat(at_home).await?;
+    // A node that is a little behind gives a ticket from before the terminal's last boot, which is refused.
+    while copy.resume(elsewhere).await? != Answered::Granted {
+        ensure!(begun.elapsed() < ORDERED_WITHIN, "the copy of {} gets no session", copy.device);
+    }
+    copy.beat(elsewhere).await?;
+    // This verdict tells the terminal of an entry after the copy's. With its next heartbeat it proves that it knows it.
+    first.beat(at_home).await?;
+    let sent = Instant::now();
+    first.beat(at_home).await?;
+    let ordered = asked(&mut copy, elsewhere).await?;
+    Ok((sent, ordered, first.device))
+}
+
+/// When the first verdict came that asks for proof.
+async fn asked(copy: &mut HeldTerminal, line: &Line) -> Result<Instant> {
+    let deadline = Instant::now() + ORDERED_WITHIN;
+    let asks = |verdict: &VerdictBody| !verdict.asks.is_empty();
+    while Instant::now() < deadline {
+        if copy.beat(line).await?.as_ref().is_some_and(asks) {
+            return Ok(Instant::now());
+        }
+    }
+    bail!("nothing was ordered for {} within {ORDERED_WITHIN:?}", copy.device)
+}
+
+/// Tells when the first node applied each finding.
+struct Findings {
+    found: mpsc::UnboundedReceiver<(DeviceId, Instant)>,
+    known: BTreeMap<DeviceId, Instant>,
+}
+
+impl Findings {
+    fn watch(ground: &Ground) -> Self {
+        let (tell, found) = mpsc::unbounded_channel();
+        for node in &ground.local.here {
+            tokio::spawn(watch(node.core().projector().effects(), tell.clone()));
+        }
+        Findings { found, known: BTreeMap::new() }
+    }
+
+    async fn committed(&mut self, device: DeviceId) -> Result<Instant> {
+        loop {
+            while let Ok((device, at)) = self.found.try_recv() {
+                self.note(device, at);
+            }
+            if let Some(at) = self.known.get(&device) {
+                return Ok(*at);
+            }
+            let next = tokio::time::timeout(ORDERED_WITHIN, self.found.recv()).await;
+            let (device, at) = next.ok().flatten().context("a copy was answered and not found")?;
+            self.note(device, at);
+        }
+    }
+
+    fn note(&mut self, device: DeviceId, at: Instant) {
+        let known = self.known.entry(device).or_insert(at);
+        *known = at.min(*known);
+    }
+}
+
+async fn watch(mut effects: Receiver<Caused>, tell: mpsc::UnboundedSender<(DeviceId, Instant)>) {
+    loop {
+        match effects.recv().await {
+            Ok(Caused { effect: Effect::Notice(Notice::FlagRaised(flag)), .. }) => {
+                if let (FlagKind::Clone, FlagSubject::Device(device)) = (flag.kind, &flag.subject)
+                    && tell.send((*device, Instant::now())).is_err()
+                {
+                    return;
+                }
+            }
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return,
+        }
+    }
+}
+
+impl DelayReport {
+    fn of(from_commit: Vec<Duration>, from_message: Vec<Duration>) -> Option<Self> {
+        let copies = from_commit.len();
+        let (from_commit, from_message) = (Delays::of(from_commit)?, Delays::of(from_message)?);
+        let met = from_commit.p99_ms <= GOAL_MS;
+        Some(DelayReport { copies, from_commit, from_message, goal_ms: GOAL_MS, met })
+    }
+}
+
+impl Delays {
+    /// By nearest rank; none without a value.
+    fn of(mut all: Vec<Duration>) -> Option<Self> {
+        all.sort_unstable();
+        let at = |permille: usize| all.get((all.len() * permille).div_ceil(1_000).saturating_sub(1));
+        let millis = |delay: &Duration| (delay.as_secs_f64() * 10_000.0).round() / 10.0;
+        Some(Delays { p50_ms: millis(at(500)?), p99_ms: millis(at(990)?), most_ms: millis(all.last()?) })
+    }
+}
+
+impl fmt::Display for DelayReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table =
+            Table::with_head(&["until a verdict carries the order", "p50 ms", "p99 ms", "most ms"]);
+        let rows = [
+            ("from the commit of the finding", self.from_commit),
+            ("from the message that proved it", self.from_message),
+        ];
+        for (what, Delays { p50_ms, p99_ms, most_ms }) in rows {
+            table.row([what.to_owned(), p50_ms.to_string(), p99_ms.to_string(), most_ms.to_string()]);
+        }
+        let met = if self.met { "met" } else { "NOT met" };
+        write!(
+            f,
+            "{table}{} copies; the goal of {} ms at p99 from the commit is {met}",
+            self.copies, self.goal_ms
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_values_that_were_measured() {
+        let millis = |all: std::ops::RangeInclusive<u64>| all.rev().map(Duration::from_millis).collect();
+        let expected = Delays { p50_ms: 100.0, p99_ms: 198.0, most_ms: 200.0 };
+        assert_eq!(Delays::of(millis(1..=200)), Some(expected));
+        assert_eq!(Delays::of(millis(7..=7)), Some(Delays { p50_ms: 7.0, p99_ms: 7.0, most_ms: 7.0 }));
+        assert_eq!(Delays::of(Vec::new()), None);
+    }
+
+    #[test]
+    fn the_goal_counts_from_the_commit() {
+        let delays = |millis| vec![Duration::from_millis(millis)];
+        assert!(DelayReport::of(delays(50), delays(90)).unwrap().met);
+        assert!(!DelayReport::of(delays(51), delays(90)).unwrap().met);
+    }
+}

@@ -1,0 +1,107 @@
+//! What somebody gains who stays just below a scenario's threshold. Numbers and words come from the scenario itself, so
+//! that they are always those of the rules in force.
+
+use control::output::thousands;
+use control::times::DAY_MILLIS;
+use projector::scenario::Scenario;
+use projector::signal::SignalKind;
+
+/// The most signals on the first day that raise no flag.
+#[must_use]
+pub fn first_day(scenario: &Scenario) -> u64 {
+    match scenario.capacity {
+        0 => 0,
+        capacity => u64::from(capacity) + DAY_MILLIS / scenario.leak_every_millis,
+    }
+}
+
+/// The most signals on each later day.
+#[must_use]
+#[allow(clippy::cast_precision_loss, reason = "a year has fewer milliseconds than 2^52")]
+pub fn later_day(scenario: &Scenario) -> f64 {
+    match scenario.capacity {
+        0 => 0.0,
+        _ => DAY_MILLIS as f64 / scenario.leak_every_millis as f64,
+    }
+}
+
+/// In a sentence, by day.
+#[must_use]
+pub fn in_words(scenario: &Scenario) -> String {
+    if scenario.capacity == 0 {
+        return "nothing: the first signal raises the flag".to_owned();
+    }
+    let group = scenario.group_by.as_str();
+    let says = scenario.says.replace("{count}", &thousands(first_day(scenario)));
+    let says = says.replace(&format!("{{{group}}}"), &format!("one {group}"));
+    // What follows a comma explains a finding, and here there is none.
+    let says = match first_day(scenario) {
+        1 => format!("one `{}` signal", scenario.on),
+        _ => says.split(", ").next().unwrap_or_default().to_owned(),
+    };
+    format!("{says} on the first day, then {}: {}", rate(scenario.leak_every_millis), brings(scenario.on))
+}
+
+fn rate(leak_every_millis: u64) -> String {
+    match leak_every_millis {
+        0..=DAY_MILLIS => format!("{} a day", thousands(DAY_MILLIS / leak_every_millis.max(1))),
+        longer => format!("1 in {} days", longer.div_ceil(DAY_MILLIS)),
+    }
+}
+
+/// What the attacker has of such signals.
+const fn brings(signal: SignalKind) -> &'static str {
+    match signal {
+        SignalKind::Activated => "the licenses that their codes paid for",
+        SignalKind::CodeRefused => "no license, since there are 2^100 codes",
+        SignalKind::CodeReused => "no license, since a used code opens no other one",
+        SignalKind::LicenseMoved => "the licenses, because people moved them",
+        SignalKind::LicenseSuspended => "nothing, since people suspended the licenses",
+        SignalKind::Resumed | SignalKind::Rekeyed | SignalKind::HeardAgain | SignalKind::ChallengePassed => {
+            "what every terminal may do"
+        }
+        SignalKind::Fork => "what each license allows, until the first terminal speaks",
+        SignalKind::Replayed => "nothing, since none counts again",
+        SignalKind::NotAuthentic => "nothing, and each costs a node one decryption",
+        SignalKind::Malformed => "nothing, since they are refused unread",
+        SignalKind::DowngradeRefused => "no session, since retired suites are never accepted",
+        SignalKind::RateExceeded => "nothing, since they are refused before they reach the log",
+        SignalKind::Disobeyed => "heartbeats without a license token",
+        SignalKind::Tampered => "terminals that only take software updates",
+        SignalKind::Moved => "one license in two places, one at a time",
+        SignalKind::FirmwareLowered => "firmware that no update forbids",
+        SignalKind::Silent => "time, until their license tokens end",
+        SignalKind::ChallengeFailed => "what each license allows to a suspect terminal",
+        SignalKind::Flag => "what each license allows, until the policy for its own flag acts",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use projector::scenario::shipped;
+
+    #[test]
+    fn numbers_and_words_are_those_of_the_scenario() {
+        let set = shipped();
+        let said = |name: &str| in_words(set.get(name).unwrap());
+        assert_eq!(
+            said("code-guessing-slow"),
+            "one source tried 108 codes that do not exist on the first day, then 48 a day: no license, since there are 2^100 codes"
+        );
+        assert_eq!(
+            said("lot-leaks"),
+            "3 terminals of one lot were cloned on the first day, then 1 in 10 days: what each license allows, until \
+             the policy for its own flag acts"
+        );
+        assert_eq!(said("zombie"), "nothing: the first signal raises the flag");
+    }
+
+    #[test]
+    fn no_placeholder_is_left_in_the_words_of_a_shipped_scenario() {
+        for scenario in shipped().iter() {
+            let said = in_words(scenario);
+            assert!(!said.contains(['{', '}']), "{}: {said}", scenario.name);
+        }
+    }
+}

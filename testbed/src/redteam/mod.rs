@@ -1,0 +1,96 @@
+//! Tests muster's detection with attacks by simulated terminals, against a cluster that this process starts on
+//! loopback and stops afterwards. It cannot be directed at any other address.
+//!
+//! ```text
+//!   ground.rs      the cluster, honest terminals, a clock that can be moved forward (clock.rs)
+//!   attacks/       the attacks, with one file per family; the table of all is below
+//!   course.rs      runs one attack: below the threshold, detected, reaction, harm to honest terminals
+//!   thresholds.rs  the threshold of each scenario, measured with the fold, and what one gains below it (gains.rs)
+//!   report.rs      the results
+//!   delay.rs       how long it takes from the finding of a copy to the order in a verdict
+//!   farms/         which part of simulator farms is found, in virtual time and without a cluster
+//! ```
+
+mod attacks;
+mod clock;
+mod course;
+pub mod delay;
+pub mod farms;
+mod gains;
+mod ground;
+mod report;
+mod thresholds;
+
+pub use report::{Outcome, Report};
+
+use crate::dev::programs::{Fetch, nats_server};
+use anyhow::{Context as _, Result};
+use course::Course;
+use events::vocabulary::shared::FlagKind;
+use futures::future::LocalBoxFuture;
+use ground::{Ground, GroundPlan};
+use projector::scenario::shipped;
+use serde::Serialize;
+use std::path::PathBuf;
+use std::time::Instant;
+use tempfile::TempDir;
+
+/// One attack.
+#[derive(Serialize)]
+pub struct Attack {
+    pub name: &'static str,
+    /// A description in one sentence.
+    pub does: &'static str,
+    /// Any of these findings counts as detection.
+    pub raises: &'static [FlagKind],
+    /// Scenarios just below whose thresholds it is played first.
+    pub below: &'static [&'static str],
+    #[serde(skip)]
+    run: for<'a, 'b> fn(&'a mut Course<'b>) -> LocalBoxFuture<'a, Result<()>>,
+}
+
+/// All attacks, in the order in which they run.
+#[must_use]
+pub fn attacks() -> &'static [Attack] {
+    attacks::ALL
+}
+
+/// The cluster that is attacked.
+pub struct ClusterPlan {
+    pub nodes: u64,
+    /// Honest terminals that no attack targets.
+    pub honest: u32,
+    /// None for a temporary folder.
+    pub dir: Option<PathBuf>,
+    pub fetch: Fetch,
+}
+
+/// Runs attacks one after the other. An error means that one could not run.
+pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<Report> {
+    let started = Instant::now();
+    let (mut ground, _folder) = start(plan, say).await?;
+    let mut outcomes = Vec::new();
+    for attack in attacks {
+        say(&format!("{}: {}", attack.name, attack.does));
+        outcomes.push(Course::play(&mut ground, attack).await?);
+    }
+    ground.stop().await?;
+    let thresholds = thresholds::thresholds(&shipped())?;
+    Ok(Report::judge(outcomes, thresholds, started.elapsed().as_secs_f64()))
+}
+
+/// Returns a temporary folder too, if the plan names none. It is deleted when it is dropped.
+async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Ground, Option<TempDir>)> {
+    let nats_server = nats_server(plan.fetch)?;
+    let temporary = match plan.dir {
+        Some(_) => None,
+        None => Some(tempfile::tempdir().context("making a folder for the suite")?),
+    };
+    let dir = plan.dir.clone().or_else(|| temporary.as_ref().map(|dir| dir.path().join("suite")));
+    let dir = dir.context("the suite has no folder")?;
+    control::files::create_dir(&dir)?;
+    control::files::close_dir(&dir)?;
+    say(&format!("starting {} nodes and {} honest terminals in {}", plan.nodes, plan.honest, dir.display()));
+    let ground = GroundPlan { nodes: plan.nodes, honest: plan.honest, dir };
+    Ok((Ground::set_up(&nats_server, &ground).await?, temporary))
+}

@@ -1,0 +1,224 @@
+//! The suite's report: JSON for programs, a table for people.
+
+use super::thresholds::Threshold;
+use control::output::Table;
+use events::ids::{FlagId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
+use projector::Projector;
+use projector::view::{FlagView, Member};
+use serde::Serialize;
+use std::fmt;
+
+/// One JSON document, the last line of `muster redteam run --json`.
+#[derive(Serialize, Debug, Clone)]
+pub struct Report {
+    /// All attacks were detected, no honest terminal was harmed, and attacks below a threshold raised nothing.
+    pub ok: bool,
+    pub attacks: Vec<Outcome>,
+    /// Every scenario in force, with its threshold.
+    pub thresholds: Vec<Threshold>,
+    pub seconds: f64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_held: Vec<String>,
+}
+
+/// The result of one attack.
+#[derive(Serialize, Debug, Clone)]
+pub struct Outcome {
+    pub name: String,
+    pub found: bool,
+    /// Honest terminals that this attack or the reaction to it harmed.
+    pub honest_harmed: u32,
+    /// Log time from the first step of the attack to the first finding.
+    pub millis_to_flag: Option<u64>,
+    /// Log time to the first reaction.
+    pub millis_to_reaction: Option<u64>,
+    /// The first reaction.
+    pub reaction: Option<String>,
+    pub flags: Vec<Raised>,
+    /// How long the honest holder of a copied identity was restricted, until its proof counted.
+    pub victim_restricted_millis: u64,
+    /// What the attacker gained until the detection.
+    pub gained: String,
+    /// The same attack, just below a threshold.
+    pub below: Vec<Below>,
+    /// Why there is nothing below: what finds the attack does not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub no_threshold: Option<String>,
+    /// Why the attack did not run to its end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// How each honest terminal was harmed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub harmed: Vec<String>,
+}
+
+/// A finding and its evidence.
+#[derive(Serialize, Debug, Clone)]
+pub struct Raised {
+    pub flag: FlagId,
+    pub kind: FlagKind,
+    pub subject: String,
+    /// The scenario that raised it; none if the protocol proved it.
+    pub scenario: Option<String>,
+    /// It causes no reaction, because its scenario is experimental.
+    pub reports_only: bool,
+    pub evidence: Vec<LogIndex>,
+    /// Who took part, as `muster flag show` says it.
+    pub members: Vec<Member>,
+}
+
+/// An attack below a scenario's threshold.
+#[derive(Serialize, Debug, Clone)]
+pub struct Below {
+    pub scenario: String,
+    /// It raised no flag, as expected.
+    pub unseen: bool,
+    pub gains: String,
+}
+
+/// A reaction to a finding.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reaction {
+    pub at: Timestamp,
+    pub what: String,
+}
+
+impl Raised {
+    pub fn of(fold: &Projector, flag: &FlagView) -> Self {
+        let found = flag.found.as_ref();
+        Raised {
+            flag: flag.id,
+            kind: flag.kind,
+            subject: flag.subject.to_string(),
+            scenario: found.map(|found| found.scenario.clone()),
+            reports_only: flag.reports_only(),
+            evidence: flag.evidence.clone(),
+            members: fold.members_of(flag),
+        }
+    }
+}
+
+impl Report {
+    #[must_use]
+    pub fn judge(attacks: Vec<Outcome>, thresholds: Vec<Threshold>, seconds: f64) -> Self {
+        let mut not_held = Vec::new();
+        for attack in &attacks {
+            let name = &attack.name;
+            not_held
+                .extend(attack.error.iter().map(|error| format!("{name} did not run to its end: {error}")));
+            if !attack.found {
+                not_held.push(format!("{name} was not found"));
+            }
+            if attack.flags.iter().any(|flag| flag.evidence.is_empty()) {
+                not_held.push(format!("{name} was found without evidence"));
+            }
+            not_held.extend(attack.harmed.iter().map(|harm| format!("{name}: {harm}")));
+            let seen = attack.below.iter().filter(|below| !below.unseen);
+            not_held.extend(seen.map(|below| format!("{name} set off `{}` too early", below.scenario)));
+            if attack.found && attack.below.is_empty() && attack.no_threshold.is_none() {
+                not_held.push(format!("{name} was not played below a threshold"));
+            }
+        }
+        let wrong = thresholds.iter().filter(|threshold| !threshold.holds);
+        not_held.extend(wrong.map(|wrong| format!("`{}` does not begin where it says", wrong.scenario)));
+        Report { ok: not_held.is_empty(), attacks, thresholds, seconds, not_held }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table =
+            Table::with_head(&["attack", "found", "flag after", "followed by", "after", "honest harmed"]);
+        for attack in &self.attacks {
+            table.row([
+                attack.name.clone(),
+                if attack.found { "yes" } else { "NO" }.to_owned(),
+                span(attack.millis_to_flag),
+                attack.reaction.clone().unwrap_or_else(|| "-".to_owned()),
+                span(attack.millis_to_reaction),
+                attack.honest_harmed.to_string(),
+            ]);
+        }
+        write!(f, "{table}")?;
+        let is_below = |threshold: &&Threshold| {
+            let mut all = self.attacks.iter().flat_map(|attack| &attack.below);
+            all.any(|below| below.scenario == threshold.scenario)
+        };
+        for threshold in self.thresholds.iter().filter(is_below) {
+            writeln!(f, "just below `{}`: {}", threshold.scenario, threshold.gains)?;
+        }
+        for what in &self.not_held {
+            writeln!(f, "not held: {what}")?;
+        }
+        write!(f, "{}; took {:.0} s", if self.ok { "It held" } else { "It did not hold" }, self.seconds)
+    }
+}
+
+fn span(millis: Option<u64>) -> String {
+    let Some(millis) = millis else { return "-".to_owned() };
+    // People need only seconds with two digits.
+    let rounded = match millis {
+        0..1_000 => millis / 10 * 10,
+        1_000..60_000 => millis / 100 * 100,
+        _ => millis / 1_000 * 1_000,
+    };
+    humantime::format_duration(std::time::Duration::from_millis(rounded)).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found() -> Outcome {
+        Outcome {
+            name: "replay".to_owned(),
+            found: true,
+            honest_harmed: 0,
+            millis_to_flag: Some(2_340),
+            millis_to_reaction: None,
+            reaction: None,
+            flags: Vec::new(),
+            victim_restricted_millis: 0,
+            gained: String::new(),
+            below: vec![Below { scenario: "replay".to_owned(), unseen: true, gains: "nothing".to_owned() }],
+            no_threshold: None,
+            error: None,
+            harmed: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn an_attack_that_was_found_and_harmed_nobody_holds() {
+        let report = Report::judge(vec![found()], Vec::new(), 1.0);
+        assert!(report.ok, "{:?}", report.not_held);
+        assert!(report.to_string().contains("2s 300ms"), "{report}");
+    }
+
+    #[test]
+    fn each_thing_that_went_wrong_is_named() {
+        let missed = Outcome { found: false, ..found() };
+        let harmful = Outcome { harmed: vec!["dev_1 is restricted".to_owned()], ..found() };
+        let below = vec![Below { scenario: "replay".to_owned(), unseen: false, gains: String::new() }];
+        let early = Outcome { below, ..found() };
+        let only_above = Outcome { below: Vec::new(), ..found() };
+        let report = Report::judge(vec![missed, harmful, early, only_above], Vec::new(), 1.0);
+        assert_eq!(
+            report.not_held,
+            [
+                "replay was not found",
+                "replay: dev_1 is restricted",
+                "replay set off `replay` too early",
+                "replay was not played below a threshold"
+            ]
+        );
+        assert!(!report.ok);
+    }
+
+    #[test]
+    fn an_attack_that_the_protocol_proves_needs_no_threshold() {
+        let proven = Outcome { below: Vec::new(), no_threshold: Some("it is proven".to_owned()), ..found() };
+        assert!(Report::judge(vec![proven], Vec::new(), 1.0).ok);
+    }
+}
