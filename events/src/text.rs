@@ -87,12 +87,12 @@ pub fn decode_guessing(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
 
 /// A letter of Windows-1252. Its five unused bytes are control characters, as browsers read them.
 fn of_windows(byte: u8) -> char {
-    const SIGNS: [char; 32] = [
+    const CHARACTERS: [char; 32] = [
         '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
         '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
     ];
     match byte {
-        0x80..=0x9f => SIGNS[usize::from(byte - 0x80)],
+        0x80..=0x9f => CHARACTERS[usize::from(byte - 0x80)],
         _ => char::from(byte),
     }
 }

@@ -25,19 +25,19 @@ const NAME_BYTES_MAX: usize = 64;
 /// Entitlements of one plan: the limit of the log.
 const ENTITLEMENTS_MAX: usize = 32;
 /// Separates entitlements in one cell.
-const BETWEEN: &str = ",";
+const ENTITLEMENT_SEPARATOR: &str = ",";
 
 /// Codes of one issue.
 #[derive(Debug)]
 pub struct IssuedCodes {
     pub batch: CodeBatchId,
-    pub sold: Sold,
+    pub sold: SaleTerms,
     pub codes: Vec<ActivationCode>,
 }
 
 /// What each code of an issue grants, and who sells it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sold {
+pub struct SaleTerms {
     pub plan: Plan,
     pub reseller: String,
 }
@@ -124,10 +124,10 @@ struct CodeRow {
     reseller: String,
 }
 
-impl Sold {
+impl SaleTerms {
     /// Refuses terms that the log would refuse or that do not fit into a license token, before a code is sold.
     fn check(&self) -> Result<(), CodesError> {
-        let Sold { plan, reseller } = self;
+        let SaleTerms { plan, reseller } = self;
         let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if plan.name.is_empty() || plan.name.len() > PLAN_NAME_BYTES_MAX || !plan.name.chars().all(allowed) {
             return Err(CodesError::Plan(plan.name.chars().take(64).collect()));
@@ -155,9 +155,9 @@ fn named(what: &'static str, name: &str) -> Result<(), CodesError> {
 }
 
 /// Reads the terms of a code from its row, whose columns are [`COLUMNS`].
-fn sold_in(row: &Row) -> Result<Sold, RowError> {
-    let entitlements = row.cell(3).split(BETWEEN).filter(|name| !name.is_empty());
-    Ok(Sold {
+fn sold_in(row: &Row) -> Result<SaleTerms, RowError> {
+    let entitlements = row.cell(3).split(ENTITLEMENT_SEPARATOR).filter(|name| !name.is_empty());
+    Ok(SaleTerms {
         plan: Plan {
             name: row.cell(2).to_owned(),
             entitlements: entitlements.map(str::to_owned).collect(),
@@ -175,7 +175,7 @@ fn whole(number: &str) -> &str {
 
 impl IssuedCodes {
     /// Makes `count` new codes. They are valid once the cluster has them.
-    pub fn issue(sold: Sold, count: usize, rng: &mut impl CryptoRng) -> Result<Self, CodesError> {
+    pub fn issue(sold: SaleTerms, count: usize, rng: &mut impl CryptoRng) -> Result<Self, CodesError> {
         if !(1..=CODES_PER_ISSUE_MAX).contains(&count) {
             return Err(CodesError::Count(count));
         }
@@ -184,11 +184,11 @@ impl IssuedCodes {
     }
 
     /// Makes another code for a license, with the same terms.
-    pub fn reissue(sold: Sold, rng: &mut impl CryptoRng) -> Self {
+    pub fn reissue(sold: SaleTerms, rng: &mut impl CryptoRng) -> Self {
         IssuedCodes::fresh(sold, 1, rng)
     }
 
-    fn fresh(sold: Sold, count: usize, rng: &mut impl CryptoRng) -> Self {
+    fn fresh(sold: SaleTerms, count: usize, rng: &mut impl CryptoRng) -> Self {
         let mut batch = [0; CodeBatchId::BYTES];
         rng.fill_bytes(&mut batch);
         let codes = (0..count).map(|_| ActivationCode::generate(rng)).collect();
@@ -205,13 +205,13 @@ impl IssuedCodes {
         let unwritten = |why: String| CodesError::Unwritten { path: path.to_owned(), why };
         let mut writer =
             csv::Writer::from_writer(if spreadsheet { table::BYTE_ORDER_MARK.to_vec() } else { Vec::new() });
-        let Sold { plan, reseller } = &self.sold;
+        let SaleTerms { plan, reseller } = &self.sold;
         for code in &self.codes {
             let row = CodeRow {
                 code: Zeroizing::new(code.to_string()),
                 batch: self.batch.to_string(),
                 plan: plan.name.clone(),
-                entitlements: table::shown(&plan.entitlements.join(BETWEEN)).into_owned(),
+                entitlements: table::shown(&plan.entitlements.join(ENTITLEMENT_SEPARATOR)).into_owned(),
                 term_seconds: plan.term_seconds,
                 lease_seconds: plan.lease_seconds,
                 reseller: table::shown(reseller).into_owned(),
@@ -228,7 +228,7 @@ impl IssuedCodes {
     /// Reads the file of one issue.
     pub fn read_csv(path: &Path) -> Result<Self, CodesError> {
         let mut issued: Option<IssuedCodes> = None;
-        let mut seen = Seen::default();
+        let mut seen = UniqueCodeReader::default();
         for_each_row(path, &COLUMNS, |row| {
             let (batch, sold) = (row.cell(1).parse()?, sold_in(row)?);
             let code = seen.read(row.cell(0))?;
@@ -246,7 +246,7 @@ impl IssuedCodes {
 
 /// Reads the codes in a file, and ignores other columns.
 pub fn read_codes(path: &Path) -> Result<Vec<ActivationCode>, CodesError> {
-    let (mut codes, mut seen) = (Vec::new(), Seen::default());
+    let (mut codes, mut seen) = (Vec::new(), UniqueCodeReader::default());
     for_each_row(path, &["code"], |row| {
         codes.push(seen.read(row.cell(0))?);
         Ok(())
@@ -257,7 +257,7 @@ pub fn read_codes(path: &Path) -> Result<Vec<ActivationCode>, CodesError> {
 /// Reads a list of codes to void: `code,reason`.
 pub fn read_void_list(path: &Path) -> Result<Vec<VoidOrder>, CodesError> {
     let mut orders = Vec::new();
-    let mut seen = Seen::default();
+    let mut seen = UniqueCodeReader::default();
     for_each_row(path, &["code", "reason"], |row| {
         let (code, reason) = (seen.read(row.cell(0))?, row.one_line(1));
         if reason.is_empty() {
@@ -272,9 +272,9 @@ pub fn read_void_list(path: &Path) -> Result<Vec<VoidOrder>, CodesError> {
 /// Reads the codes of one list, and refuses a repeated one. It keeps digests only; nobody can derive 100 random bits from
 /// them.
 #[derive(Default)]
-pub struct Seen(BTreeSet<[u8; 48]>);
+pub struct UniqueCodeReader(BTreeSet<[u8; 48]>);
 
-impl Seen {
+impl UniqueCodeReader {
     pub fn read(&mut self, text: &str) -> Result<ActivationCode, RowError> {
         let code: ActivationCode = text.parse()?;
         let fresh = self.0.insert(Sha384::digest(&code.to_bytes()[..]).into());
@@ -304,14 +304,14 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
-    fn sold(plan: &str) -> Sold {
+    fn sold(plan: &str) -> SaleTerms {
         let entitlements = vec!["tv".to_owned(), "recorder with 2 tuners".to_owned()];
         let plan =
             Plan { name: plan.to_owned(), entitlements, term_seconds: 30 * 86_400, lease_seconds: 3_600 };
-        Sold { plan, reseller: "corner shop".to_owned() }
+        SaleTerms { plan, reseller: "corner shop".to_owned() }
     }
 
-    fn try_issue(sold: Sold) -> Result<IssuedCodes, CodesError> {
+    fn try_issue(sold: SaleTerms) -> Result<IssuedCodes, CodesError> {
         IssuedCodes::issue(sold, 1, &mut UnwrapErr(SysRng))
     }
 
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn what_no_license_could_grant_is_refused_before_it_is_sold() {
-        let with = |change: fn(&mut Sold)| {
+        let with = |change: fn(&mut SaleTerms)| {
             let mut sold = sold("premium");
             change(&mut sold);
             try_issue(sold).unwrap_err().to_string()

@@ -28,7 +28,8 @@ pub enum UnlikelyValue {
 /// Words before a value, as programs and stickers print them.
 const LABELS: [&str; 9] = ["serial", "sn", "s/n", "no", "number", "address", "cid", "uid", "id"];
 /// What people put around a value.
-const AROUND: [(char, char); 6] = [('"', '"'), ('\'', '\''), ('`', '`'), ('(', ')'), ('[', ']'), ('<', '>')];
+const QUOTE_PAIRS: [(char, char); 6] =
+    [('"', '"'), ('\'', '\''), ('`', '`'), ('(', ')'), ('[', ']'), ('<', '>')];
 
 /// Refuses text that people and their programs add to a value. Bytes from a chip are accepted unchanged.
 pub fn check(kind: ComponentKind, value: &[u8]) -> Result<(), UnlikelyValue> {
@@ -53,7 +54,7 @@ pub fn check(kind: ComponentKind, value: &[u8]) -> Result<(), UnlikelyValue> {
     let stands_in = |(open, close)| text.len() > 1 && text.starts_with(open) && text.ends_with(close);
     let rules = [
         (!text.is_ascii(), UnlikelyValue::NotAscii),
-        (AROUND.into_iter().any(stands_in), UnlikelyValue::Quoted),
+        (QUOTE_PAIRS.into_iter().any(stands_in), UnlikelyValue::Quoted),
         (is_labelled(kind, text), UnlikelyValue::Labelled),
         (text.ends_with([',', ';', '.']), UnlikelyValue::Separated),
         (kind == ComponentKind::MacAddress && is_misspelt_mac(text), UnlikelyValue::MacSpelling),

@@ -82,7 +82,7 @@ impl Row {
 }
 
 /// Where the requested columns are.
-struct Head {
+struct Header {
     separator: u8,
     line: usize,
     /// For each requested column, its index among the cells.
@@ -111,7 +111,7 @@ pub fn read(text: &str, columns: &[&str]) -> Result<Vec<Row>, TableError> {
     Ok(rows)
 }
 
-fn find_head(text: &str, columns: &[&str]) -> Result<Head, TableError> {
+fn find_head(text: &str, columns: &[&str]) -> Result<Header, TableError> {
     for separator in SEPARATORS {
         for Record { line, cells, .. } in Records::new(text, separator).take(HEAD_LINES_MAX).flatten() {
             let names: Vec<_> = cells.iter().map(|cell| name_of(cell)).collect();
@@ -120,7 +120,7 @@ fn find_head(text: &str, columns: &[&str]) -> Result<Head, TableError> {
             let Some(places) = columns.iter().map(place).collect::<Option<Vec<_>>>() else { continue };
             return match places.iter().find(|place| names[**place + 1..].contains(&names[**place])) {
                 Some(twice) => Err(TableError::Twice { line, column: names[*twice].clone() }),
-                None => Ok(Head { separator, line, places, width: names.len() }),
+                None => Ok(Header { separator, line, places, width: names.len() }),
             };
         }
     }

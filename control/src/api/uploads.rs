@@ -5,7 +5,7 @@ use anyhow::Result;
 use events::identity::key::PublicKey;
 use events::identity::manifest::Manifest;
 use nodes::api::shapes::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode};
-use provisioning::codes::{IssuedCodes, Sold};
+use provisioning::codes::{IssuedCodes, SaleTerms};
 use zeroize::Zeroizing;
 
 /// Sends a manifest to the cluster, which opens and checks it.
@@ -20,7 +20,7 @@ pub async fn import_manifest(api: &Api, manifest: &Manifest, factory: &PublicKey
 /// Sends codes to the cluster, which stores keyed digests of them.
 pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<String>) -> Result<Done> {
     let plain = codes.codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string())));
-    let Sold { plan, reseller } = codes.sold.clone();
+    let SaleTerms { plan, reseller } = codes.sold.clone();
     let issue = IssueCodes {
         batch: Some(codes.batch),
         plan,

@@ -12,14 +12,14 @@ use crate::shell::config::Config;
 use crate::shell::lock::{InstanceLock, LockError};
 use crate::shell::owner;
 use crate::update::{
-    OfferTime, Step, UpdateConfig, UpdateDesk, UpdateEvent, UpdateIdentity, Wanted, folder, read,
+    OfferTime, Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, Updater, folder, read,
 };
 use events::update::{SignedOffer, UpdateFailure, UpdateRefusal, offer_in_file};
 use serde::Serialize;
 use std::path::Path;
 
 #[derive(Serialize)]
-struct Shown {
+struct UpdateStatus {
     running: u32,
     floor: u32,
     /// The version that is being installed, and the step that it has reached.
@@ -36,7 +36,7 @@ pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
         Err(error) => return Err(Failure::new(exit::FAILED, error)),
     };
     let job = kept.job.as_ref();
-    let shown = Shown {
+    let shown = UpdateStatus {
         running: config.firmware,
         floor: kept.floor,
         offered: job.and_then(|job| job.offer()).map(|offer| offer.firmware),
@@ -83,11 +83,11 @@ pub(super) async fn install(config: &Config, file: &Path, output: Output) -> Res
         SignedOffer::parse(&offer).map_err(|error| usage(format!("`{}`: {error}", file.display())))?;
     // The journal may still hold another rollout from an earlier start; its result is not the answer.
     let rollout = signed.unverified().rollout;
-    let mut desk = open(config)?;
-    desk.handed(offer);
+    let mut updater = open(config)?;
+    updater.handed(offer);
     loop {
-        let wanted = desk.next().await.map_err(|error| Failure::new(exit::FAILED, error))?;
-        let Wanted::Tell(event) = wanted else { continue };
+        let wanted = updater.next().await.map_err(|error| Failure::new(exit::FAILED, error))?;
+        let UpdateEffect::Tell(event) = wanted else { continue };
         output.answer(&event, || format!("{event:?}"));
         match event {
             UpdateEvent::Installed { rollout: done, .. } if done == rollout => return Ok(()),
@@ -123,7 +123,7 @@ const fn explain(refusal: UpdateRefusal) -> &'static str {
     }
 }
 
-fn open(config: &Config) -> Result<UpdateDesk, Failure> {
+fn open(config: &Config) -> Result<Updater, Failure> {
     let check = boot::check(config).map_err(|error| Failure::new(exit::USAGE, error))?;
     let firmware = boot::lot_firmware(config).map_err(|error| Failure::new(exit::USAGE, error))?;
     let identity = UpdateIdentity {
@@ -140,6 +140,6 @@ fn open(config: &Config) -> Result<UpdateDesk, Failure> {
     let state = FolderFlash::existing(&config.state_dir).ok().and_then(|flash| read_only(&flash).ok());
     let state = state.and_then(|found| StateSummary::parse(found.payload.as_ref()?).ok());
     let clock = CertificateClock::of_boot(config.files_of_image(), state.as_ref());
-    UpdateDesk::open(&update, identity, &config.state_dir, time, clock)
+    Updater::open(&update, identity, &config.state_dir, time, clock)
         .map_err(|error| Failure::new(exit::FAILED, error))
 }

@@ -12,7 +12,7 @@ use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::shell::bus::BusError;
 use crate::shell::config::Config;
-use crate::shell::connector::{Connector, LoginSent, no_node_decided};
+use crate::shell::connector::{Connector, LastLogin, no_node_decided};
 use crate::shell::gate_login::GateLogin;
 use async_nats::{Client, ConnectError, ConnectErrorKind, Event, ServerAddr, StatusCode};
 use events::envelope::Ticket;
@@ -27,9 +27,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 /// The time limit for the connection to one address, and again for the answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for all addresses of a name.
-const NAME_PATIENCE: Duration = Duration::from_secs(30);
+const NAME_TIMEOUT: Duration = Duration::from_secs(30);
 const CLOCK_SLACK_MILLIS: u64 = 300_000;
 
 type Outcome = (FindingCode, String);
@@ -85,9 +85,9 @@ async fn connect(
         }
         std::future::ready(())
     };
-    let sent = LoginSent::default();
-    let options = connector.options(&sent).connection_timeout(PATIENCE).max_reconnects(1);
-    match timeout(NAME_PATIENCE, options.event_callback(note).connect(server)).await {
+    let sent = LastLogin::default();
+    let options = connector.options(&sent).connection_timeout(TIMEOUT).max_reconnects(1);
+    match timeout(NAME_TIMEOUT, options.event_callback(note).connect(server)).await {
         Ok(Ok(client)) => Ok((client, errors)),
         Ok(Err(error)) => {
             let code = match error.kind() {
@@ -104,9 +104,7 @@ async fn connect(
             };
             Err((code, error.to_string()))
         }
-        Err(_elapsed) => {
-            Err((NatsUnreachable, format!("no connection within {} s", NAME_PATIENCE.as_secs())))
-        }
+        Err(_elapsed) => Err((NatsUnreachable, format!("no connection within {} s", NAME_TIMEOUT.as_secs()))),
     }
 }
 
@@ -141,7 +139,7 @@ async fn hello(
             Some(complaint) = errors.recv() => Err(complaint),
         }
     };
-    match timeout(PATIENCE, answer).await {
+    match timeout(TIMEOUT, answer).await {
         Ok(Ok(Some(message))) if message.status == Some(StatusCode::NO_RESPONDERS) => {
             (NatsNoNode, format!("nobody listens for region `{}`", config.region))
         }
@@ -157,7 +155,7 @@ async fn hello(
         },
         Ok(Ok(None)) => failed("the connection was closed".to_owned()),
         Ok(Err(complaint)) => (NatsForbidden, complaint),
-        Err(_elapsed) => (NatsSilent, format!("no ticket within {} s", PATIENCE.as_secs())),
+        Err(_elapsed) => (NatsSilent, format!("no ticket within {} s", TIMEOUT.as_secs())),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::platform::flash::FolderFlash;
 use crate::platform::state_file;
 use crate::shell::config::Config;
 use crate::shell::control;
-use crate::shell::home::{self, Home};
+use crate::shell::folder_origin::{self, FolderOrigin};
 use events::ids::DeviceId;
 use rustix::fs::{StatVfs, StatVfsMountFlags, statvfs};
 use std::fs;
@@ -118,7 +118,7 @@ fn place(folder: &Path, report: &mut Report) {
         report.add(code, format!("`{}`", folder.display()));
     }
     let lasting = mount.is_none_or(|mount| mount.has_lasting_inodes());
-    if let Home::Moved { born, here } = home::look(&folder)
+    if let FolderOrigin::Moved { born, here } = folder_origin::look(&folder)
         && lasting
     {
         report.add(StateCopied, format!("`home` was written as inode {born} and is inode {here} now"));

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The time limit for connecting and for the answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn examine(config: &Config, clock: &CertificateClock, report: &mut Report) {
     let update = &config.update;
@@ -48,10 +48,10 @@ pub async fn examine(config: &Config, clock: &CertificateClock, report: &mut Rep
 /// Why the server of `offer_url` does not answer; none if it does. It is normal that it has no offer now.
 async fn offer_in_the_way(update: &UpdateConfig, mut http: HttpClient) -> Option<String> {
     let url = update.offer_url.as_ref()?.as_str();
-    let why = match timeout(PATIENCE, http.get(url, 0)).await {
+    let why = match timeout(TIMEOUT, http.get(url, 0)).await {
         Ok(Ok(_) | Err(HttpError::Status(404))) => return None,
         Ok(Err(error)) => error.to_string(),
-        Err(_elapsed) => format!("no answer within {} s", PATIENCE.as_secs()),
+        Err(_elapsed) => format!("no answer within {} s", TIMEOUT.as_secs()),
     };
     Some(format!("{url}: {why}"))
 }

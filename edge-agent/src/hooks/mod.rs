@@ -3,18 +3,18 @@
 //!
 //! ```text
 //!   standing (the newest counts) ──┐
-//!                                  ├─▶ desk.rs: one hook at a time ──▶ runner.rs ──▶ the vendor's program
+//!                                  ├─▶ queue.rs: one hook at a time ─▶ runner.rs ──▶ the vendor's program
 //!   update, notify (each once) ────┘        retries `full`, `restricted`      argv, environment, time, output bounded
 //! ```
 //!
 //! A hook never delays the protocol: it runs in a task of its own.
 
 pub mod config;
-mod desk;
 mod occasion;
+mod queue;
 mod runner;
 
 pub use config::{HookCommand, HooksConfig};
-pub use desk::HookDesk;
 pub use occasion::{Occasion, TerminalStanding};
+pub use queue::HookQueue;
 pub use runner::{HookEnd, HookOutcome, run_hook, run_hook_with};

@@ -18,7 +18,7 @@ const LAST_BYTES_MAX: usize = 512;
 /// The hook's `PATH`.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 /// A hook may leave a process behind that keeps its output open. The runner does not wait for that process.
-const OUTPUT_PATIENCE: Duration = Duration::from_millis(200);
+const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How it ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub async fn run_hook_with(
     input: Option<File>,
 ) -> HookOutcome {
     let mut child = match start(command, environment, input) {
-        Ok(child) => Running(child),
+        Ok(child) => HookProcess(child),
         Err(error) => {
             // An operator sees this far from the terminal.
             let last_words = format!("{}: {error}", command.program().display());
@@ -70,7 +70,7 @@ pub async fn run_hook_with(
     };
     let deadline = Instant::now() + limit;
     let (stdout, stderr) = (child.0.stdout.take(), child.0.stderr.take());
-    let (mut out, mut err) = (Heard::default(), Heard::default());
+    let (mut out, mut err) = (OutputExcerpt::default(), OutputExcerpt::default());
     let end = {
         let reading = async { tokio::join!(drain(stdout, &mut out), drain(stderr, &mut err)) };
         tokio::pin!(reading);
@@ -81,7 +81,7 @@ pub async fn run_hook_with(
         match ended {
             Some(ended) => {
                 let end = judge(ended, &mut child).await;
-                let _held_open = timeout(OUTPUT_PATIENCE, reading).await;
+                let _held_open = timeout(OUTPUT_TIMEOUT, reading).await;
                 end
             }
             // The hook closed its output and still runs.
@@ -97,9 +97,9 @@ pub async fn run_hook_with(
 }
 
 /// Dropping this kills the hook with its process group.
-struct Running(Child);
+struct HookProcess(Child);
 
-impl Drop for Running {
+impl Drop for HookProcess {
     fn drop(&mut self) {
         self.kill_group();
     }
@@ -125,9 +125,9 @@ fn start(
         .spawn()
 }
 
-type Waited = Result<std::io::Result<ExitStatus>, tokio::time::error::Elapsed>;
+type WaitResult = Result<std::io::Result<ExitStatus>, tokio::time::error::Elapsed>;
 
-async fn judge(waited: Waited, child: &mut Running) -> HookEnd {
+async fn judge(waited: WaitResult, child: &mut HookProcess) -> HookEnd {
     match waited {
         Ok(Ok(status)) if status.success() => HookEnd::Done,
         Ok(Ok(status)) => HookEnd::Failed(status.code()),
@@ -140,7 +140,7 @@ async fn judge(waited: Waited, child: &mut Running) -> HookEnd {
     }
 }
 
-impl Running {
+impl HookProcess {
     /// The child was not reaped yet, so no other process can have its id.
     fn kill_group(&mut self) {
         let group = self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
@@ -153,13 +153,13 @@ impl Running {
 
 /// The kept part of one stream.
 #[derive(Default)]
-struct Heard {
+struct OutputExcerpt {
     first: Vec<u8>,
     last: Vec<u8>,
 }
 
-impl Heard {
-    fn hear(&mut self, bytes: &[u8]) {
+impl OutputExcerpt {
+    fn append(&mut self, bytes: &[u8]) {
         let room = OUTPUT_BYTES_MAX.saturating_sub(self.first.len());
         self.first.extend_from_slice(&bytes[..bytes.len().min(room)]);
         self.last.extend_from_slice(bytes);
@@ -174,11 +174,11 @@ impl Heard {
 }
 
 /// Reads everything, so that a hook with much output does not block.
-async fn drain(stream: Option<impl AsyncRead + Unpin>, heard: &mut Heard) {
+async fn drain(stream: Option<impl AsyncRead + Unpin>, heard: &mut OutputExcerpt) {
     let Some(mut stream) = stream else { return };
     let mut buffer = [0; 1024];
     while let Ok(read @ 1..) = stream.read(&mut buffer).await {
-        heard.hear(&buffer[..read]);
+        heard.append(&buffer[..read]);
     }
 }
 

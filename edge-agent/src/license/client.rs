@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// An exchange takes a few milliseconds, and a busy agent refuses at once.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -37,8 +37,8 @@ pub fn ask(socket: &Path, app: &AppName, nonce: Nonce) -> Result<Answer, ClientE
 
 fn exchange(socket: &Path, question: &Question) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let mut line = serde_json::to_vec(question).map_err(io::Error::other)?;
     line.push(b'\n');
     // An agent that refuses may close the connection before it reads the question. Its answer can still be read.

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - The gate stores nothing for a user id that no app lists, so the config bounds its memory.
-//! - One user id holds at most [`SEATS_PER_UID`] connections and gets at most its bucket's worth of signatures, so
+//! - One user id holds at most [`CONNECTIONS_PER_UID_MAX`] connections and gets at most its bucket's worth of signatures, so
 //!   a faulty app does not affect the others.
 
 use events::ids::AppName;
@@ -10,7 +10,7 @@ use events::license::LicenseRefusal;
 use std::collections::BTreeMap;
 
 /// Connections of one user id at a time.
-const SEATS_PER_UID: u32 = 4;
+const CONNECTIONS_PER_UID_MAX: u32 = 4;
 /// Answers without a pause.
 const BURST: u64 = 4;
 /// The time after which one more answer is allowed.
@@ -18,12 +18,12 @@ const REFILL_MILLIS: u64 = 1_000;
 
 pub struct Gate {
     apps: BTreeMap<AppName, Vec<u32>>,
-    askers: BTreeMap<u32, Asker>,
+    askers: BTreeMap<u32, UserQuota>,
 }
 
 #[derive(Clone, Copy)]
-struct Asker {
-    seats: u32,
+struct UserQuota {
+    connections: u32,
     answers_left: u64,
     /// The time up to which the bucket was refilled.
     filled: u64,
@@ -31,7 +31,7 @@ struct Asker {
 
 impl Gate {
     pub fn new(apps: BTreeMap<AppName, Vec<u32>>) -> Self {
-        let asker = Asker { seats: 0, answers_left: BURST, filled: 0 };
+        let asker = UserQuota { connections: 0, answers_left: BURST, filled: 0 };
         let askers = apps.values().flatten().map(|uid| (*uid, asker)).collect();
         Gate { apps, askers }
     }
@@ -39,16 +39,16 @@ impl Gate {
     /// A client connected. If this returns true, the caller must call `leave` later.
     pub fn enter(&mut self, uid: u32) -> Result<(), LicenseRefusal> {
         let asker = self.askers.get_mut(&uid).ok_or(LicenseRefusal::NotAllowed)?;
-        if asker.seats >= SEATS_PER_UID {
+        if asker.connections >= CONNECTIONS_PER_UID_MAX {
             return Err(LicenseRefusal::Unavailable);
         }
-        asker.seats += 1;
+        asker.connections += 1;
         Ok(())
     }
 
     pub fn leave(&mut self, uid: u32) {
         if let Some(asker) = self.askers.get_mut(&uid) {
-            asker.seats = asker.seats.saturating_sub(1);
+            asker.connections = asker.connections.saturating_sub(1);
         }
     }
 
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn seats_are_bounded_and_given_back() {
         let mut gate = gate();
-        for _ in 0..SEATS_PER_UID {
+        for _ in 0..CONNECTIONS_PER_UID_MAX {
             assert_eq!(gate.enter(1000), Ok(()));
         }
         assert_eq!(gate.enter(1000), Err(LicenseRefusal::Unavailable));

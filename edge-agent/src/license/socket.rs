@@ -20,13 +20,13 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// Connections at one time; the others wait in the kernel's queue.
-const SEATS: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 /// Questions that wait for the agent's loop.
 const WAITING_MAX: usize = 8;
 /// The time limit for a client that connects and does not write or read.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after `accept` failed, for example because there are no free file descriptors.
-const PAUSE: Duration = Duration::from_millis(200);
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on the license socket `{}`: {source}", path.display())]
@@ -36,7 +36,7 @@ pub struct LicenseSocketError {
 }
 
 /// A question that passed the gate, and the channel for its answer.
-pub struct Asked {
+pub struct LicenseRequest {
     pub app: AppName,
     pub nonce: [u8; NONCE_BYTES],
     pub answer: oneshot::Sender<Result<HandedLicense, LicenseRefusal>>,
@@ -45,7 +45,7 @@ pub struct Asked {
 /// The running agent's socket. Dropping it closes and removes it.
 pub struct LicenseSocket {
     path: PathBuf,
-    questions: mpsc::Receiver<Asked>,
+    questions: mpsc::Receiver<LicenseRequest>,
     listening: tokio::task::JoinHandle<()>,
 }
 
@@ -60,12 +60,13 @@ impl LicenseSocket {
         let listener = bind(&path).map_err(|source| LicenseSocketError { path: path.clone(), source })?;
         let (sender, questions) = mpsc::channel(WAITING_MAX);
         let gate = Arc::new(Mutex::new(Gate::new(config.apps.clone())));
-        let listening = tokio::spawn(accept(listener, Door { gate, sender, clock: Clock::start() }));
+        let listening =
+            tokio::spawn(accept(listener, ConnectionHandler { gate, sender, clock: Clock::start() }));
         Ok(Some(LicenseSocket { path, questions, listening }))
     }
 
     /// The next question. Safe to cancel.
-    pub async fn next(&mut self) -> Option<Asked> {
+    pub async fn next(&mut self) -> Option<LicenseRequest> {
         self.questions.recv().await
     }
 }
@@ -89,38 +90,38 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
 }
 
 #[derive(Clone)]
-struct Door {
+struct ConnectionHandler {
     gate: Arc<Mutex<Gate>>,
-    sender: mpsc::Sender<Asked>,
+    sender: mpsc::Sender<LicenseRequest>,
     clock: Clock,
 }
 
-async fn accept(listener: UnixListener, door: Door) {
-    let seats = Arc::new(Semaphore::new(SEATS));
-    while let Ok(seat) = seats.clone().acquire_owned().await {
+async fn accept(listener: UnixListener, handler: ConnectionHandler) {
+    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(slot) = connections.clone().acquire_owned().await {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
                 tracing::warn!(%error, "the license socket cannot accept a connection");
-                sleep(PAUSE).await;
+                sleep(ACCEPT_RETRY_PAUSE).await;
                 continue;
             }
         };
-        let door = door.clone();
+        let handler = handler.clone();
         tokio::spawn(async move {
-            door.serve(stream).await;
-            drop(seat);
+            handler.serve(stream).await;
+            drop(slot);
         });
     }
 }
 
 /// A connection that counts against one user id.
-struct Seat<'a> {
+struct ConnectionSlot<'a> {
     gate: &'a Mutex<Gate>,
     uid: u32,
 }
 
-impl Drop for Seat<'_> {
+impl Drop for ConnectionSlot<'_> {
     fn drop(&mut self) {
         locked(self.gate).leave(self.uid);
     }
@@ -131,7 +132,7 @@ fn locked(gate: &Mutex<Gate>) -> std::sync::MutexGuard<'_, Gate> {
     gate.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Door {
+impl ConnectionHandler {
     /// One question, one answer.
     async fn serve(&self, mut stream: UnixStream) {
         let Ok(peer) = stream.peer_cred() else { return };
@@ -141,19 +142,19 @@ impl Door {
         }
         let Ok(mut line) = serde_json::to_string(&reply) else { return };
         line.push('\n');
-        let _gone = timeout(PATIENCE, stream.write_all(line.as_bytes())).await;
+        let _gone = timeout(TIMEOUT, stream.write_all(line.as_bytes())).await;
     }
 
     async fn judge(&self, stream: &mut UnixStream, uid: u32) -> Result<HandedLicense, LicenseRefusal> {
         locked(&self.gate).enter(uid)?;
-        let _seat = Seat { gate: &self.gate, uid };
-        let question = timeout(PATIENCE, read_question(stream)).await.ok().flatten();
+        let _seat = ConnectionSlot { gate: &self.gate, uid };
+        let question = timeout(TIMEOUT, read_question(stream)).await.ok().flatten();
         let question = question.ok_or(LicenseRefusal::Malformed)?;
         locked(&self.gate).ask(uid, &question.app, self.clock.now().monotonic_millis)?;
         let (answer, judged) = oneshot::channel();
-        let asked = Asked { app: question.app, nonce: question.nonce.0, answer };
+        let asked = LicenseRequest { app: question.app, nonce: question.nonce.0, answer };
         self.sender.try_send(asked).map_err(|_| LicenseRefusal::Unavailable)?;
-        match timeout(PATIENCE, judged).await {
+        match timeout(TIMEOUT, judged).await {
             Ok(Ok(judged)) => judged,
             Ok(Err(_)) | Err(_) => Err(LicenseRefusal::Unavailable),
         }

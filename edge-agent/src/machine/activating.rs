@@ -6,7 +6,7 @@
 //! power cut.
 
 use super::backoff::full_jitter;
-use super::beating::{Beating, Granted};
+use super::beating::{Beating, SessionGrant};
 use super::core::{Core, Refusals, World};
 use super::effects::{AgentEvent, RequestId, SessionOrigin, TransmitKind};
 use super::exchange::Exchange;
@@ -161,7 +161,7 @@ impl Activating {
         }
         let keys = session::keys(&secret, &binding);
         let interval_millis = grant.interval_millis;
-        let granted = Granted { epoch: grant.epoch, keys, index, interval_millis };
+        let granted = SessionGrant { epoch: grant.epoch, keys, index, interval_millis };
         Phase::Beating(Box::new(Beating::start(granted, world)))
     }
 

@@ -52,7 +52,7 @@ struct Heartbeat {
 }
 
 /// What a grant says about the session that begins.
-pub(super) struct Granted {
+pub(super) struct SessionGrant {
     pub epoch: Epoch,
     pub keys: SessionKeys,
     pub index: LogIndex,
@@ -62,7 +62,7 @@ pub(super) struct Granted {
 impl Beating {
     /// The first heartbeat leaves at a random moment of the first interval, so that the heartbeats of a region are
     /// spread out after an outage.
-    pub fn start(granted: Granted, world: &mut World<'_>) -> Self {
+    pub fn start(granted: SessionGrant, world: &mut World<'_>) -> Self {
         let interval = bounded(granted.interval_millis);
         Beating {
             epoch: granted.epoch,
@@ -126,8 +126,8 @@ impl Beating {
             seen: self.seen,
         };
         let body = core.make_body(world);
-        let (made, brought) = (core.time.at_least(world.now), core.bring(world.now));
-        core.speak(self.epoch);
+        let (made, brought) = (core.time.at_least(world.now), core.spooled_to_send(world.now));
+        core.mark_epoch_used(self.epoch);
         let bytes = self.keys.seal_heartbeat_with_spool(&head, &body, &brought);
         let digest = RequestDigest::of(&bytes);
         let mut exchange = core.exchange(TransmitKind::Heartbeat, bytes, 0, world.now);

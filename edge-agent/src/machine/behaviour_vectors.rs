@@ -10,7 +10,7 @@
 
 mod script;
 
-use super::saved::{Saved, SavedSession};
+use super::saved::{SavedSession, SavedState};
 use events::envelope::{Directive, HeartbeatStatus, SuiteSet};
 use events::ids::{DeviceId, Epoch};
 use events::time::Timestamp;
@@ -30,14 +30,14 @@ fn session(epoch: Epoch) -> SavedSession {
 }
 
 /// A terminal that was activated and switched off.
-fn state(device: DeviceId, current: Epoch, next: Option<Epoch>) -> Saved {
-    Saved {
+fn state(device: DeviceId, current: Epoch, next: Option<Epoch>) -> SavedState {
+    SavedState {
         boot_count: 7,
         epoch_highest: next.unwrap_or(current),
         current: Some(session(current)),
         next: next.map(session),
         legitimacy: Legitimacy::Legitimate,
-        ..Saved::fresh(device)
+        ..SavedState::fresh(device)
     }
 }
 
@@ -47,7 +47,7 @@ fn directive(index: u64, kind: OperationKind) -> Directive {
 
 fn cases(world: &World) -> Vec<Value> {
     let device = world.device();
-    let begin = |says: &str, parts: &str, saved: Saved| Script::begin(world, says, parts, saved);
+    let begin = |says: &str, parts: &str, saved: SavedState| Script::begin(world, says, parts, saved);
     let committed = HeartbeatStatus::Committed;
     vec![
         {
@@ -76,7 +76,7 @@ fn cases(world: &World) -> Vec<Value> {
             let mut script = begin(
                 "Once something was said under the newest epoch, its parent is never resumed from.",
                 "5.4, rule 4",
-                Saved { next_spoken: true, ..state(device, 4, Some(5)) },
+                SavedState { next_spoken: true, ..state(device, 4, Some(5)) },
             );
             script.resume_from(5).hears_sealed_refusal(RejectionReason::EpochStale);
             script.resume_from(5).hears_grant(6);

@@ -73,14 +73,14 @@ pub fn boot_check(
 }
 
 /// The opened record, and the digests of the hardware as it is now.
-type Opened = (OpenedRecord, Vec<ComponentDigest>);
+type OpenedIdentity = (OpenedRecord, Vec<ComponentDigest>);
 
 fn open(
     record: Option<&[u8]>,
     firmware: &LotFirmware,
     fuse_secret: Option<&FuseSecret>,
     components: Vec<Component>,
-) -> Result<Opened, OtpError> {
+) -> Result<OpenedIdentity, OtpError> {
     let record = OtpRecord::parse(record.ok_or(OtpError::Blank)?)?;
     // There is no component, or one kind twice, so the hardware that the record is bound to is not there.
     let fingerprint = Fingerprint::new(components).map_err(|_| OtpError::RequiredHardware)?;
@@ -106,7 +106,11 @@ impl BootCheck {
         }
     }
 
-    fn of_opened((opened, components): Opened, record: Option<&[u8]>, firmware: &LotFirmware) -> Self {
+    fn of_opened(
+        (opened, components): OpenedIdentity,
+        record: Option<&[u8]>,
+        firmware: &LotFirmware,
+    ) -> Self {
         let key = opened.seed.device_key();
         let identity = Identity {
             device: key.public().device_id(),

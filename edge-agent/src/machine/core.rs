@@ -7,9 +7,9 @@ use super::exchange::Exchange;
 use super::known_time::KnownTime;
 use super::now::Now;
 use super::proving::Proving;
-use super::saved::Saved;
+use super::saved::SavedState;
 use super::settings::Settings;
-use super::spooling::Spooling;
+use super::spooling::SpoolTimers;
 use bytes::Bytes;
 use events::case_notice::CaseNotice;
 use events::envelope::{Directive, Refusal, VerdictBody};
@@ -37,7 +37,7 @@ pub(super) struct Core {
     /// The cluster's public keys, as pinned.
     pub cluster: Arc<ClusterPublic>,
     pub check: BootCheck,
-    pub saved: Saved,
+    pub saved: SavedState,
     /// Random at each start of the agent.
     pub boot: BootId,
     pub started_millis: u64,
@@ -69,7 +69,7 @@ pub(super) struct Core {
     pub lease_asked: u32,
     /// Why the last update failed, for heartbeats.
     pub update_failure: Option<UpdateFailure>,
-    pub spooling: Spooling,
+    pub spooling: SpoolTimers,
     pub events: VecDeque<AgentEvent>,
     gate: PersistGate,
     outbox: VecDeque<Transmit>,
@@ -112,7 +112,7 @@ struct PersistGate {
 }
 
 impl Core {
-    pub fn new(settings: Settings, cluster: Arc<ClusterPublic>, check: BootCheck, saved: Saved) -> Self {
+    pub fn new(settings: Settings, cluster: Arc<ClusterPublic>, check: BootCheck, saved: SavedState) -> Self {
         Core {
             settings,
             cluster,
@@ -139,7 +139,7 @@ impl Core {
             heartbeats: 0,
             lease_asked: 0,
             update_failure: None,
-            spooling: Spooling::default(),
+            spooling: SpoolTimers::default(),
             events: VecDeque::new(),
             gate: PersistGate::default(),
             outbox: VecDeque::new(),
@@ -214,7 +214,7 @@ impl Core {
     }
 
     /// The first message in `epoch` is about to leave. From now on the cluster may have confirmed the epoch.
-    pub fn speak(&mut self, epoch: Epoch) {
+    pub fn mark_epoch_used(&mut self, epoch: Epoch) {
         if !self.saved.next_spoken && self.saved.next.as_ref().is_some_and(|next| next.epoch == epoch) {
             self.saved.next_spoken = true;
             self.must_persist();

@@ -23,7 +23,7 @@ pub struct HandedLicense {
 
 /// Why the agent does not store a token from a sealed answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum TokenRefused {
+pub(super) enum TokenRefusal {
     #[error(transparent)]
     Token(#[from] TokenError),
     #[error("the license token belongs to another cluster, device or key")]
@@ -48,13 +48,13 @@ pub(super) fn receive(token: &str, lease: u32, stamp: Timestamp, core: &mut Core
 
 /// The claims of `token`, if one of the pinned license keys signed them for this cluster and this terminal, and the
 /// lease is valid at `at`.
-fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, TokenRefused> {
+fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, TokenRefusal> {
     let claims = verify_with(core, token, at)?;
     let own_key = core.check.identity.as_ref().map(|identity| KeyThumbprint::of(&identity.key.public()));
     let ours = claims.cluster == core.cluster.cluster
         && claims.device == core.saved.device
         && own_key.as_ref() == Some(&claims.confirmation);
-    if ours { Ok(claims) } else { Err(TokenRefused::Foreign) }
+    if ours { Ok(claims) } else { Err(TokenRefusal::Foreign) }
 }
 
 /// Tries the key in the cluster file first, then the keys in the config, which are there while license keys are
@@ -78,8 +78,8 @@ impl Machine {
         }
         let token = self.core.saved.license_token.as_deref().ok_or(LicenseRefusal::NoLicense)?;
         check(token, self.core.time.for_leases(now), &self.core).map_err(|refused| match refused {
-            TokenRefused::Token(TokenError::Expired(_)) => LicenseRefusal::Expired,
-            TokenRefused::Token(_) | TokenRefused::Foreign => LicenseRefusal::NotAuthentic,
+            TokenRefusal::Token(TokenError::Expired(_)) => LicenseRefusal::Expired,
+            TokenRefusal::Token(_) | TokenRefusal::Foreign => LicenseRefusal::NotAuthentic,
         })
     }
 

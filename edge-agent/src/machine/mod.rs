@@ -65,8 +65,8 @@ use self::core::{Core, World};
 use self::hello::{Hello, Purpose};
 use self::known_time::KnownTime;
 use self::phase::Phase;
-use self::saved::Saved;
-use self::spooling::Spooling;
+use self::saved::SavedState;
+use self::spooling::SpoolTimers;
 use events::envelope::UpdateReport;
 use events::ids::{BootId, DeviceId};
 use events::keyring::ClusterPublic;
@@ -88,7 +88,10 @@ impl Machine {
     #[must_use]
     pub fn blank(settings: Settings, cluster: Arc<ClusterPublic>, check: BootCheck) -> Self {
         let device = check.device().unwrap_or(DeviceId::from_bytes([0; 16]));
-        Machine { core: Core::new(settings, cluster, check, Saved::fresh(device)), phase: Phase::Stopped }
+        Machine {
+            core: Core::new(settings, cluster, check, SavedState::fresh(device)),
+            phase: Phase::Stopped,
+        }
     }
 
     /// A machine that continues from the last durable snapshot. It waits for [`Machine::handle_started`].
@@ -101,7 +104,7 @@ impl Machine {
         check: BootCheck,
         snapshot: &[u8],
     ) -> Result<Self, SavedError> {
-        let saved = Saved::decode(snapshot)?;
+        let saved = SavedState::decode(snapshot)?;
         if check.device() != Some(saved.device) {
             return Err(SavedError::OtherDevice);
         }
@@ -115,7 +118,7 @@ impl Machine {
         let core = &mut self.core;
         core.boot = BootId::from_bytes(boot);
         core.started_millis = now.monotonic_millis;
-        core.spooling = Spooling::start(now);
+        core.spooling = SpoolTimers::start(now);
         core.now = now;
         core.time = KnownTime::start(core.saved.time_floor, core.saved.time_reached, now);
         core.saved.boot_count = core.saved.boot_count.saturating_add(1);

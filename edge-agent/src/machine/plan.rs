@@ -15,7 +15,7 @@ use super::effects::AgentEvent;
 use super::hello::{Hello, Purpose};
 use super::phase::Phase;
 use super::reporting::Reporting;
-use super::saved::Saved;
+use super::saved::SavedState;
 
 /// The next phase. Its first request leaves `delay` milliseconds from now.
 pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase {
@@ -91,7 +91,7 @@ pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
 
 /// The rest of the pause after the last re-key. If the wall clock went back, its difference means nothing: there is
 /// no pause, but the jitter still applies.
-fn rekey_rest(interval: u64, saved: &Saved, world: &World<'_>) -> u64 {
+fn rekey_rest(interval: u64, saved: &SavedState, world: &World<'_>) -> u64 {
     if world.now.wall < saved.rekeyed_at {
         return 0;
     }

@@ -12,8 +12,8 @@ use super::now::Now;
 use events::vocabulary::shared::{Factor, Factors};
 
 /// The pause before the second answer. Each further pause is twice as long, up to the maximum.
-const AGAIN_MILLIS: u64 = 60_000;
-const AGAIN_MILLIS_MAX: u64 = 3_600_000;
+const REPEAT_MILLIS_FIRST: u64 = 60_000;
+const REPEAT_MILLIS_MAX: u64 = 3_600_000;
 
 /// How this start of the agent answers.
 #[derive(Default)]
@@ -64,7 +64,8 @@ impl Core {
 
     /// The agent is about to answer.
     pub fn begin_proof(&mut self, world: &mut World<'_>) {
-        let again = AGAIN_MILLIS.saturating_mul(1 << self.proving.answers.min(16)).min(AGAIN_MILLIS_MAX);
+        let again =
+            REPEAT_MILLIS_FIRST.saturating_mul(1 << self.proving.answers.min(16)).min(REPEAT_MILLIS_MAX);
         self.proving = Proving {
             answers: self.proving.answers.saturating_add(1),
             due: world.now.monotonic_millis + again + below(again / 4, world.rng),

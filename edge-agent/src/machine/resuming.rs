@@ -13,7 +13,7 @@
 //!   turn, an attacker on the network who drops answers and sends `NOT_AUTHENTIC` could make an honest terminal look
 //!   like both branches of a fork.
 
-use super::beating::{Beating, Granted};
+use super::beating::{Beating, SessionGrant};
 use super::core::{Core, World};
 use super::effects::{AgentEvent, RequestId, SessionOrigin, TransmitKind};
 use super::exchange::Exchange;
@@ -21,7 +21,7 @@ use super::hello::{Hello, Purpose};
 use super::now::Now;
 use super::phase::Phase;
 use super::plan;
-use super::saved::{Saved, SavedSession};
+use super::saved::{SavedSession, SavedState};
 use super::session;
 use events::envelope::answer::GrantBody;
 use events::envelope::resume::{ResumeBody, ResumeHead};
@@ -52,7 +52,7 @@ impl Resuming {
             core.must_persist();
             return plan::next(core, 0, world);
         };
-        core.speak(from.epoch);
+        core.mark_epoch_used(from.epoch);
         let mut client_nonce = [0; 16];
         world.rng.fill_bytes(&mut client_nonce);
         let head = ResumeHead {
@@ -131,7 +131,7 @@ impl Resuming {
         session::take_grant(grant, &secret, SessionOrigin::Resume, core, world);
         let keys = session::keys(&secret, &binding);
         let interval_millis = grant.interval_millis;
-        let granted = Granted { epoch: grant.epoch, keys, index, interval_millis };
+        let granted = SessionGrant { epoch: grant.epoch, keys, index, interval_millis };
         Phase::Beating(Box::new(Beating::start(granted, world)))
     }
 
@@ -187,7 +187,8 @@ fn restored(ticket: &Ticket, newest: &SavedSession) -> bool {
 /// This happens once per older epoch. The cluster stores only the last two superseded epochs, so it might not know
 /// this one a second time.
 fn must_go_back(ticket: &Ticket, core: &Core, now: Now) -> bool {
-    let Saved { current: Some(_), next: Some(newest), next_spoken: true, went_back: false, .. } = &core.saved
+    let SavedState { current: Some(_), next: Some(newest), next_spoken: true, went_back: false, .. } =
+        &core.saved
     else {
         return false;
     };

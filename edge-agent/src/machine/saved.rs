@@ -67,7 +67,7 @@ pub(super) struct SavedActivation {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Saved {
+pub(super) struct SavedState {
     pub device: DeviceId,
     pub boot_count: u32,
     pub epoch_highest: Epoch,
@@ -102,10 +102,10 @@ pub(super) struct Saved {
     pub case_words: Option<(CaseNumber, String)>,
 }
 
-impl Saved {
+impl SavedState {
     /// The state of a terminal that was never switched on.
     pub fn fresh(device: DeviceId) -> Self {
-        Saved {
+        SavedState {
             device,
             boot_count: 0,
             epoch_highest: 0,
@@ -152,7 +152,8 @@ impl Saved {
             }
             unknown => return Err(SavedError::Layout(unknown)),
         };
-        let (saved, rest) = postcard::take_from_bytes::<Saved>(body).map_err(|_| SavedError::Malformed)?;
+        let (saved, rest) =
+            postcard::take_from_bytes::<SavedState>(body).map_err(|_| SavedError::Malformed)?;
         if rest.is_empty() || *layout > LAYOUT { Ok(saved) } else { Err(SavedError::Malformed) }
     }
 
@@ -220,7 +221,7 @@ pub struct StateSummary {
 impl StateSummary {
     /// Reads the payload of a state file.
     pub fn parse(payload: &[u8]) -> Result<Self, SavedError> {
-        let saved = Saved::decode(payload)?;
+        let saved = SavedState::decode(payload)?;
         let session = saved.newest_session();
         Ok(StateSummary {
             device: saved.device,
@@ -249,12 +250,12 @@ mod tests {
 
     #[test]
     fn a_state_of_the_released_layout_is_read_as_one_without_a_case() {
-        let saved = Saved { boot_count: 7, ..Saved::fresh(DeviceId::from_bytes([4; 16])) };
+        let saved = SavedState { boot_count: 7, ..SavedState::fresh(DeviceId::from_bytes([4; 16])) };
         let newest = saved.encode();
         for (layout, missing) in [(LAYOUT_WITHOUT_CASE, 3), (LAYOUT_WITHOUT_WORDS, 1)] {
             let mut released = newest[..newest.len() - missing].to_vec();
             released[0] = layout;
-            let read = Saved::decode(&released).unwrap();
+            let read = SavedState::decode(&released).unwrap();
             assert_eq!((read.boot_count, read.case), (7, None));
             assert_eq!(*read.encode(), *newest);
         }
@@ -262,14 +263,18 @@ mod tests {
 
     #[test]
     fn an_agent_that_a_boot_loader_fell_back_to_reads_what_it_knows_of_a_newer_state() {
-        let saved = Saved { boot_count: 7, restricted: true, ..Saved::fresh(DeviceId::from_bytes([4; 16])) };
+        let saved = SavedState {
+            boot_count: 7,
+            restricted: true,
+            ..SavedState::fresh(DeviceId::from_bytes([4; 16]))
+        };
         let known = saved.encode();
         let mut newer = [known.as_slice(), b"what came later"].concat();
-        assert!(Saved::decode(&newer).is_err(), "its own layout has nothing more at its end");
+        assert!(SavedState::decode(&newer).is_err(), "its own layout has nothing more at its end");
         newer[0] = LAYOUT + 1;
-        let read = Saved::decode(&newer).unwrap();
+        let read = SavedState::decode(&newer).unwrap();
         assert_eq!(*read.encode(), *known);
         newer[0] = LAYOUT_OF_ANOTHER_KIND;
-        assert!(Saved::decode(&newer).is_err());
+        assert!(SavedState::decode(&newer).is_err());
     }
 }

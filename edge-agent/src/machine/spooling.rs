@@ -18,7 +18,7 @@ const INTERVAL_MILLIS: u64 = 60_000;
 
 /// What a boot remembers besides the spool.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Spooling {
+pub(super) struct SpoolTimers {
     /// When the last heartbeat was made, sent or not; in monotonic milliseconds.
     pub made: u64,
     /// When the spool was last written although nothing else changed.
@@ -30,9 +30,9 @@ pub(super) struct Spooling {
     evidence: u8,
 }
 
-impl Spooling {
+impl SpoolTimers {
     pub fn start(now: Now) -> Self {
-        Spooling { made: now.monotonic_millis, written: now.monotonic_millis, rest_until: 0, evidence: 0 }
+        SpoolTimers { made: now.monotonic_millis, written: now.monotonic_millis, rest_until: 0, evidence: 0 }
     }
 }
 
@@ -85,7 +85,7 @@ impl Core {
     }
 
     /// The spooled heartbeats for the heartbeat that is sealed now, newest first.
-    pub fn bring(&self, now: Now) -> Vec<SpooledBody> {
+    pub fn spooled_to_send(&self, now: Now) -> Vec<SpooledBody> {
         if now.monotonic_millis < self.spooling.rest_until { Vec::new() } else { self.saved.spool.newest() }
     }
 

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 /// A clock that is this far ahead of the known time is wrong: no terminal is switched off for so long.
 const ABSURDLY_LATE_MILLIS: u64 = 10 * 365 * 86_400_000;
 /// A clock before 2024-01-01 was never set.
-const NEVER_SET: Timestamp = Timestamp::from_millis(1_704_067_200_000);
+const EARLIEST_SET_CLOCK: Timestamp = Timestamp::from_millis(1_704_067_200_000);
 
 /// The agent, which learns the time, shares it with everything that connects.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ impl CertificateClock {
     #[must_use]
     pub fn of_boot(image: [&Path; 2], state: Option<&StateSummary>) -> Self {
         let reached = state.map_or(Timestamp::ZERO, |state| state.time_floor.max(state.time_reached));
-        if reached > Timestamp::ZERO || wall() >= NEVER_SET {
+        if reached > Timestamp::ZERO || wall() >= EARLIEST_SET_CLOCK {
             return CertificateClock::knowing(reached);
         }
         CertificateClock::knowing(image.into_iter().filter_map(written).max().unwrap_or(reached))
@@ -55,7 +55,7 @@ impl CertificateClock {
     /// The agent knows that it is this time or later.
     pub fn learn(&self, at_least: Timestamp) {
         // Before the first sealed answer an agent without a saved time counts from zero.
-        if at_least < NEVER_SET {
+        if at_least < EARLIEST_SET_CLOCK {
             return;
         }
         let at_start = at_least.as_millis().saturating_sub(self.uptime());

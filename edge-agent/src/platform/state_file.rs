@@ -36,7 +36,7 @@ pub enum StateFileError {
 }
 
 /// What was found at start.
-pub struct Found {
+pub struct StoredState {
     /// The payload of the newest intact copy.
     pub payload: Option<Zeroizing<Vec<u8>>>,
     /// File names of copies that exist but are damaged or unreadable.
@@ -53,7 +53,7 @@ pub struct StateFile<F> {
 
 impl<F: Flash> StateFile<F> {
     /// Reads both copies and makes them durable, so that the next power cut cannot undo what was read.
-    pub fn open(mut flash: F) -> Result<(Self, Found), StateFileError> {
+    pub fn open(mut flash: F) -> Result<(Self, StoredState), StateFileError> {
         let Copies { newest, found, readable } = read_copies(&flash)?;
         for name in readable {
             flash.sync_file(name).map_err(io_error("fsync", name))?;
@@ -93,21 +93,24 @@ impl<F: Flash> StateFile<F> {
 }
 
 /// Reads without writing or locking: for `status`, beside a running agent.
-pub fn read_only<F: Flash>(flash: &F) -> Result<Found, StateFileError> {
+pub fn read_only<F: Flash>(flash: &F) -> Result<StoredState, StateFileError> {
     read_copies(flash).map(|copies| copies.found)
 }
 
 struct Copies {
     /// The newest intact copy as (revision, index in `NAMES`).
     newest: Option<(u64, usize)>,
-    found: Found,
+    found: StoredState,
     /// The copies that could be read, intact or not.
     readable: Vec<&'static str>,
 }
 
 fn read_copies<F: Flash>(flash: &F) -> Result<Copies, StateFileError> {
-    let mut copies =
-        Copies { newest: None, found: Found { payload: None, damaged: Vec::new() }, readable: Vec::new() };
+    let mut copies = Copies {
+        newest: None,
+        found: StoredState { payload: None, damaged: Vec::new() },
+        readable: Vec::new(),
+    };
     for (index, name) in NAMES.into_iter().enumerate() {
         let bytes = match flash.read(name) {
             Ok(None) => continue,

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 /// An agent that has its lock listens on its socket within this time.
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ActivateError {
@@ -32,11 +32,11 @@ pub enum ActivateError {
     Control(#[from] ControlError),
 }
 
-/// Redeems `code` within `patience`.
+/// Redeems `code` within `time_limit`.
 pub async fn activate(
     config: &Config,
     code: Zeroizing<String>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<ActivationOutcome, ActivateError> {
     // The check character finds a typing mistake here, before anything is sent.
     let parsed: ActivationCode =
@@ -45,12 +45,12 @@ pub async fn activate(
     if !control::is_listening(&config.state_dir) {
         boot::await_hardware(config, |_| ()).await;
     }
-    let until = Instant::now() + STARTS_WITHIN.min(patience);
+    let until = Instant::now() + STARTS_WITHIN.min(time_limit);
     loop {
         let error = match Agent::boot(config).await {
             Ok(agent) => {
-                let redeemed = tokio::time::timeout(patience, redeem(agent, parsed)).await;
-                let outcome = redeemed.map_err(|_elapsed| ActivateError::NoAnswer(patience.as_secs()))?;
+                let redeemed = tokio::time::timeout(time_limit, redeem(agent, parsed)).await;
+                let outcome = redeemed.map_err(|_elapsed| ActivateError::NoAnswer(time_limit.as_secs()))?;
                 return outcome.map_err(ActivateError::Agent);
             }
             Err(error) => error,
@@ -60,7 +60,7 @@ pub async fn activate(
             return Err(ActivateError::Agent(error));
         }
         if control::is_listening(&config.state_dir) {
-            return Ok(control::hand_over(&config.state_dir, &code, patience).await?);
+            return Ok(control::hand_over(&config.state_dir, &code, time_limit).await?);
         }
         // An agent that starts takes its lock a moment before it listens.
         if matches!(error, AgentError::Owner(_)) && !InstanceLock::is_held(&config.state_dir)
@@ -68,7 +68,7 @@ pub async fn activate(
         {
             return Err(ActivateError::Agent(error));
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -4,8 +4,8 @@ use super::boot::{self, BootError};
 use super::bus::{Address, Bus, BusError};
 use super::config::Config;
 use super::control::NetworkState;
+use super::folder_origin::{self, FolderOrigin};
 use super::gate_login::GateLogin;
-use super::home::{self, Home};
 use super::lock::{InstanceLock, LockError};
 use super::owner::{self, NotOwner};
 use crate::hooks::TerminalStanding;
@@ -15,7 +15,7 @@ use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::{Flash, FolderFlash};
 use crate::platform::state_file::{StateFile, StateFileError};
-use crate::update::{OfferTime, UpdateIdentity, give_way};
+use crate::update::{OfferTime, UpdateIdentity, free_space_for_state};
 use bytes::Bytes;
 use events::envelope::UpdateReport;
 use events::ids::AppName;
@@ -82,7 +82,7 @@ impl Agent {
         let dir_error = |source| AgentError::StateDir { folder: config.state_dir.clone(), source };
         owner::check(&config.state_dir)?;
         let lock = InstanceLock::acquire(&config.state_dir)?;
-        match give_way(&config.state_dir) {
+        match free_space_for_state(&config.state_dir) {
             Ok(false) => {}
             Ok(true) => tracing::warn!(
                 "the disk is full: removed the artifact of an update, which is fetched again later"
@@ -97,7 +97,9 @@ impl Agent {
         boot::publish(&check, &config.state_dir).map_err(dir_error)?;
         let address = Address { device: check.device(), lot: check.lot };
         let login = GateLogin::of(&check);
-        if let Home::Moved { born, here } = home::settle(&config.state_dir).map_err(dir_error)? {
+        if let FolderOrigin::Moved { born, here } =
+            folder_origin::settle(&config.state_dir).map_err(dir_error)?
+        {
             tracing::warn!(
                 born,
                 here,

@@ -1,7 +1,7 @@
 //! Reports what the terminal may do to the standing file and the vendor's hooks, once per change.
 
 use super::config::Config;
-use crate::hooks::{HookDesk, Occasion, TerminalStanding};
+use crate::hooks::{HookQueue, Occasion, TerminalStanding};
 use crate::machine::AgentEvent;
 use crate::platform::replace::replace;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub struct Announcer {
-    desk: HookDesk,
+    hooks: HookQueue,
     /// All programs of the terminal may read it.
     standing_file: Option<PathBuf>,
     told: Option<TerminalStanding>,
@@ -19,8 +19,8 @@ pub struct Announcer {
 impl Announcer {
     #[must_use]
     pub fn open(config: &Config) -> Self {
-        let desk = HookDesk::open(config.hooks.clone());
-        Announcer { desk, standing_file: config.standing_file.clone(), told: None, offered: None }
+        let hooks = HookQueue::open(config.hooks.clone());
+        Announcer { hooks, standing_file: config.standing_file.clone(), told: None, offered: None }
     }
 
     /// Reports what the terminal may do now. The first call after a start always reports.
@@ -33,7 +33,7 @@ impl Announcer {
         {
             tracing::error!(file = %file.display(), %error, "cannot write the standing file");
         }
-        self.desk.tell_standing(standing.clone());
+        self.hooks.tell_standing(standing.clone());
         self.told = Some(standing);
     }
 
@@ -43,10 +43,10 @@ impl Announcer {
             // Every verdict names the offer until the cluster knows the result, but the hook runs only once.
             AgentEvent::UpdateOffered { id } if self.offered != Some(*id) => {
                 self.offered = Some(*id);
-                self.desk.tell(Occasion::Update(*id));
+                self.hooks.tell(Occasion::Update(*id));
             }
             AgentEvent::DirectiveObeyed { id, kind: OperationKind::Notify, .. } => {
-                self.desk.tell(Occasion::Notify(*id));
+                self.hooks.tell(Occasion::Notify(*id));
             }
             _ => {}
         }

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 const RESULT: &str = "boot-check.json";
 
 /// How often the agent reads the hardware again while it waits at the start.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
@@ -56,25 +56,25 @@ fn look(config: &Config) -> Result<BootCheck, BootError> {
 /// Waits while only unreadable hardware would restrict the terminal, at most for the time in the config. It calls
 /// `waiting` once if it has to wait. The check that follows reports what is still unreadable.
 pub async fn await_hardware(config: &Config, waiting: impl FnOnce(Duration)) {
-    let patience = config.hardware_patience();
-    let (until, mut waiting) = (Instant::now() + patience, Some(waiting));
+    let timeout = config.hardware_timeout();
+    let (until, mut waiting) = (Instant::now() + timeout, Some(waiting));
     while look(config).is_ok_and(|check| check.awaits_hardware()) && Instant::now() < until {
         if let Some(waiting) = waiting.take() {
-            tracing::warn!(?patience, "hardware cannot be read yet; the boot check waits for it");
-            waiting(patience);
+            tracing::warn!(?timeout, "hardware cannot be read yet; the boot check waits for it");
+            waiting(timeout);
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns when the unreadable hardware of `check` can be read; never if there was none. Safe to cancel, but the next
 /// call starts again.
-pub async fn hardware_came(config: &Config, check: BootCheck) {
+pub async fn wait_for_hardware(config: &Config, check: BootCheck) {
     if !check.awaits_hardware() {
         return std::future::pending().await;
     }
     loop {
-        sleep(config.hardware_patience()).await;
+        sleep(config.hardware_timeout()).await;
         match look(config) {
             Ok(now) if now.awaits_hardware() && now.device() == check.device() => {}
             Ok(_) => return,

@@ -10,7 +10,7 @@
 use super::config::Config;
 use super::connector::Connector;
 use super::gate_login::GateLogin;
-use super::home_server::{HomeServer, Search};
+use super::home_server::{HomeSearch, HomeServer};
 use super::server_order::ServerOrder;
 use super::spans::Spans;
 use super::traceparent::{self, TraceContext};
@@ -32,7 +32,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 /// A connection that accepts nothing for this long counts as lost. The agent repeats every request.
-const QUEUE_PATIENCE: Duration = Duration::from_secs(2);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum BusError {
@@ -111,7 +111,7 @@ impl Bus {
         let spans = config.traces_file.as_deref().map(open_spans).transpose()?;
         let traces = config.traces || spans.is_some();
         let unheard = Arc::<AtomicBool>::default();
-        let _home = HomeServer::look_for(Search {
+        let _home = HomeServer::look_for(HomeSearch {
             client: client.clone(),
             connector,
             order,
@@ -194,7 +194,7 @@ impl Bus {
             tracing::debug!(subject, "a request found no connection");
             return false;
         }
-        let published = timeout(QUEUE_PATIENCE, async {
+        let published = timeout(QUEUE_TIMEOUT, async {
             match headers {
                 Some(headers) => {
                     self.client.publish_with_reply_and_headers(subject, reply, headers, payload).await
@@ -246,7 +246,7 @@ impl Bus {
     /// Sends what is still in the client's buffer.
     pub async fn flush(&self) {
         if self.is_connected() {
-            let _ = timeout(QUEUE_PATIENCE, self.client.flush()).await;
+            let _ = timeout(QUEUE_TIMEOUT, self.client.flush()).await;
         }
     }
 }

@@ -207,7 +207,7 @@ impl Config {
     /// How long the boot check waits for hardware that cannot be read, and how often the agent reads it again
     /// afterwards.
     #[must_use]
-    pub fn hardware_patience(&self) -> Duration {
+    pub fn hardware_timeout(&self) -> Duration {
         self.timing.hardware_patience_ms.map_or(Duration::from_secs(60), Millis::as_duration)
     }
 

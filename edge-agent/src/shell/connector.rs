@@ -27,9 +27,9 @@ pub(crate) struct Connector {
 
 /// When the last login of one client was sent.
 #[derive(Clone, Default)]
-pub(crate) struct LoginSent(Arc<Mutex<Option<Instant>>>);
+pub(crate) struct LastLogin(Arc<Mutex<Option<Instant>>>);
 
-impl LoginSent {
+impl LastLogin {
     /// The time since the login; none if no login was sent since the last call.
     pub fn take(&self) -> Option<Duration> {
         Some(self.0.lock().ok()?.take()?.elapsed())
@@ -58,7 +58,7 @@ impl Connector {
         Ok(Arc::new(Connector { nats: nats.clone(), login: login.clone(), tls: tls_by(clock, nats) }))
     }
 
-    pub fn options(self: &Arc<Self>, sent: &LoginSent) -> ConnectOptions {
+    pub fn options(self: &Arc<Self>, sent: &LastLogin) -> ConnectOptions {
         let (connector, sent) = (self.clone(), sent.clone());
         let log_in = move |nonce: Vec<u8>| {
             if let Ok(mut sent) = sent.0.lock() {

@@ -27,7 +27,7 @@ use zeroize::Zeroizing;
 const NAME: &str = "control.sock";
 const LINE_BYTES_MAX: u64 = 256;
 /// The time limit for a client that connects and sends nothing.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A loop that does not answer within this time hangs. Health checks must wait longer than this.
 pub const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 /// An agent listens within this time after its start.
@@ -50,16 +50,16 @@ pub enum ControlError {
 /// A request.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-enum Ask {
+enum ControlRequest {
     Activate(Zeroizing<String>),
     Alive,
     Network,
 }
 
-/// The loop's answer to [`Ask::Alive`].
+/// The loop's answer to [`ControlRequest::Alive`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Life {
+enum Liveness {
     Alive,
 }
 
@@ -81,14 +81,14 @@ pub enum ActivationOutcome {
 }
 
 /// A code that a client sent, and the channel for its result.
-pub struct HandedCode {
+pub struct CodeRequest {
     pub code: Zeroizing<String>,
     pub outcome: oneshot::Sender<ActivationOutcome>,
 }
 
 /// A request for the running agent's loop.
-pub enum Handed {
-    Code(HandedCode),
+pub enum LoopRequest {
+    Code(CodeRequest),
     /// Asks whether the loop still runs.
     Alive(oneshot::Sender<()>),
     Network(oneshot::Sender<NetworkState>),
@@ -97,7 +97,7 @@ pub enum Handed {
 /// The running agent's socket.
 pub struct ControlSocket {
     path: PathBuf,
-    handed: mpsc::Receiver<Handed>,
+    handed: mpsc::Receiver<LoopRequest>,
     listening: tokio::task::JoinHandle<()>,
 }
 
@@ -125,7 +125,7 @@ impl ControlSocket {
     }
 
     /// The next request. Safe to cancel.
-    pub async fn next(&mut self) -> Option<Handed> {
+    pub async fn next(&mut self) -> Option<LoopRequest> {
         self.handed.recv().await
     }
 }
@@ -138,11 +138,11 @@ impl Drop for ControlSocket {
 }
 
 /// Serves one client: reads a line and answers with a line. It closes the connection if the line is not a request.
-async fn serve(stream: UnixStream, handed: mpsc::Sender<Handed>) {
+async fn serve(stream: UnixStream, handed: mpsc::Sender<LoopRequest>) {
     let (reader, mut writer) = stream.into_split();
     let mut line = Zeroizing::new(String::with_capacity(LINE_BYTES_MAX as usize));
     let mut reader = BufReader::new(reader.take(LINE_BYTES_MAX));
-    let read = tokio::time::timeout(PATIENCE, reader.read_line(&mut line)).await;
+    let read = tokio::time::timeout(TIMEOUT, reader.read_line(&mut line)).await;
     if !matches!(read, Ok(Ok(_))) {
         return;
     }
@@ -153,25 +153,25 @@ async fn serve(stream: UnixStream, handed: mpsc::Sender<Handed>) {
     }
 }
 
-async fn ask_the_loop(ask: Ask, handed: &mpsc::Sender<Handed>) -> Option<String> {
+async fn ask_the_loop(ask: ControlRequest, handed: &mpsc::Sender<LoopRequest>) -> Option<String> {
     match ask {
-        Ask::Activate(code) => {
+        ControlRequest::Activate(code) => {
             let (outcome, answer) = oneshot::channel();
-            handed.send(Handed::Code(HandedCode { code, outcome })).await.ok()?;
+            handed.send(LoopRequest::Code(CodeRequest { code, outcome })).await.ok()?;
             serde_json::to_string(&answer.await.ok()?).ok()
         }
-        Ask::Alive => {
-            ask_soon(Handed::Alive, handed).await?;
-            serde_json::to_string(&Life::Alive).ok()
+        ControlRequest::Alive => {
+            ask_soon(LoopRequest::Alive, handed).await?;
+            serde_json::to_string(&Liveness::Alive).ok()
         }
-        Ask::Network => serde_json::to_string(&ask_soon(Handed::Network, handed).await?).ok(),
+        ControlRequest::Network => serde_json::to_string(&ask_soon(LoopRequest::Network, handed).await?).ok(),
     }
 }
 
 /// Asks for something that a loop which works knows at once.
 async fn ask_soon<T>(
-    question: impl FnOnce(oneshot::Sender<T>) -> Handed,
-    handed: &mpsc::Sender<Handed>,
+    question: impl FnOnce(oneshot::Sender<T>) -> LoopRequest,
+    handed: &mpsc::Sender<LoopRequest>,
 ) -> Option<T> {
     let (sender, answer) = oneshot::channel();
     let asked = async {
@@ -179,7 +179,7 @@ async fn ask_soon<T>(
         answer.await.ok()
     };
     // The client is gone by then. A loop that hangs must not accumulate requests.
-    tokio::time::timeout(PATIENCE, asked).await.ok()?
+    tokio::time::timeout(TIMEOUT, asked).await.ok()?
 }
 
 /// Whether an agent uses this state directory now.
@@ -191,16 +191,16 @@ pub fn is_listening(state_dir: &Path) -> bool {
 /// Whether the agent on this state directory answers. An agent that hangs accepts connections and does not answer.
 #[must_use]
 pub fn is_alive(state_dir: &Path) -> bool {
-    ask_now(state_dir, &Ask::Alive).is_ok_and(|life: Life| life == Life::Alive)
+    ask_now(state_dir, &ControlRequest::Alive).is_ok_and(|life: Liveness| life == Liveness::Alive)
 }
 
 /// Whether the running agent reaches the cluster; none if no agent answers, or one of an older version.
 #[must_use]
 pub fn network(state_dir: &Path) -> Option<NetworkState> {
-    ask_now(state_dir, &Ask::Network).ok()
+    ask_now(state_dir, &ControlRequest::Network).ok()
 }
 
-fn ask_now<T: DeserializeOwned>(state_dir: &Path, ask: &Ask) -> io::Result<T> {
+fn ask_now<T: DeserializeOwned>(state_dir: &Path, ask: &ControlRequest) -> io::Result<T> {
     use std::io::{BufRead as _, Read as _, Write as _};
     let mut stream = std::os::unix::net::UnixStream::connect(state_dir.join(NAME))?;
     stream.set_read_timeout(Some(ALIVE_WITHIN))?;
@@ -214,8 +214,8 @@ fn ask_now<T: DeserializeOwned>(state_dir: &Path, ask: &Ask) -> io::Result<T> {
 }
 
 /// An agent that has its lock and does not listen yet has just started, so this waits for it.
-async fn connect(path: &Path, patience: Duration) -> io::Result<UnixStream> {
-    let until = Instant::now() + patience.min(STARTS_WITHIN);
+async fn connect(path: &Path, time_limit: Duration) -> io::Result<UnixStream> {
+    let until = Instant::now() + time_limit.min(STARTS_WITHIN);
     loop {
         match UnixStream::connect(path).await {
             Err(error) if is_absent(&error) && Instant::now() < until => sleep(CONNECT_AGAIN_AFTER).await,
@@ -232,18 +232,18 @@ fn is_absent(error: &io::Error) -> bool {
 pub async fn hand_over(
     state_dir: &Path,
     code: &Zeroizing<String>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<ActivationOutcome, ControlError> {
     let path = state_dir.join(NAME);
     let failed = |source: io::Error| ControlError::Io { path: path.clone(), source };
-    let mut stream = connect(&path, patience).await.map_err(failed)?;
-    let ask = serde_json::to_string(&Ask::Activate(code.clone())).map(Zeroizing::new);
+    let mut stream = connect(&path, time_limit).await.map_err(failed)?;
+    let ask = serde_json::to_string(&ControlRequest::Activate(code.clone())).map(Zeroizing::new);
     let ask = ask.map_err(|error| failed(io::Error::other(error)))?;
     stream.write_all(ask.as_bytes()).await.map_err(failed)?;
     stream.write_all(b"\n").await.map_err(failed)?;
     let mut line = String::new();
     let mut reader = BufReader::new(stream);
-    match tokio::time::timeout(patience, reader.read_line(&mut line)).await {
+    match tokio::time::timeout(time_limit, reader.read_line(&mut line)).await {
         Ok(Ok(read)) if read > 0 => serde_json::from_str(&line).map_err(|_| ControlError::NoAnswer),
         _ => Err(ControlError::NoAnswer),
     }
@@ -262,7 +262,9 @@ mod tests {
             // The client connects first.
             tokio::task::yield_now().await;
             let mut socket = ControlSocket::listen(folder.path()).unwrap();
-            let Some(Handed::Code(handed)) = socket.next().await else { panic!("a code was handed over") };
+            let Some(LoopRequest::Code(handed)) = socket.next().await else {
+                panic!("a code was handed over")
+            };
             handed.outcome.send(ActivationOutcome::Granted { epoch: 1 }).unwrap();
         };
         assert_eq!(tokio::join!(caller, agent).0.unwrap(), ActivationOutcome::Granted { epoch: 1 });
@@ -275,7 +277,9 @@ mod tests {
         let code = Zeroizing::new("abc-def".to_owned());
         let caller = hand_over(folder.path(), &code, Duration::from_secs(10));
         let agent = async {
-            let Some(Handed::Code(handed)) = socket.next().await else { panic!("a code was handed over") };
+            let Some(LoopRequest::Code(handed)) = socket.next().await else {
+                panic!("a code was handed over")
+            };
             assert_eq!(handed.code.as_str(), "abc-def");
             handed.outcome.send(ActivationOutcome::Granted { epoch: 7 }).unwrap();
         };
@@ -289,7 +293,7 @@ mod tests {
         let mut socket = ControlSocket::listen(folder.path()).unwrap();
         let dir = folder.path().to_owned();
         let asking = tokio::task::spawn_blocking(move || is_alive(&dir));
-        let Some(Handed::Alive(answer)) = socket.next().await else { panic!("somebody asked") };
+        let Some(LoopRequest::Alive(answer)) = socket.next().await else { panic!("somebody asked") };
         answer.send(()).unwrap();
         assert!(asking.await.unwrap());
 

@@ -7,7 +7,7 @@
 //! The terminal leaves its server only after a node answered through the other one. While no node works, no terminal
 //! can log in, so one that left could not come back.
 
-use super::connector::{Connector, LoginSent};
+use super::connector::{Connector, LastLogin};
 use super::server_order::ServerOrder;
 use crate::platform::entropy::Entropy;
 use async_nats::connection::State;
@@ -30,7 +30,7 @@ const DOUBLINGS_MAX: u32 = 2;
 pub(super) struct HomeServer(AbortHandle);
 
 /// What the task needs.
-pub(super) struct Search {
+pub(super) struct HomeSearch {
     pub client: Client,
     pub connector: Arc<Connector>,
     pub order: Arc<ServerOrder>,
@@ -48,7 +48,7 @@ pub(super) struct Search {
 
 impl HomeServer {
     /// Starts the task; none if there is only one server.
-    pub fn look_for(search: Search) -> Option<HomeServer> {
+    pub fn look_for(search: HomeSearch) -> Option<HomeServer> {
         (search.servers.len() > 1).then(|| HomeServer(tokio::spawn(search.run()).abort_handle()))
     }
 }
@@ -59,7 +59,7 @@ impl Drop for HomeServer {
     }
 }
 
-impl Search {
+impl HomeSearch {
     async fn run(self) {
         let (count, mut in_vain) = (self.servers.len(), 0_u32);
         loop {
@@ -89,7 +89,7 @@ impl Search {
     /// Logs in and sends a hello, which adds nothing to the cluster's log. None unless a node answers it. A terminal
     /// without a device id only logs in.
     async fn try_server(&self, server: &ServerAddr) -> Option<()> {
-        let client = self.connector.options(&LoginSent::default()).connect(server).await.ok()?;
+        let client = self.connector.options(&LastLogin::default()).connect(server).await.ok()?;
         let Some(device) = self.device else { return Some(()) };
         let inbox = format!("_INBOX_{device}.{:016x}.1", Entropy.next_u64());
         let hello = Request::new().inbox(inbox).payload(encode_hello(device).into());

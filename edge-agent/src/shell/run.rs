@@ -4,11 +4,11 @@ use super::agent::{Agent, AgentError};
 use super::announcer::Announcer;
 use super::boot;
 use super::config::Config;
-use super::control::{ActivationOutcome, ControlError, ControlSocket, Handed, HandedCode};
+use super::control::{ActivationOutcome, CodeRequest, ControlError, ControlSocket, LoopRequest};
 use super::supervisor::Supervisor;
-use crate::license::socket::{Asked, LicenseSocket, LicenseSocketError};
+use crate::license::socket::{LicenseRequest, LicenseSocket, LicenseSocketError};
 use crate::machine::{AgentEvent, Command, SessionOrigin};
-use crate::update::{JournalError, UpdateDesk, Wanted};
+use crate::update::{JournalError, UpdateEffect, Updater};
 use events::license::ActivationCode;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -29,12 +29,12 @@ pub enum RunError {
 }
 
 /// The signals that end the process in an orderly way.
-struct Ending {
+struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
-impl Ending {
+impl StopSignals {
     /// Safe to cancel.
     async fn wanted(&mut self) {
         tokio::select! {
@@ -45,11 +45,11 @@ impl Ending {
 }
 
 /// Why the agent stopped.
-enum Over {
-    Told,
+enum StopReason {
+    Signal,
     /// Hardware that the boot check could not read can be read now. The agent must start again, because only a start
     /// runs the boot check.
-    HardwareCame,
+    HardwareReadable,
 }
 
 /// The time that a start needs besides waiting for hardware.
@@ -61,7 +61,7 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
     let interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
     // Tools send SIGHUP after they rotated a log. Its handler stays after the listener is dropped.
     drop(signal(SignalKind::hangup()).map_err(RunError::Signals)?);
-    let mut ending = Ending { terminate, interrupt };
+    let mut ending = StopSignals { terminate, interrupt };
     if let Err(why) = crate::update::time_zone() {
         tracing::warn!(
             why,
@@ -70,10 +70,10 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
     }
     let mut supervisor = Supervisor::from_environment();
     tokio::select! {
-        () = boot::await_hardware(config, |patience| supervisor.extend_start(patience + START)) => {}
+        () = boot::await_hardware(config, |timeout| supervisor.extend_start(timeout + START)) => {}
         () = ending.wanted() => return Ok(()),
     }
-    while let Over::HardwareCame = live(config, &mut ending, &mut supervisor, &mut report).await? {
+    while let StopReason::HardwareReadable = live(config, &mut ending, &mut supervisor, &mut report).await? {
         tracing::info!("hardware that could not be read can be read now: the agent starts again");
     }
     Ok(())
@@ -82,15 +82,15 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
 /// Boots and runs until the agent must stop or start again.
 async fn live(
     config: &Config,
-    ending: &mut Ending,
+    ending: &mut StopSignals,
     supervisor: &mut Supervisor,
     report: &mut impl FnMut(&AgentEvent),
-) -> Result<Over, RunError> {
+) -> Result<StopReason, RunError> {
     let mut agent = Agent::boot(config).await?;
     let mut control = ControlSocket::listen(&config.state_dir)?;
     let mut licenses = LicenseSocket::listen(&config.license)?;
     let mut announcer = Announcer::open(config);
-    let hardware = boot::hardware_came(config, agent.boot_check().clone());
+    let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
     tokio::pin!(hardware);
     let mut waiting = None;
     let mut told = agent.start().await?;
@@ -116,60 +116,60 @@ async fn live(
         tokio::select! {
             woken = agent.wait() => woken?,
             wanted = updates.next() => match wanted? {
-                Wanted::Ask(request) => {
+                UpdateEffect::Ask(request) => {
                     if agent.ask_update(request).await {
                         updates.question_left();
                     }
                 }
-                Wanted::Report(report) => agent.report_update(&report).await,
-                Wanted::Tell(event) => told.push(AgentEvent::Update(event)),
+                UpdateEffect::Report(report) => agent.report_update(&report).await,
+                UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
             },
             () = supervisor.due() => supervisor.alive(),
             Some(asked) = next_question(&mut licenses) => {
                 let _gone = asked.answer.send(agent.hand_out_license(&asked.app, asked.nonce));
             }
             Some(handed) = control.next() => match handed {
-                Handed::Alive(answer) => {
+                LoopRequest::Alive(answer) => {
                     let _gone = answer.send(());
                 }
-                Handed::Network(answer) => {
+                LoopRequest::Network(answer) => {
                     let _gone = answer.send(agent.network());
                 }
-                Handed::Code(code) => {
+                LoopRequest::Code(code) => {
                     if let Some(command) = accept(code, &mut waiting) {
                         told = agent.command(command).await?;
                     }
                 }
             },
-            () = &mut hardware => break Over::HardwareCame,
-            () = ending.wanted() => break Over::Told,
+            () = &mut hardware => break StopReason::HardwareReadable,
+            () = ending.wanted() => break StopReason::Signal,
         }
         told.extend(agent.settle().await?);
     };
-    if let Over::Told = over {
+    if let StopReason::Signal = over {
         supervisor.stopping();
     }
     agent.stop().await?;
     Ok(over)
 }
 
-fn open_updates(config: &Config, agent: &Agent) -> Result<UpdateDesk, RunError> {
+fn open_updates(config: &Config, agent: &Agent) -> Result<Updater, RunError> {
     let identity = agent.update_identity(config)?;
     let clock = agent.certificate_clock().clone();
-    Ok(UpdateDesk::open(&config.update, identity, &config.state_dir, agent.offer_time(), clock)?)
+    Ok(Updater::open(&config.update, identity, &config.state_dir, agent.offer_time(), clock)?)
 }
 
-async fn next_question(licenses: &mut Option<LicenseSocket>) -> Option<Asked> {
+async fn next_question(licenses: &mut Option<LicenseSocket>) -> Option<LicenseRequest> {
     match licenses {
         Some(licenses) => licenses.next().await,
         None => std::future::pending().await,
     }
 }
 
-type Waiting = Option<oneshot::Sender<ActivationOutcome>>;
+type PendingOutcome = Option<oneshot::Sender<ActivationOutcome>>;
 
 /// Refuses an invalid code here. A newer client replaces one that still waits.
-fn accept(handed: HandedCode, waiting: &mut Waiting) -> Option<Command> {
+fn accept(handed: CodeRequest, waiting: &mut PendingOutcome) -> Option<Command> {
     match handed.code.parse::<ActivationCode>() {
         Ok(code) => {
             *waiting = Some(handed.outcome);
@@ -182,7 +182,7 @@ fn accept(handed: HandedCode, waiting: &mut Waiting) -> Option<Command> {
     }
 }
 
-fn answer_waiting(event: &AgentEvent, waiting: &mut Waiting) {
+fn answer_waiting(event: &AgentEvent, waiting: &mut PendingOutcome) {
     if let Some(outcome) = outcome_of(event)
         && let Some(caller) = waiting.take()
     {

@@ -1,7 +1,7 @@
 //! The order in which NATS servers are tried, and the log of why an attempt failed. The client by itself would begin
 //! with the first server again after each refused login, and so never reach another region.
 
-use super::connector::{LoginSent, no_node_decided};
+use super::connector::{LastLogin, no_node_decided};
 use async_nats::{ReconnectToServer, Server};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -9,14 +9,14 @@ use std::time::Duration;
 /// After a lost connection the first server is tried, and after each failure the next one.
 #[derive(Default)]
 pub(super) struct ServerOrder {
-    pub sent: LoginSent,
+    pub sent: LastLogin,
     /// The terminal logs in by the key that the factory burned.
     by_own_key: bool,
-    turn: Mutex<Turn>,
+    turn: Mutex<Rotation>,
 }
 
 #[derive(Default)]
-struct Turn {
+struct Rotation {
     /// The index of the server that was tried last, and its number of failures before that.
     last: Option<(usize, usize)>,
     /// The index of the server that is tried next, out of order.

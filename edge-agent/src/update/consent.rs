@@ -15,9 +15,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The agent waits at most this long for an answer ...
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// ... before it asks again, this many times in all.
-const ASKS: u8 = 3;
+const QUESTIONS_MAX: u8 = 3;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Consent {
@@ -35,16 +35,16 @@ pub(super) enum Consent {
 }
 
 impl Consent {
-    /// The question must be sent now, and its answer must come within `patience`.
+    /// The question must be sent now, and its answer must come within `timeout`.
     #[must_use]
-    pub fn asked(self, now: Instant, patience: Duration) -> Self {
+    pub fn asked(self, now: Instant, timeout: Duration) -> Self {
         let asks = match self {
             Consent::Unasked => 0,
             Consent::Awaited { asks, left, .. } => asks + u8::from(left),
             Consent::Given | Consent::Withheld => return self,
         };
-        if asks < ASKS {
-            Consent::Awaited { asks, left: false, until: now + patience }
+        if asks < QUESTIONS_MAX {
+            Consent::Awaited { asks, left: false, until: now + timeout }
         } else {
             Consent::Given
         }
@@ -97,12 +97,12 @@ mod tests {
     fn silence_consents_after_some_questions_and_nothing_on_offer_does_not() {
         let now = Instant::now();
         let mut silent = Consent::default();
-        for _ask in 0..ASKS {
+        for _ask in 0..QUESTIONS_MAX {
             assert!(silent.due(now).is_some());
-            silent = silent.asked(now, PATIENCE).question_left();
+            silent = silent.asked(now, TIMEOUT).question_left();
             assert!(matches!(silent, Consent::Awaited { .. }));
         }
-        assert_eq!(silent.asked(now, PATIENCE), Consent::Given);
+        assert_eq!(silent.asked(now, TIMEOUT), Consent::Given);
         let withheld = silent.answered(false);
         assert_eq!((withheld, withheld.due(now)), (Consent::Withheld, None));
         assert_eq!(withheld.answered(true), Consent::Given);
@@ -113,14 +113,14 @@ mod tests {
     fn silence_after_questions_that_found_no_connection_says_nothing() {
         let now = Instant::now();
         let mut unheard = Consent::default();
-        for _ask in 0..10 * ASKS {
-            unheard = unheard.asked(now, PATIENCE);
+        for _ask in 0..10 * QUESTIONS_MAX {
+            unheard = unheard.asked(now, TIMEOUT);
             assert!(matches!(unheard, Consent::Awaited { .. }));
         }
         // With a connection it counts from the first question.
-        for _ask in 0..ASKS {
+        for _ask in 0..QUESTIONS_MAX {
             assert!(matches!(unheard, Consent::Awaited { .. }));
-            unheard = unheard.question_left().question_left().asked(now, PATIENCE);
+            unheard = unheard.question_left().question_left().asked(now, TIMEOUT);
         }
         assert_eq!(unheard, Consent::Given);
     }
@@ -128,8 +128,8 @@ mod tests {
     #[test]
     fn a_server_behind_which_nobody_listens_does_not_consent() {
         let (now, mut unheard) = (Instant::now(), Consent::default());
-        for _ask in 0..10 * ASKS {
-            unheard = unheard.asked(now, PATIENCE).question_left().unheard();
+        for _ask in 0..10 * QUESTIONS_MAX {
+            unheard = unheard.asked(now, TIMEOUT).question_left().unheard();
             assert!(matches!(unheard, Consent::Awaited { .. }));
         }
     }

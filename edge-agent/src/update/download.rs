@@ -8,11 +8,11 @@
 //! - The download waits while a server is overloaded or the disk is full. Such a failure is not a verdict on the
 //!   image.
 
+use super::free_space::{FreeSpace, delete_artifact_if_full, room_for};
 use super::http::{HttpClient, HttpError, Response, host_of};
-use super::mirrors::{Met, Mirrors};
-use super::pace::{LEAST_BYTES, Pace};
-use super::room::{Room, room_for, spare};
-use super::sink::{Sink, away};
+use super::mirrors::{AttemptResult, Mirrors};
+use super::pace::{PACE_BYTES_MIN, Pace};
+use super::sink::{Sink, run_blocking};
 use crate::platform::entropy::Entropy;
 use events::update::{Offer, UpdateFailure};
 use rand_core::Rng;
@@ -30,7 +30,7 @@ const ROUNDS_MAX: usize = 2;
 const FULL_TRIES_MAX: u32 = 24;
 /// The most bytes that are received for one job, as a multiple of the artifact, with an allowance for small ones.
 const RECEIVED_MAX: u64 = 8;
-const RECEIVED_BESIDE: u64 = 1024 * 1024;
+const RECEIVED_EXTRA_BYTES: u64 = 1024 * 1024;
 /// The pause grows up to this many times the first one, and at most to the next value.
 const BACKOFF_GROWS: u32 = 300;
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
@@ -51,24 +51,24 @@ pub struct Download<'a> {
 
 /// The result of a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fetched {
+pub enum DownloadOutcome {
     /// The whole artifact is on flash, with the right size and digest.
     Whole,
     Failed(UpdateFailure),
 }
 
 /// Why one attempt ended.
-enum Try {
+enum AttemptEnd {
     /// The file has all bytes.
     Complete,
-    Met(Met),
+    Incomplete(AttemptResult),
     /// More bytes came than an honest server sends.
     TooMuch,
     Disk(io::Error),
 }
 
 /// How the file was completed.
-enum Came {
+enum Assembly {
     /// In one part, from this URL.
     From(usize),
     /// In parts: a power cut may have left gaps in the earlier part, or two servers have different files.
@@ -100,7 +100,7 @@ impl<'a> Download<'a> {
     }
 
     /// Downloads the missing part. Safe to call again after any interruption.
-    pub async fn fetch(&self, http: &mut HttpClient) -> Fetched {
+    pub async fn fetch(&self, http: &mut HttpClient) -> DownloadOutcome {
         let (mut received, mut mirrors) = (0, Mirrors::new(self.offer.urls.len()));
         for _round in 0..ROUNDS_MAX + self.offer.urls.len() {
             let came = match self.round(http, &mut mirrors, &mut received).await {
@@ -108,19 +108,19 @@ impl<'a> Download<'a> {
                 Err(failure) => return self.discard(failure).await,
             };
             match self.verify().await {
-                Ok(true) => return Fetched::Whole,
+                Ok(true) => return DownloadOutcome::Whole,
                 Ok(false) => {}
                 Err(error) => return self.discard(storage(&error)).await,
             }
             match came {
-                Came::From(place) => {
+                Assembly::From(place) => {
                     tracing::warn!(
                         url = self.offer.urls[place],
                         "the server's file is not the signed artifact"
                     );
                     mirrors.is_wrong(place);
                 }
-                Came::InParts => {
+                Assembly::InParts => {
                     tracing::warn!("a resumed download does not match: starting again");
                     mirrors.turn();
                 }
@@ -138,21 +138,21 @@ impl<'a> Download<'a> {
         http: &mut HttpClient,
         mirrors: &mut Mirrors,
         received: &mut u64,
-    ) -> Result<Came, UpdateFailure> {
+    ) -> Result<Assembly, UpdateFailure> {
         let (mut in_parts, mut full) = (false, 0_u32);
         loop {
             let have = self.have().map_err(|error| storage(&error))?;
             if have == self.offer.size {
-                return Ok(Came::InParts);
+                return Ok(Assembly::InParts);
             }
             in_parts |= have > 0;
             match room_for(self.folder, self.offer.size - have) {
-                Ok(Room::Enough) => {}
-                Ok(Room::NotNow) => {
+                Ok(FreeSpace::Enough) => {}
+                Ok(FreeSpace::NotNow) => {
                     self.wait_for_room(&mut full).await?;
                     continue;
                 }
-                Ok(Room::Never) => return Err(UpdateFailure::NoSpace),
+                Ok(FreeSpace::Never) => return Err(UpdateFailure::NoSpace),
                 Err(error) => return Err(storage(&error)),
             }
             let Some((place, until)) = mirrors.next(Instant::now()) else {
@@ -162,23 +162,23 @@ impl<'a> Download<'a> {
                 sleep_until(until).await;
             }
             let met = match self.attempt(http, &self.offer.urls[place], have, received).await {
-                Try::Complete if in_parts => return Ok(Came::InParts),
-                Try::Complete => return Ok(Came::From(place)),
-                Try::TooMuch => return Err(UpdateFailure::Download),
-                Try::Disk(error) if is_full(&error) => {
+                AttemptEnd::Complete if in_parts => return Ok(Assembly::InParts),
+                AttemptEnd::Complete => return Ok(Assembly::From(place)),
+                AttemptEnd::TooMuch => return Err(UpdateFailure::Download),
+                AttemptEnd::Disk(error) if is_full(&error) => {
                     self.wait_for_room(&mut full).await?;
                     continue;
                 }
-                Try::Disk(error) => return Err(storage(&error)),
-                Try::Met(met) => met,
+                AttemptEnd::Disk(error) => return Err(storage(&error)),
+                AttemptEnd::Incomplete(met) => met,
             };
             if let Some(failure) = mirrors.judge(met, Instant::now()) {
                 return Err(failure);
             }
-            if met == Met::Something {
+            if met == AttemptResult::Something {
                 full = 0;
             }
-            sleep(self.jitter(mirrors.in_vain())).await;
+            sleep(self.jitter(mirrors.failed_attempts())).await;
         }
     }
 
@@ -190,47 +190,47 @@ impl<'a> Download<'a> {
         if *full >= FULL_TRIES_MAX {
             return Err(UpdateFailure::NoSpace);
         }
-        spare(self.folder).map_err(|error| storage(&error))?;
+        delete_artifact_if_full(self.folder).map_err(|error| storage(&error))?;
         sleep(self.jitter(*full)).await;
         Ok(())
     }
 
-    async fn attempt(&self, http: &mut HttpClient, url: &str, have: u64, received: &mut u64) -> Try {
+    async fn attempt(&self, http: &mut HttpClient, url: &str, have: u64, received: &mut u64) -> AttemptEnd {
         let error = match http.get(url, have).await {
             Ok(response) => return self.receive(url, response, have, received).await,
             Err(error) => error,
         };
         self.interrupted(url, have, &error);
-        Try::Met(match error {
+        AttemptEnd::Incomplete(match error {
             // A server or proxy that restarts accepts connections and closes them without an answer.
-            HttpError::Connect(_) | HttpError::Silence | HttpError::Transfer(_) => Met::Away(None),
-            HttpError::Later { after, .. } => Met::Away(after),
-            _ => Met::Nothing,
+            HttpError::Connect(_) | HttpError::Silence | HttpError::Transfer(_) => AttemptResult::Away(None),
+            HttpError::Later { after, .. } => AttemptResult::Away(after),
+            _ => AttemptResult::Nothing,
         })
     }
 
     /// Writes the bytes that arrive, and makes them durable however the attempt ends.
-    async fn receive(&self, url: &str, mut response: Response, have: u64, received: &mut u64) -> Try {
+    async fn receive(&self, url: &str, mut response: Response, have: u64, received: &mut u64) -> AttemptEnd {
         let promised =
             response.total.map(|total| if response.from == 0 { total } else { total.max(response.from) });
         if promised.is_some_and(|total| total != self.offer.size) {
             self.interrupted(url, have, OTHER_SIZE);
-            return Try::Met(Met::OtherSize);
+            return AttemptEnd::Incomplete(AttemptResult::OtherSize);
         }
         let mut sink = match Sink::open(self.file.clone(), have).await {
             Ok(sink) => sink,
-            Err(error) => return Try::Disk(error),
+            Err(error) => return AttemptEnd::Disk(error),
         };
-        let most = self.offer.size.saturating_mul(RECEIVED_MAX).saturating_add(RECEIVED_BESIDE);
+        let most = self.offer.size.saturating_mul(RECEIVED_MAX).saturating_add(RECEIVED_EXTRA_BYTES);
         let (mut at, mut pace) = (response.from, Pace::default());
         let brought = |at: u64| match at.saturating_sub(have) {
-            LEAST_BYTES.. => Try::Met(Met::Something),
-            _ => Try::Met(Met::Nothing),
+            PACE_BYTES_MIN.. => AttemptEnd::Incomplete(AttemptResult::Something),
+            _ => AttemptEnd::Incomplete(AttemptResult::Nothing),
         };
         let ended = loop {
             let asked = Instant::now();
             match response.piece().await {
-                Ok(None) if at == self.offer.size => break Try::Complete,
+                Ok(None) if at == self.offer.size => break AttemptEnd::Complete,
                 Ok(None) => {
                     self.interrupted(url, at.max(have), "the file ends too early");
                     break brought(at);
@@ -240,23 +240,23 @@ impl<'a> Download<'a> {
                     let after = at + piece.len() as u64;
                     if after > self.offer.size {
                         self.interrupted(url, have, OTHER_SIZE);
-                        break Try::Met(Met::OtherSize);
+                        break AttemptEnd::Incomplete(AttemptResult::OtherSize);
                     }
                     if *received > most {
                         tracing::warn!(received, "the server sent too many bytes: stopping the download");
-                        break Try::TooMuch;
+                        break AttemptEnd::TooMuch;
                     }
                     // A server without range requests starts at 0, so the bytes that are on flash are skipped.
                     let known = have.saturating_sub(at).min(piece.len() as u64) as usize;
                     if let Err(error) = sink.write(&piece[known..]).await {
-                        return Try::Disk(error);
+                        return AttemptEnd::Disk(error);
                     }
                     at = after;
-                    if at.saturating_sub(have) >= LEAST_BYTES {
+                    if at.saturating_sub(have) >= PACE_BYTES_MIN {
                         self.set_fault(None);
                     }
                     if at == self.offer.size {
-                        break Try::Complete;
+                        break AttemptEnd::Complete;
                     }
                     if !pace.keeps_up(piece.len() as u64, asked.elapsed()) {
                         self.interrupted(url, at.max(have), "the server is too slow");
@@ -269,13 +269,13 @@ impl<'a> Download<'a> {
                 }
                 Err(error) => {
                     self.interrupted(url, at.max(have), error);
-                    break Try::Met(Met::Nothing);
+                    break AttemptEnd::Incomplete(AttemptResult::Nothing);
                 }
             }
         };
         match sink.finish(self.folder).await {
             Ok(()) => ended,
-            Err(error) => Try::Disk(error),
+            Err(error) => AttemptEnd::Disk(error),
         }
     }
 
@@ -293,25 +293,25 @@ impl<'a> Download<'a> {
     /// while.
     pub async fn verify(&self) -> io::Result<bool> {
         let (file, size, digest) = (self.file.clone(), self.offer.size, self.offer.digest);
-        away(move || holds(&file, size, &digest)).await
+        run_blocking(move || holds(&file, size, &digest)).await
     }
 
-    fn jitter(&self, in_vain: u32) -> Duration {
+    fn jitter(&self, failed_attempts: u32) -> Duration {
         let most = self.retry_first.saturating_mul(BACKOFF_GROWS).min(BACKOFF_MAX);
-        let bound = self.retry_first.saturating_mul(1 << in_vain.min(16)).min(most);
+        let bound = self.retry_first.saturating_mul(1 << failed_attempts.min(16)).min(most);
         Duration::from_millis(Entropy.next_u64() % (bound.as_millis() as u64).max(1))
     }
 
-    async fn discard(&self, failure: UpdateFailure) -> Fetched {
+    async fn discard(&self, failure: UpdateFailure) -> DownloadOutcome {
         if let Err(error) = self.remove().await {
             tracing::error!(%error, "the artifact cannot be removed");
         }
-        Fetched::Failed(failure)
+        DownloadOutcome::Failed(failure)
     }
 
     async fn remove(&self) -> io::Result<()> {
         let folder = self.folder.to_owned();
-        away(move || discard(&folder)).await
+        run_blocking(move || discard(&folder)).await
     }
 }
 

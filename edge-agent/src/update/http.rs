@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 /// The time limit for connecting, for the answer, and for each piece of a body.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Each address of a name is tried this long after the one before it.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// Web firewalls refuse requests that name no program.
@@ -50,7 +50,7 @@ pub enum HttpError {
     Connect(io::Error),
     #[error("the transfer broke: {0}")]
     Transfer(String),
-    #[error("no answer for {} s", PATIENCE.as_secs())]
+    #[error("no answer for {} s", TIMEOUT.as_secs())]
     Silence,
     #[error("the server answered {0}")]
     Status(u16),
@@ -124,11 +124,11 @@ impl HttpClient {
     /// Requests one URL. A redirect must not lead further into a private network than `reach`.
     async fn ask(
         &mut self,
-        place: &Place,
+        place: &Endpoint,
         from: u64,
         reach: Option<Reach>,
     ) -> Result<(Answer, Reach), HttpError> {
-        let found = timeout(PATIENCE, lookup_host((place.host.as_str(), place.port))).await;
+        let found = timeout(TIMEOUT, lookup_host((place.host.as_str(), place.port))).await;
         let found =
             found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(HttpError::Connect)?;
         let mut addresses: Vec<SocketAddr> = found.collect();
@@ -138,7 +138,7 @@ impl HttpClient {
                 return Err(HttpError::Redirect(place.uri.to_string()));
             }
         }
-        let stream = connect_to_any(addresses, PATIENCE).await.map_err(HttpError::Connect)?;
+        let stream = connect_to_any(addresses, TIMEOUT).await.map_err(HttpError::Connect)?;
         let reached = Reach::of(stream.peer_addr().map_err(HttpError::Connect)?.ip());
         let Some(name) = place.tls.clone() else {
             return Ok((self.exchange(stream, &place.uri, from).await?, reached));
@@ -246,7 +246,7 @@ impl Response {
 
 /// The first connection to one of the addresses. No attempt waits for the end of another, so that a dead address does
 /// not delay the others.
-async fn connect_to_any(addresses: Vec<SocketAddr>, patience: Duration) -> io::Result<TcpStream> {
+async fn connect_to_any(addresses: Vec<SocketAddr>, time_limit: Duration) -> io::Result<TcpStream> {
     if addresses.is_empty() {
         return Err(io::ErrorKind::AddrNotAvailable.into());
     }
@@ -257,11 +257,11 @@ async fn connect_to_any(addresses: Vec<SocketAddr>, patience: Duration) -> io::R
         })
     });
     let attempts = select_ok(attempts);
-    Ok(timeout(patience, attempts).await??.0)
+    Ok(timeout(time_limit, attempts).await??.0)
 }
 
 /// The server and path of a URL.
-struct Place {
+struct Endpoint {
     uri: Uri,
     host: String,
     port: u16,
@@ -269,7 +269,7 @@ struct Place {
     tls: Option<ServerName<'static>>,
 }
 
-fn place_of(url: &str) -> Option<Place> {
+fn place_of(url: &str) -> Option<Endpoint> {
     let uri: Uri = url.parse().ok()?;
     let host = uri.host()?.trim_matches(['[', ']']).to_owned();
     if host.is_empty() {
@@ -281,7 +281,7 @@ fn place_of(url: &str) -> Option<Place> {
         _ => return None,
     };
     let port = uri.port_u16().unwrap_or(usual_port);
-    Some(Place { uri, host, port, tls })
+    Some(Endpoint { uri, host, port, tls })
 }
 
 /// The host that a URL names.
@@ -295,7 +295,7 @@ pub(super) fn can_fetch(url: &str) -> bool {
 }
 
 async fn within<T>(work: impl Future<Output = T>) -> Result<T, HttpError> {
-    timeout(PATIENCE, work).await.map_err(|_| HttpError::Silence)
+    timeout(TIMEOUT, work).await.map_err(|_| HttpError::Silence)
 }
 
 fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
@@ -335,7 +335,7 @@ mod tests {
         let (hole, _held) = black_hole().await;
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = vec![hole, server.local_addr().unwrap()];
-        let stream = timeout(PATIENCE / 3, connect_to_any(addresses, PATIENCE)).await.unwrap().unwrap();
+        let stream = timeout(TIMEOUT / 3, connect_to_any(addresses, TIMEOUT)).await.unwrap().unwrap();
         assert_eq!(stream.peer_addr().unwrap(), server.local_addr().unwrap());
         let failed = connect_to_any(vec![hole], Duration::from_millis(200)).await;
         assert_eq!(failed.unwrap_err().kind(), io::ErrorKind::TimedOut);

@@ -47,7 +47,7 @@ pub struct Job {
 
 /// What a start of the agent concludes from the job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Settled {
+pub enum StartOutcome {
     /// The offered version runs, and is the new floor.
     Installed {
         floor: u32,
@@ -72,19 +72,19 @@ impl Job {
     /// Evaluates the job by the version that runs now. It ignores the time, because at a start there is no sealed
     /// time yet.
     #[must_use]
-    pub fn settle(&self, running: u32, kernel_boot: &str) -> Settled {
-        let Some(offer) = self.offer() else { return Settled::Failed(UpdateFailure::Storage) };
+    pub fn settle(&self, running: u32, kernel_boot: &str) -> StartOutcome {
+        let Some(offer) = self.offer() else { return StartOutcome::Failed(UpdateFailure::Storage) };
         if running >= offer.firmware {
-            return Settled::Installed { floor: offer.floor };
+            return StartOutcome::Installed { floor: offer.floor };
         }
         match &self.step {
             Step::Installed { kernel_boot: before } if before != kernel_boot => {
-                Settled::Failed(UpdateFailure::NotBooted)
+                StartOutcome::Failed(UpdateFailure::NotBooted)
             }
-            Step::Installed { .. } => Settled::GoesOn,
+            Step::Installed { .. } => StartOutcome::GoesOn,
             // The power failed each time, or the hook itself rebooted the terminal and the old version started again.
-            Step::Installing { tries: HOOK_TRIES_MAX.. } => Settled::Failed(UpdateFailure::Interrupted),
-            Step::Downloading | Step::Verified | Step::Installing { .. } => Settled::GoesOn,
+            Step::Installing { tries: HOOK_TRIES_MAX.. } => StartOutcome::Failed(UpdateFailure::Interrupted),
+            Step::Downloading | Step::Verified | Step::Installing { .. } => StartOutcome::GoesOn,
         }
     }
 }
@@ -120,25 +120,25 @@ mod tests {
     #[test]
     fn the_new_version_running_settles_every_step_even_if_the_power_failed_inside_the_hook() {
         for step in [Step::Verified, Step::Installing { tries: 1 }, installed()] {
-            assert_eq!(job(step).settle(8, "two"), Settled::Installed { floor: 6 });
+            assert_eq!(job(step).settle(8, "two"), StartOutcome::Installed { floor: 6 });
         }
     }
 
     #[test]
     fn an_old_version_after_a_reboot_means_that_the_new_one_did_not_boot() {
-        assert_eq!(job(installed()).settle(7, "two"), Settled::Failed(UpdateFailure::NotBooted));
+        assert_eq!(job(installed()).settle(7, "two"), StartOutcome::Failed(UpdateFailure::NotBooted));
         let agent_restarted = job(installed()).settle(7, "one");
         assert_eq!(
             agent_restarted,
-            Settled::GoesOn,
+            StartOutcome::GoesOn,
             "only the agent started again: the reboot is still to come"
         );
     }
 
     #[test]
     fn a_hook_that_never_comes_to_its_end_is_not_run_for_ever_and_the_failure_says_so() {
-        assert_eq!(job(Step::Installing { tries: 2 }).settle(7, "two"), Settled::GoesOn);
+        assert_eq!(job(Step::Installing { tries: 2 }).settle(7, "two"), StartOutcome::GoesOn);
         let third = job(Step::Installing { tries: 3 }).settle(7, "three");
-        assert_eq!(third, Settled::Failed(UpdateFailure::Interrupted));
+        assert_eq!(third, StartOutcome::Failed(UpdateFailure::Interrupted));
     }
 }

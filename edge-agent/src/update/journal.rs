@@ -9,7 +9,7 @@ use events::update::{Offer, TerminalPlan, UpdateFailure};
 use serde::{Deserialize, Serialize};
 
 /// First byte of the payload. If a new version does not boot, its older predecessor reads the newer journal, and
-/// needs the floor and the version that failed. So a newer layout only adds fields at the end of `Written` and of
+/// needs the floor and the version that failed. So a newer layout only adds fields at the end of `StoredUpdateState` and of
 /// `Job`.
 const LAYOUT: u8 = 5;
 /// The earlier layout, without reports, and with jobs that have no plan.
@@ -28,22 +28,22 @@ pub enum JournalError {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct UpdateState {
     /// The agent refuses every lower version.
     pub floor: u32,
     pub job: Option<Job>,
     /// The last failed rollout, and the number of its `UpdateFailure`.
     pub failed: Option<(RolloutId, u8)>,
-    pub unsettled: Option<Unsettled>,
+    pub unsettled: Option<UnsettledVersion>,
     /// The version that booted last. The boot loader may fall back from it.
-    pub installed: Option<Installed>,
-    pub said: Said,
+    pub installed: Option<InstalledVersion>,
+    pub said: ReportState,
 }
 
 /// The update report for the cluster, which is separate from heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Said {
-    /// The attempt in which `Kept::failed` failed. The cluster may offer that rollout again with a higher one.
+pub struct ReportState {
+    /// The attempt in which `UpdateState::failed` failed. The cluster may offer that rollout again with a higher one.
     pub failed_attempt: u16,
     /// The report that the cluster has not acknowledged yet.
     pub report: Option<UpdateReport>,
@@ -51,7 +51,7 @@ pub struct Said {
 
 /// A version that was offered and ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Installed {
+pub struct InstalledVersion {
     pub rollout: RolloutId,
     pub firmware: u32,
 }
@@ -59,19 +59,19 @@ pub struct Installed {
 /// A version whose hook started and failed. It may still boot, if the hook only failed at its end. The floor then
 /// rises as after a success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unsettled {
+pub struct UnsettledVersion {
     pub rollout: RolloutId,
     pub firmware: u32,
     pub floor: u32,
 }
 
-/// The format of `Kept` on flash.
+/// The format of `UpdateState` on flash.
 #[derive(Serialize, Deserialize)]
-struct Written {
+struct StoredUpdateState {
     floor: u32,
     failed: Option<(RolloutId, u8)>,
-    unsettled: Option<Unsettled>,
-    installed: Option<Installed>,
+    unsettled: Option<UnsettledVersion>,
+    installed: Option<InstalledVersion>,
     /// The job is encoded separately: if it cannot be read, the rest still can, and the cluster offers the job again.
     job: Option<Vec<u8>>,
 }
@@ -88,7 +88,7 @@ struct JobWithoutPlan {
 /// Two copies on flash, as for the agent's own state.
 pub struct Journal<F> {
     file: StateFile<F>,
-    kept: Kept,
+    kept: UpdateState,
 }
 
 impl<F: Flash> Journal<F> {
@@ -103,7 +103,7 @@ impl<F: Flash> Journal<F> {
     }
 
     #[must_use]
-    pub fn kept(&self) -> &Kept {
+    pub fn kept(&self) -> &UpdateState {
         &self.kept
     }
 
@@ -114,20 +114,20 @@ impl<F: Flash> Journal<F> {
     }
 
     pub fn take(&mut self, job: Job) -> Result<(), JournalError> {
-        self.save(Kept { job: Some(job), ..self.kept.clone() })
+        self.save(UpdateState { job: Some(job), ..self.kept.clone() })
     }
 
     /// A person at the terminal confirms the current job.
     pub fn hand_over(&mut self) -> Result<(), JournalError> {
         let job = self.kept.job.clone().map(|job| Job { source: Source::Hand, withheld: false, ..job });
-        self.save(Kept { job, ..self.kept.clone() })
+        self.save(UpdateState { job, ..self.kept.clone() })
     }
 
     /// The operator's plan may change during the job, for example to retry failed terminals.
     pub fn plan(&mut self, plan: TerminalPlan) -> Result<(), JournalError> {
         match self.kept.job.clone() {
             Some(job) if job.plan.as_ref() != Some(&plan) => {
-                self.save(Kept { job: Some(Job { plan: Some(plan), ..job }), ..self.kept.clone() })
+                self.save(UpdateState { job: Some(Job { plan: Some(plan), ..job }), ..self.kept.clone() })
             }
             _ => Ok(()),
         }
@@ -138,20 +138,20 @@ impl<F: Flash> Journal<F> {
         if self.kept.said.report == report {
             return Ok(());
         }
-        let said = Said { report, ..self.kept.said.clone() };
-        self.save(Kept { said, ..self.kept.clone() })
+        let said = ReportState { report, ..self.kept.said.clone() };
+        self.save(UpdateState { said, ..self.kept.clone() })
     }
 
     pub fn advance(&mut self, step: Step) -> Result<(), JournalError> {
         let job = self.kept.job.clone().map(|job| Job { step, ..job });
-        self.save(Kept { job, ..self.kept.clone() })
+        self.save(UpdateState { job, ..self.kept.clone() })
     }
 
     /// Stores whether the cluster still offers the current job, so that a restart does not install a withdrawn one.
     pub fn withhold(&mut self, withheld: bool) -> Result<(), JournalError> {
         match self.kept.job.clone() {
             Some(job) if job.withheld != withheld => {
-                self.save(Kept { job: Some(Job { withheld, ..job }), ..self.kept.clone() })
+                self.save(UpdateState { job: Some(Job { withheld, ..job }), ..self.kept.clone() })
             }
             _ => Ok(()),
         }
@@ -159,28 +159,29 @@ impl<F: Flash> Journal<F> {
 
     pub fn close_installed(&mut self, floor: u32) -> Result<(), JournalError> {
         let offer = self.kept.job.as_ref().and_then(Job::offer);
-        let installed = offer.map(|Offer { rollout, firmware, .. }| Installed { rollout, firmware });
-        self.save(Kept { floor: self.kept.floor.max(floor), installed, ..Kept::default() })
+        let installed = offer.map(|Offer { rollout, firmware, .. }| InstalledVersion { rollout, firmware });
+        self.save(UpdateState { floor: self.kept.floor.max(floor), installed, ..UpdateState::default() })
     }
 
     /// The boot loader left a version that had run, so its rollout failed here. The current job stays. If the version
     /// runs again later, the failure is deleted.
-    pub fn fell_back(&mut self, from: Installed) -> Result<(), JournalError> {
-        let Installed { rollout, firmware } = from;
+    pub fn fell_back(&mut self, from: InstalledVersion) -> Result<(), JournalError> {
+        let InstalledVersion { rollout, firmware } = from;
         let failed = Some((rollout, UpdateFailure::NotBooted as u8));
-        let unsettled = Some(Unsettled { rollout, firmware, floor: self.kept.floor });
+        let unsettled = Some(UnsettledVersion { rollout, firmware, floor: self.kept.floor });
         // The attempt's number is no longer known, so the highest one is stored: another attempt needs an operator's
         // decision.
-        let said = Said { failed_attempt: self.kept.said.failed_attempt.max(1), ..self.kept.said.clone() };
-        self.save(Kept { failed, unsettled, said, installed: None, ..self.kept.clone() })
+        let said =
+            ReportState { failed_attempt: self.kept.said.failed_attempt.max(1), ..self.kept.said.clone() };
+        self.save(UpdateState { failed, unsettled, said, installed: None, ..self.kept.clone() })
     }
 
     /// The running version was offered once and counted as failed. The floor rises, and the current job stays.
-    pub fn settle_unsettled(&mut self, unsettled: Unsettled) -> Result<(), JournalError> {
+    pub fn settle_unsettled(&mut self, unsettled: UnsettledVersion) -> Result<(), JournalError> {
         let floor = self.kept.floor.max(unsettled.floor);
         let failed = self.kept.failed.filter(|(rollout, _)| *rollout != unsettled.rollout);
-        let installed = Some(Installed { rollout: unsettled.rollout, firmware: unsettled.firmware });
-        self.save(Kept { floor, failed, unsettled: None, installed, ..self.kept.clone() })
+        let installed = Some(InstalledVersion { rollout: unsettled.rollout, firmware: unsettled.firmware });
+        self.save(UpdateState { floor, failed, unsettled: None, installed, ..self.kept.clone() })
     }
 
     pub fn close_failed(&mut self, rollout: RolloutId, failure: UpdateFailure) -> Result<(), JournalError> {
@@ -188,17 +189,17 @@ impl<F: Flash> Journal<F> {
         let began = job.filter(|job| matches!(job.step, Step::Installing { .. } | Step::Installed { .. }));
         let unsettled = began.and_then(Job::offer).map(|offer| {
             let Offer { rollout, firmware, floor, .. } = offer;
-            Unsettled { rollout, firmware, floor }
+            UnsettledVersion { rollout, firmware, floor }
         });
         let unsettled = unsettled.or(self.kept.unsettled);
         let attempt = job.and_then(|job| job.plan.as_ref()).map_or(1, |plan| plan.attempt);
-        let said = Said { failed_attempt: attempt, report: self.kept.said.report.clone() };
+        let said = ReportState { failed_attempt: attempt, report: self.kept.said.report.clone() };
         let failed = Some((rollout, failure as u8));
-        self.save(Kept { job: None, failed, unsettled, said, ..self.kept.clone() })
+        self.save(UpdateState { job: None, failed, unsettled, said, ..self.kept.clone() })
     }
 
     /// Returns when the journal is durable, so that memory and flash agree.
-    fn save(&mut self, kept: Kept) -> Result<(), JournalError> {
+    fn save(&mut self, kept: UpdateState) -> Result<(), JournalError> {
         self.file.save(&encode(&kept).map_err(JournalError::Encode)?)?;
         self.kept = kept;
         Ok(())
@@ -206,20 +207,20 @@ impl<F: Flash> Journal<F> {
 }
 
 /// Reads the journal for `muster-agent update`. An agent may run meanwhile.
-pub fn read<F: Flash>(flash: &F) -> Result<Kept, JournalError> {
+pub fn read<F: Flash>(flash: &F) -> Result<UpdateState, JournalError> {
     let found = read_only(flash)?;
     Ok(found.payload.as_deref().and_then(|payload| decode(payload)).unwrap_or_default())
 }
 
-fn encode(kept: &Kept) -> Result<Vec<u8>, postcard::Error> {
-    let Kept { floor, job, failed, unsettled, installed, said } = kept.clone();
+fn encode(kept: &UpdateState) -> Result<Vec<u8>, postcard::Error> {
+    let UpdateState { floor, job, failed, unsettled, installed, said } = kept.clone();
     let job = job.as_ref().map(postcard::to_stdvec).transpose()?;
-    postcard::to_extend(&(Written { floor, failed, unsettled, installed, job }, said), vec![LAYOUT])
+    postcard::to_extend(&(StoredUpdateState { floor, failed, unsettled, installed, job }, said), vec![LAYOUT])
 }
 
-fn decode(payload: &[u8]) -> Option<Kept> {
+fn decode(payload: &[u8]) -> Option<UpdateState> {
     let (layout, body) = payload.split_first().filter(|(layout, _)| **layout >= LAYOUT_WITHOUT_PLANS)?;
-    let (Written { floor, failed, unsettled, installed, job }, rest) =
+    let (StoredUpdateState { floor, failed, unsettled, installed, job }, rest) =
         postcard::take_from_bytes(body).ok()?;
     if *layout == LAYOUT_WITHOUT_PLANS {
         let job = job.and_then(|job| postcard::take_from_bytes(&job).ok().map(|(job, _)| job));
@@ -230,11 +231,11 @@ fn decode(payload: &[u8]) -> Option<Kept> {
             withheld,
             plan: None,
         });
-        return Some(Kept { floor, job, failed, unsettled, installed, said: Said::default() });
+        return Some(UpdateState { floor, job, failed, unsettled, installed, said: ReportState::default() });
     }
     let job = job.and_then(|job| postcard::take_from_bytes(&job).ok().map(|(job, _)| job));
     let said = postcard::take_from_bytes(rest).map(|(said, _)| said).unwrap_or_default();
-    Some(Kept { floor, job, failed, unsettled, installed, said })
+    Some(UpdateState { floor, job, failed, unsettled, installed, said })
 }
 
 #[cfg(test)]
@@ -264,13 +265,13 @@ mod tests {
         let plan = Some(TerminalPlan { attempt: 2, windows: vec![] });
         let job =
             Job { signed: vec![1, 2], step: Step::Verified, source: Source::Hand, withheld: true, plan };
-        let kept = Kept {
+        let kept = UpdateState {
             floor: 7,
             job: Some(job),
             failed: Some((rollout, UpdateFailure::NotBooted as u8)),
-            unsettled: Some(Unsettled { rollout, firmware: 8, floor: 8 }),
-            installed: Some(Installed { rollout, firmware: 8 }),
-            said: Said { failed_attempt: 1, report: Some(UpdateReport::new(rollout, 1, 8, "slot B")) },
+            unsettled: Some(UnsettledVersion { rollout, firmware: 8, floor: 8 }),
+            installed: Some(InstalledVersion { rollout, firmware: 8 }),
+            said: ReportState { failed_attempt: 1, report: Some(UpdateReport::new(rollout, 1, 8, "slot B")) },
         };
         let mut newer = encode(&kept).unwrap();
         assert_eq!(decode(&newer).as_ref(), Some(&kept));
@@ -278,7 +279,7 @@ mod tests {
         newer.extend(b"what came later");
         assert_eq!(decode(&newer).as_ref(), Some(&kept));
 
-        let of_another_kind = Written {
+        let of_another_kind = StoredUpdateState {
             floor: kept.floor,
             failed: kept.failed,
             unsettled: kept.unsettled,
@@ -286,7 +287,7 @@ mod tests {
             job: Some(vec![0xff; 3]),
         };
         let newer = postcard::to_extend(&of_another_kind, vec![LAYOUT + 1]).unwrap();
-        let lost = Kept { job: None, said: Said::default(), ..kept };
+        let lost = UpdateState { job: None, said: ReportState::default(), ..kept };
         assert_eq!(decode(&newer), Some(lost), "the job alone is lost, and what came after");
     }
 
@@ -295,11 +296,11 @@ mod tests {
     fn a_journal_of_terminals_in_the_field_is_read_with_its_job() {
         let rollout = RolloutId::from_bytes([3; 16]);
         let job = postcard::to_stdvec(&(vec![1_u8, 2], Step::Installing { tries: 1 }, Source::Cluster, true));
-        let written = Written {
+        let written = StoredUpdateState {
             floor: 7,
             failed: Some((rollout, UpdateFailure::Digest as u8)),
-            unsettled: Some(Unsettled { rollout, firmware: 8, floor: 8 }),
-            installed: Some(Installed { rollout, firmware: 6 }),
+            unsettled: Some(UnsettledVersion { rollout, firmware: 8, floor: 8 }),
+            installed: Some(InstalledVersion { rollout, firmware: 6 }),
             job: Some(job.unwrap()),
         };
         let bytes = postcard::to_extend(&written, vec![LAYOUT_WITHOUT_PLANS]).unwrap();
@@ -313,8 +314,11 @@ mod tests {
             withheld: true,
             plan: None,
         };
-        let Written { floor, failed, unsettled, installed, .. } = written;
-        let said = Said::default();
-        assert_eq!(decode(&bytes), Some(Kept { floor, job: Some(job), failed, unsettled, installed, said }));
+        let StoredUpdateState { floor, failed, unsettled, installed, .. } = written;
+        let said = ReportState::default();
+        assert_eq!(
+            decode(&bytes),
+            Some(UpdateState { floor, job: Some(job), failed, unsettled, installed, said })
+        );
     }
 }

@@ -12,32 +12,32 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The most consecutive attempts without enough new bytes, over all URLs.
-pub(super) const BARREN_TRIES_MAX: u32 = 12;
+pub(super) const EMPTY_TRIES_MAX: u32 = 12;
 /// The most consecutive attempts that reach no server, or one that answers "later": about two days.
-const AWAY_TRIES_MAX: u32 = 1_152;
+const UNREACHABLE_TRIES_MAX: u32 = 1_152;
 /// The longest pause that a server can ask for.
-const LATER_MAX: Duration = Duration::from_secs(6 * 3600);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(6 * 3600);
 
 pub(super) struct Mirrors {
-    places: Vec<Place>,
+    places: Vec<Mirror>,
     /// The index of the current URL.
     at: usize,
-    barren: u32,
-    /// How many of the barren attempts found a file of another size.
+    empty: u32,
+    /// How many of the empty attempts found a file of another size.
     other_size: u32,
-    away: u32,
+    unreachable: u32,
     some_are_away: bool,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct Mirror {
     not_before: Option<Instant>,
     is_wrong: bool,
 }
 
 /// The result of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Met {
+pub(super) enum AttemptResult {
     /// It brought new bytes.
     Something,
     Nothing,
@@ -48,8 +48,8 @@ pub(super) enum Met {
 
 impl Mirrors {
     pub fn new(places: usize) -> Self {
-        let places = vec![Place::default(); places];
-        Mirrors { places, at: 0, barren: 0, other_size: 0, away: 0, some_are_away: false }
+        let places = vec![Mirror::default(); places];
+        Mirrors { places, at: 0, empty: 0, other_size: 0, unreachable: 0, some_are_away: false }
     }
 
     /// The URL to use next, and the earliest time for it; none if all sent wrong bytes.
@@ -65,27 +65,27 @@ impl Mirrors {
     }
 
     /// Why the download fails; none if it goes on.
-    pub fn judge(&mut self, met: Met, now: Instant) -> Option<UpdateFailure> {
+    pub fn judge(&mut self, met: AttemptResult, now: Instant) -> Option<UpdateFailure> {
         match met {
-            Met::Something => (self.barren, self.other_size, self.away) = (0, 0, 0),
-            Met::Nothing => (self.barren, self.away) = (self.barren + 1, 0),
-            Met::OtherSize => {
-                (self.barren, self.other_size, self.away) = (self.barren + 1, self.other_size + 1, 0);
+            AttemptResult::Something => (self.empty, self.other_size, self.unreachable) = (0, 0, 0),
+            AttemptResult::Nothing => (self.empty, self.unreachable) = (self.empty + 1, 0),
+            AttemptResult::OtherSize => {
+                (self.empty, self.other_size, self.unreachable) = (self.empty + 1, self.other_size + 1, 0);
             }
-            Met::Away(after) => {
-                (self.away, self.some_are_away) = (self.away + 1, true);
-                self.places[self.at].not_before = after.map(|after| now + after.min(LATER_MAX));
+            AttemptResult::Away(after) => {
+                (self.unreachable, self.some_are_away) = (self.unreachable + 1, true);
+                self.places[self.at].not_before = after.map(|after| now + after.min(RETRY_AFTER_MAX));
             }
         }
-        if met != Met::Something {
+        if met != AttemptResult::Something {
             self.turn();
         }
-        if self.barren < BARREN_TRIES_MAX && self.away < AWAY_TRIES_MAX {
+        if self.empty < EMPTY_TRIES_MAX && self.unreachable < UNREACHABLE_TRIES_MAX {
             return None;
         }
         // One portal page or stale mirror does not prove that the offer is wrong, but the same result from all
         // servers does.
-        let nothing_else = self.other_size == self.barren && !self.some_are_away;
+        let nothing_else = self.other_size == self.empty && !self.some_are_away;
         Some(if nothing_else { UpdateFailure::Size } else { UpdateFailure::Download })
     }
 
@@ -100,8 +100,8 @@ impl Mirrors {
     }
 
     /// Consecutive attempts without new bytes. The pause grows with their number.
-    pub fn in_vain(&self) -> u32 {
-        self.barren.saturating_add(self.away)
+    pub fn failed_attempts(&self) -> u32 {
+        self.empty.saturating_add(self.unreachable)
     }
 }
 
@@ -115,13 +115,13 @@ mod tests {
     fn a_place_that_asks_for_patience_gets_it_while_another_is_asked() {
         let (mut mirrors, now) = (Mirrors::new(2), Instant::now());
         assert_eq!(mirrors.next(now), Some((0, None)));
-        assert_eq!(mirrors.judge(Met::Away(Some(MINUTE)), now), None);
+        assert_eq!(mirrors.judge(AttemptResult::Away(Some(MINUTE)), now), None);
         for _ in 0..3 {
             assert_eq!(mirrors.next(now), Some((1, None)), "the first one is left alone");
-            assert_eq!(mirrors.judge(Met::Away(None), now), None);
+            assert_eq!(mirrors.judge(AttemptResult::Away(None), now), None);
         }
         assert_eq!(mirrors.next(now), Some((1, None)));
-        assert_eq!(mirrors.judge(Met::Away(Some(2 * MINUTE)), now), None);
+        assert_eq!(mirrors.judge(AttemptResult::Away(Some(2 * MINUTE)), now), None);
         let (_, until) = mirrors.next(now).unwrap();
         assert_eq!(until, Some(now + MINUTE), "whoever may be asked first");
         assert_eq!(mirrors.next(now + 3 * MINUTE).unwrap().1, None);
@@ -131,8 +131,8 @@ mod tests {
     fn a_server_cannot_send_a_terminal_away_for_years() {
         let (mut mirrors, now) = (Mirrors::new(1), Instant::now());
         assert_eq!(mirrors.next(now), Some((0, None)));
-        assert_eq!(mirrors.judge(Met::Away(Some(Duration::MAX)), now), None);
-        assert_eq!(mirrors.next(now), Some((0, Some(now + LATER_MAX))));
+        assert_eq!(mirrors.judge(AttemptResult::Away(Some(Duration::MAX)), now), None);
+        assert_eq!(mirrors.next(now), Some((0, Some(now + RETRY_AFTER_MAX))));
     }
 
     #[test]
@@ -147,12 +147,12 @@ mod tests {
     #[test]
     fn days_of_silence_and_a_dozen_tries_in_vain_end_a_download() {
         let now = Instant::now();
-        let tries = |met: Met| {
+        let tries = |met: AttemptResult| {
             let mut mirrors = Mirrors::new(1);
             (1..).find_map(|tries| mirrors.judge(met, now).map(|failure| (tries, failure))).unwrap()
         };
-        assert_eq!(tries(Met::Nothing), (BARREN_TRIES_MAX, UpdateFailure::Download));
-        assert_eq!(tries(Met::OtherSize), (BARREN_TRIES_MAX, UpdateFailure::Size));
-        assert_eq!(tries(Met::Away(None)), (AWAY_TRIES_MAX, UpdateFailure::Download));
+        assert_eq!(tries(AttemptResult::Nothing), (EMPTY_TRIES_MAX, UpdateFailure::Download));
+        assert_eq!(tries(AttemptResult::OtherSize), (EMPTY_TRIES_MAX, UpdateFailure::Size));
+        assert_eq!(tries(AttemptResult::Away(None)), (UNREACHABLE_TRIES_MAX, UpdateFailure::Download));
     }
 }

@@ -1,13 +1,13 @@
 //! Software update, which a restricted terminal may do, too.
 //!
 //! ```text
-//!   verdict, timer ─▶ desk.rs ─▶ NATS: the lot's offer ─▶ judge.rs ─▶ job.rs: Downloading ─▶ Verified ─▶ Installing ─▶ Installed
+//!   verdict, timer ─▶ updater.rs ─▶ NATS: the offer ────▶ judge.rs ─▶ job.rs: Downloading ─▶ Verified ─▶ Installing ─▶ Installed
 //!                        ▲                                   │             │ download.rs ◀─ http.rs     │ the vendor's hook
 //!                        │                                   ▼             └────── journal.rs: each step on flash first
-//!                 result.rs: for heartbeats             refused: not reported           consent.rs: is it still offered?
+//!         failure_report.rs: for heartbeats             refused: not reported           consent.rs: is it still offered?
 //! ```
 //!
-//! `sink.rs` writes the download outside the agent's loop. If the agent's state needs the disk space, `room.rs`
+//! `sink.rs` writes the download outside the agent's loop. If the agent's state needs the disk space, `free_space.rs`
 //! deletes the artifact.
 //!
 //! Invariants:
@@ -20,8 +20,9 @@
 
 mod config;
 mod consent;
-mod desk;
 mod download;
+mod failure_report;
+mod free_space;
 mod http;
 mod job;
 mod journal;
@@ -31,19 +32,20 @@ mod mirrors;
 mod offer_time;
 mod pace;
 mod redirect;
-mod result;
-mod room;
 mod sink;
+mod updater;
 mod worker;
 
 pub use crate::machine::UpdateEvent;
 pub use config::{OfferUrl, UpdateConfig};
-pub use desk::{UpdateDesk, UpdateIdentity, Wanted, folder};
-pub use download::{Download, Fetched};
+pub use download::{Download, DownloadOutcome};
+pub use free_space::free_space_for_state;
 pub use http::{HttpClient, HttpError};
-pub use job::{Job, Settled, Source, Step};
-pub use journal::{Installed, Journal, JournalError, Kept, Said, Unsettled, read};
+pub use job::{Job, Source, StartOutcome, Step};
+pub use journal::{
+    InstalledVersion, Journal, JournalError, ReportState, UnsettledVersion, UpdateState, read,
+};
 pub use judge::{Target, judge};
 pub use local_time::time_zone;
 pub use offer_time::OfferTime;
-pub use room::give_way;
+pub use updater::{UpdateEffect, UpdateIdentity, Updater, folder};

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-/// The least number of bytes within [`WITHIN`]. A connection with fewer new bytes in all counts as barren.
-pub(super) const LEAST_BYTES: u64 = 4 * 1024;
-const WITHIN: Duration = Duration::from_secs(60);
+/// The least number of bytes within [`PACE_WINDOW`]. A connection with fewer new bytes in all counts as empty.
+pub(super) const PACE_BYTES_MIN: u64 = 4 * 1024;
+const PACE_WINDOW: Duration = Duration::from_secs(60);
 
 /// Measures one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pace {
-    /// Bytes since the last full [`LEAST_BYTES`].
+    /// Bytes since the last full [`PACE_BYTES_MIN`].
     lately: u64,
     waited: Duration,
 }
@@ -21,10 +21,10 @@ impl Pace {
     pub fn keeps_up(&mut self, bytes: u64, wait: Duration) -> bool {
         self.lately += bytes;
         self.waited += wait;
-        if self.lately >= LEAST_BYTES {
+        if self.lately >= PACE_BYTES_MIN {
             (self.lately, self.waited) = (0, Duration::ZERO);
         }
-        self.waited <= WITHIN
+        self.waited <= PACE_WINDOW
     }
 }
 

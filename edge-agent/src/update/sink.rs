@@ -13,10 +13,10 @@ const SYNC_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) struct Sink {
     /// None during a write, and after a failed one.
-    open: Option<Open>,
+    open: Option<OpenFile>,
 }
 
-struct Open {
+struct OpenFile {
     file: File,
     gathered: Vec<u8>,
     unsynced: usize,
@@ -25,13 +25,13 @@ struct Open {
 impl Sink {
     /// Opened for writing from byte `from` on.
     pub async fn open(file: PathBuf, from: u64) -> io::Result<Self> {
-        let open = away(move || {
+        let open = run_blocking(move || {
             let mut options = OpenOptions::new();
             let mut file = options.write(true).create(true).truncate(false).mode(0o600).open(file)?;
             if from > 0 {
                 file.seek(SeekFrom::Start(from))?;
             }
-            Ok(Open { file, gathered: Vec::with_capacity(WRITE_BYTES), unsynced: 0 })
+            Ok(OpenFile { file, gathered: Vec::with_capacity(WRITE_BYTES), unsynced: 0 })
         });
         Ok(Sink { open: Some(open.await?) })
     }
@@ -40,7 +40,7 @@ impl Sink {
         let mut open = self.take()?;
         open.gathered.extend_from_slice(bytes);
         if open.gathered.len() >= WRITE_BYTES {
-            open = away(move || open.write()).await?;
+            open = run_blocking(move || open.write()).await?;
         }
         self.open = Some(open);
         Ok(())
@@ -49,19 +49,19 @@ impl Sink {
     /// Returns when the file and its name in `folder` are durable.
     pub async fn finish(mut self, folder: &Path) -> io::Result<()> {
         let (open, folder) = (self.take()?, folder.to_owned());
-        away(move || {
+        run_blocking(move || {
             open.write()?.file.sync_all()?;
             File::open(folder)?.sync_all()
         })
         .await
     }
 
-    fn take(&mut self) -> io::Result<Open> {
+    fn take(&mut self) -> io::Result<OpenFile> {
         self.open.take().ok_or_else(|| io::Error::other("an earlier write of the artifact failed"))
     }
 }
 
-impl Open {
+impl OpenFile {
     fn write(mut self) -> io::Result<Self> {
         self.file.write_all(&self.gathered)?;
         self.unsynced += self.gathered.len();
@@ -75,7 +75,7 @@ impl Open {
 }
 
 /// Runs `work` on a thread that may block.
-pub(super) async fn away<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?

@@ -2,14 +2,14 @@
 //! begins.
 
 use super::config::UpdateConfig;
-use super::consent::{Consent, PATIENCE};
-use super::desk::{UpdateIdentity, Wanted};
-use super::download::{Download, Fetched, discard};
+use super::consent::{Consent, TIMEOUT};
+use super::download::{Download, DownloadOutcome, discard};
+use super::failure_report::FailureReport;
 use super::http::HttpClient;
 use super::job::{Job, Source, Step};
 use super::journal::{Journal, JournalError};
 use super::offer_time::OfferTime;
-use super::result::Shown;
+use super::updater::{UpdateEffect, UpdateIdentity};
 use crate::machine::UpdateEvent;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::Flash;
@@ -23,26 +23,26 @@ use events::update::{
 };
 use events::vocabulary::shared::DirectiveId;
 use rand_core::Rng;
-use reporting::Reporting;
+use reporting::ReportBackoff;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-mod considering;
 mod download_notes;
 mod installer;
 mod installing;
+mod offers;
 mod reporting;
 mod starting;
 
 /// A terminal without verdicts asks within this time after its start, and again until an answer comes.
 const UNANSWERED: Duration = Duration::from_secs(300);
 /// An offer that verdicts name again is asked for after this pause.
-const NAMED_AGAIN: Duration = Duration::from_secs(60);
+const REPEATED_OFFER_PAUSE: Duration = Duration::from_secs(60);
 /// The time limit for an offer from a URL.
-const OFFER_PATIENCE: Duration = Duration::from_secs(60);
+const OFFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most bytes of an offer as text, with its description.
 const OFFER_FILE_BYTES_MAX: usize = 4 * UPDATE_OFFER_BYTES_MAX;
 /// The longest time of a timer.
@@ -88,8 +88,8 @@ pub(super) struct Worker {
     journal: Journal<Box<dyn Flash + Send>>,
     http: HttpClient,
     inputs: mpsc::Receiver<Input>,
-    wants: mpsc::Sender<Wanted>,
-    shown: Shown,
+    wants: mpsc::Sender<UpdateEffect>,
+    shown: FailureReport,
     failure: watch::Sender<Option<UpdateFailure>>,
     named: Option<(DirectiveId, Instant)>,
     ask_at: Instant,
@@ -101,7 +101,7 @@ pub(super) struct Worker {
     left: VecDeque<(RolloutId, Instant)>,
     /// The hook answered "not now", and must not run again before this time.
     not_before: Option<Instant>,
-    reporting: Reporting,
+    reporting: ReportBackoff,
     notes: DownloadNotes,
     /// When a failed rollout was last accepted again.
     retried: Option<Instant>,
@@ -114,11 +114,11 @@ impl Worker {
         folder: PathBuf,
         journal: Journal<Box<dyn Flash + Send>>,
         http: HttpClient,
-        (inputs, wants): (mpsc::Receiver<Input>, mpsc::Sender<Wanted>),
+        (inputs, wants): (mpsc::Receiver<Input>, mpsc::Sender<UpdateEffect>),
     ) -> (Self, watch::Receiver<Option<UpdateFailure>>) {
         let kept = journal.kept();
         // During another rollout, the cluster would take this failure for one of that rollout.
-        let shown = Shown::told_before(journal.failure().filter(|_| kept.job.is_none()));
+        let shown = FailureReport::after_start(journal.failure().filter(|_| kept.job.is_none()));
         let withheld = kept.job.as_ref().is_some_and(|job| job.withheld);
         let consent = if withheld { Consent::Withheld } else { Consent::default() };
         let resumes = kept.job.as_ref().is_some_and(|job| job.step == Step::Downloading);
@@ -143,14 +143,14 @@ impl Worker {
             consent,
             left: VecDeque::new(),
             not_before: None,
-            reporting: Reporting::default(),
+            reporting: ReportBackoff::default(),
             notes,
             retried: None,
         };
         (worker, told)
     }
 
-    /// Runs until the desk is dropped.
+    /// Runs until the updater is dropped.
     ///
     /// # Errors
     /// The journal could not be written.
@@ -192,7 +192,7 @@ impl Worker {
         }
     }
 
-    /// Waits for an input or a timer and handles it. False if the desk is gone. Safe to cancel.
+    /// Waits for an input or a timer and handles it. False if the updater is gone. Safe to cancel.
     async fn listen(&mut self) -> Result<bool, JournalError> {
         let may_ask = self.config.is_used();
         let consent_due = if self.awaits_consent() { self.consent.due(Instant::now()) } else { None };
@@ -260,7 +260,7 @@ impl Worker {
                 // anyway.
                 let needless = self.journal.kept().job.is_some() && self.consent != Consent::Withheld;
                 let again = |(before, at): (DirectiveId, Instant)| {
-                    before == id && (needless || at.elapsed() < NAMED_AGAIN)
+                    before == id && (needless || at.elapsed() < REPEATED_OFFER_PAUSE)
                 };
                 if !self.named.is_some_and(again) {
                     self.named = Some((id, Instant::now()));
@@ -309,7 +309,7 @@ impl Worker {
     }
 
     fn ask_consent(&mut self) {
-        self.consent = self.consent.asked(Instant::now(), PATIENCE.min(self.config.ask_interval()));
+        self.consent = self.consent.asked(Instant::now(), TIMEOUT.min(self.config.ask_interval()));
         if self.consent != Consent::Given {
             self.ask_cluster();
         }
@@ -328,11 +328,11 @@ impl Worker {
     }
 
     async fn ask(&mut self) -> Result<(), JournalError> {
-        let patience = UNANSWERED.min(self.config.ask_interval());
-        self.ask_at = Instant::now() + patience + jitter(patience / 6);
+        let time_limit = UNANSWERED.min(self.config.ask_interval());
+        self.ask_at = Instant::now() + time_limit + jitter(time_limit / 6);
         self.ask_cluster();
         let Some(url) = self.config.offer_url.clone() else { return Ok(()) };
-        match timeout(OFFER_PATIENCE, fetch_offer(&mut self.http, url.as_str())).await {
+        match timeout(OFFER_TIMEOUT, fetch_offer(&mut self.http, url.as_str())).await {
             Ok(Some(offer)) => self.consider(&offer, Source::Url, None),
             Ok(None) => Ok(()),
             Err(_elapsed) => {
@@ -348,14 +348,14 @@ impl Worker {
             Some(device) => UpdateRequest::of_device(device, lot, firmware),
             None => UpdateRequest::of_record(record, lot, firmware),
         };
-        let _gone = self.wants.try_send(Wanted::Ask(request.encode()));
+        let _gone = self.wants.try_send(UpdateEffect::Ask(request.encode()));
     }
 
     fn now(&self) -> OfferTime {
         self.time.0.after(self.time.1.elapsed())
     }
 
-    /// Downloads, and handles inputs meanwhile, which may end or replace the job. False if the desk is gone.
+    /// Downloads, and handles inputs meanwhile, which may end or replace the job. False if the updater is gone.
     async fn download(&mut self, offer: &Offer) -> Result<bool, JournalError> {
         let (folder, mut http) = (self.folder.clone(), self.http.clone());
         let download = Download::new(offer, &folder, self.config.retry_first());
@@ -369,11 +369,11 @@ impl Worker {
                 () = due(note_due) => self.note(fault.borrow().clone()),
                 fetched = &mut fetching => {
                     match fetched {
-                        Fetched::Failed(failure) => {
+                        DownloadOutcome::Failed(failure) => {
                             let words = fault.borrow().as_deref().map(words_of);
                             self.fail(failure, &words.unwrap_or_else(|| format!("fetching {}", offer.urls[0])))?;
                         }
-                        Fetched::Whole => {
+                        DownloadOutcome::Whole => {
                             self.note(None);
                             self.journal.advance(Step::Verified)?;
                             self.tell(UpdateEvent::Verified { rollout: offer.rollout });
@@ -405,7 +405,7 @@ impl Worker {
 
     fn tell(&self, event: UpdateEvent) {
         tracing::info!(?event, "update");
-        let _full = self.wants.try_send(Wanted::Tell(event));
+        let _full = self.wants.try_send(UpdateEffect::Tell(event));
     }
 
     fn remove_artifact(&self) {

@@ -36,7 +36,7 @@ pub use refusal::Refusal;
 pub use resume::{ReceivedResume, ResumeBody, TicketedResume, VerifiedResume, seal_resume};
 pub use session::{ResumptionSecret, SessionKeys, after_activation, after_resume};
 pub use tamper::TamperReport;
-pub use ticket::{Ticket, TicketRefused};
+pub use ticket::{Ticket, TicketError};
 pub use update_report::UpdateReport;
 pub use verdict::{Directive, HeartbeatStatus, UnknownDirective, VerdictBody};
 
@@ -51,7 +51,7 @@ pub enum EnvelopeError {
     #[error("the suites offered hold none that is allowed")]
     Downgrade,
     #[error(transparent)]
-    Ticket(#[from] TicketRefused),
+    Ticket(#[from] TicketError),
 }
 
 impl EnvelopeError {

@@ -31,7 +31,7 @@ pub struct Ticket {
 
 /// Why a ticket is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TicketRefused {
+pub enum TicketError {
     #[error("the ticket was not issued by this cluster")]
     Forged,
     #[error("the ticket is older than 60 s of log time; say hello again")]
@@ -58,18 +58,13 @@ impl Ticket {
     }
 
     /// `now` is the log's time at the node that checks; a node that lags sees a younger ticket, never an older one.
-    pub fn verify(
-        &self,
-        key: &TicketKey,
-        generation: Generation,
-        now: Timestamp,
-    ) -> Result<(), TicketRefused> {
-        self.mac(key).verify_truncated_left(&self.mac).map_err(|_| TicketRefused::Forged)?;
+    pub fn verify(&self, key: &TicketKey, generation: Generation, now: Timestamp) -> Result<(), TicketError> {
+        self.mac(key).verify_truncated_left(&self.mac).map_err(|_| TicketError::Forged)?;
         if self.generation != generation {
-            return Err(TicketRefused::Generation);
+            return Err(TicketError::Generation);
         }
         if now.millis_since(self.stamp) > TICKET_MILLIS_MAX {
-            return Err(TicketRefused::Expired);
+            return Err(TicketError::Expired);
         }
         Ok(())
     }
@@ -155,8 +150,8 @@ mod tests {
         let at = |millis: u64| Timestamp::from_millis(1_000_000 + millis);
         assert_eq!(ticket().verify(&key(), 2, at(0)), Ok(()));
         assert_eq!(ticket().verify(&key(), 2, at(60_000)), Ok(()));
-        assert_eq!(ticket().verify(&key(), 2, at(60_001)), Err(TicketRefused::Expired));
-        assert_eq!(ticket().verify(&key(), 3, at(0)), Err(TicketRefused::Generation));
+        assert_eq!(ticket().verify(&key(), 2, at(60_001)), Err(TicketError::Expired));
+        assert_eq!(ticket().verify(&key(), 3, at(0)), Err(TicketError::Generation));
         assert_eq!(ticket().verify(&key(), 2, Timestamp::ZERO), Ok(()), "a lagging node");
     }
 
@@ -167,7 +162,7 @@ mod tests {
             let mut changed = bytes;
             changed[bit / 8] ^= 1 << (bit % 8);
             let parsed = Ticket::parse(&changed).unwrap();
-            assert_eq!(parsed.verify(&key(), 2, parsed.stamp), Err(TicketRefused::Forged), "bit {bit}");
+            assert_eq!(parsed.verify(&key(), 2, parsed.stamp), Err(TicketError::Forged), "bit {bit}");
         }
     }
 

@@ -43,7 +43,7 @@ pub enum KeyError {
 /// The signature does not hold: wrong key, wrong message, malformed, or not low-S.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the signature does not hold")]
-pub struct SignatureRefused;
+pub struct BadSignature;
 
 impl PublicKey {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, KeyError> {
@@ -61,17 +61,17 @@ impl PublicKey {
         &self.bytes
     }
 
-    pub fn verify(&self, message: &[u8], signature: &Signature) -> Result<(), SignatureRefused> {
-        let key = p384::ecdsa::VerifyingKey::from_sec1_bytes(&self.bytes).map_err(|_| SignatureRefused)?;
+    pub fn verify(&self, message: &[u8], signature: &Signature) -> Result<(), BadSignature> {
+        let key = p384::ecdsa::VerifyingKey::from_sec1_bytes(&self.bytes).map_err(|_| BadSignature)?;
         let parsed = signature.parse_low_s()?;
-        key.verify(message, &parsed).map_err(|_| SignatureRefused)
+        key.verify(message, &parsed).map_err(|_| BadSignature)
     }
 
     /// Verifies a signature over the SHA-256 of `message`, in DER, as C2SP notes carry it.
-    pub fn verify_sha256_der(&self, message: &[u8], der: &[u8]) -> Result<(), SignatureRefused> {
-        let key = p384::ecdsa::VerifyingKey::from_sec1_bytes(&self.bytes).map_err(|_| SignatureRefused)?;
-        let parsed = p384::ecdsa::Signature::from_der(der).map_err(|_| SignatureRefused)?;
-        key.verify_prehash(&Sha256::digest(message), &parsed).map_err(|_| SignatureRefused)
+    pub fn verify_sha256_der(&self, message: &[u8], der: &[u8]) -> Result<(), BadSignature> {
+        let key = p384::ecdsa::VerifyingKey::from_sec1_bytes(&self.bytes).map_err(|_| BadSignature)?;
+        let parsed = p384::ecdsa::Signature::from_der(der).map_err(|_| BadSignature)?;
+        key.verify_prehash(&Sha256::digest(message), &parsed).map_err(|_| BadSignature)
     }
 
     /// First 16 bytes of SHA-384 over the 97 bytes (protocol.md rule 23).
@@ -132,26 +132,26 @@ impl Signature {
     }
 
     /// Converts another library's signature to low-S; refuses an invalid one.
-    pub fn low_s(bytes: [u8; 96]) -> Result<Self, SignatureRefused> {
-        let parsed = p384::ecdsa::Signature::from_slice(&bytes).map_err(|_| SignatureRefused)?;
+    pub fn low_s(bytes: [u8; 96]) -> Result<Self, BadSignature> {
+        let parsed = p384::ecdsa::Signature::from_slice(&bytes).map_err(|_| BadSignature)?;
         Ok(Signature(parsed.normalize_s().to_bytes().into()))
     }
 
     /// Checks that r and s are in range and s is low. To be called before another library verifies.
-    pub fn check_low_s(&self) -> Result<(), SignatureRefused> {
+    pub fn check_low_s(&self) -> Result<(), BadSignature> {
         self.parse_low_s().map(drop)
     }
 
-    fn parse_low_s(&self) -> Result<p384::ecdsa::Signature, SignatureRefused> {
-        let parsed = p384::ecdsa::Signature::from_slice(&self.0).map_err(|_| SignatureRefused)?;
-        if parsed.normalize_s() == parsed { Ok(parsed) } else { Err(SignatureRefused) }
+    fn parse_low_s(&self) -> Result<p384::ecdsa::Signature, BadSignature> {
+        let parsed = p384::ecdsa::Signature::from_slice(&self.0).map_err(|_| BadSignature)?;
+        if parsed.normalize_s() == parsed { Ok(parsed) } else { Err(BadSignature) }
     }
 }
 
 impl TryFrom<&[u8]> for Signature {
-    type Error = SignatureRefused;
-    fn try_from(bytes: &[u8]) -> Result<Self, SignatureRefused> {
-        bytes.try_into().map(Signature).map_err(|_| SignatureRefused)
+    type Error = BadSignature;
+    fn try_from(bytes: &[u8]) -> Result<Self, BadSignature> {
+        bytes.try_into().map(Signature).map_err(|_| BadSignature)
     }
 }
 
@@ -304,7 +304,7 @@ mod tests {
         let verifying = p384::ecdsa::VerifyingKey::from_sec1_bytes(key.public().as_bytes()).unwrap();
         assert!(verifying.verify(b"message", &twin).is_ok(), "the library itself accepts the twin");
         let twin = Signature::from_bytes(twin.to_bytes().into());
-        assert_eq!(key.public().verify(b"message", &twin), Err(SignatureRefused));
+        assert_eq!(key.public().verify(b"message", &twin), Err(BadSignature));
     }
 
     #[test]

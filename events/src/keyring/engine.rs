@@ -4,7 +4,7 @@
 //! Invariants, whatever the engine: a shared secret is the x coordinate, 48 bytes; a point that is compressed, at
 //! infinity or off the curve is refused; signatures are low-S, and one that is not is refused (protocol.md rule 17).
 
-use crate::identity::key::{PublicKey, Signature, SignatureRefused, SigningKey};
+use crate::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
 use crate::keyring::hpke::{ENCAPSULATED_BYTES, HpkeError, HpkeSecretKey};
 use hkdf::Hkdf;
 use hpke::kem::{DhP384HkdfSha384, SharedSecret};
@@ -29,7 +29,7 @@ pub trait P384Engine: Send + Sync {
     ) -> Result<Zeroizing<[u8; 48]>, HpkeError>;
 
     /// ECDSA with SHA-384.
-    fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), SignatureRefused>;
+    fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), BadSignature>;
 
     /// ECDSA with SHA-384. Whether it is deterministic depends on the engine.
     fn sign(&self, key: &SigningKey, message: &[u8]) -> Signature;
@@ -58,7 +58,7 @@ impl P384Engine for PureEngine {
         Ok(Zeroizing::new((*shared.raw_secret_bytes()).into()))
     }
 
-    fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), SignatureRefused> {
+    fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), BadSignature> {
         key.verify(message, signature)
     }
 

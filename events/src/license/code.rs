@@ -13,7 +13,7 @@
 //! `a` generates all 31 non-zero elements, so the 21 weights (the check symbol's is a⁰) differ: one wrong symbol, and
 //! any two symbols that changed places, are always detected; other errors in 31 of 32 cases.
 
-mod meant;
+mod correction;
 
 use rand_core::CryptoRng;
 use subtle::ConstantTimeEq;

@@ -7,7 +7,7 @@
 //! The nonce comes from the asking app, so that old answers cannot be reused. The app's name is signed, so that an
 //! answer is valid for one app only. `at` is the time at which the agent checked the lease.
 
-use crate::identity::key::{PublicKey, Signature, SignatureRefused, SigningKey};
+use crate::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
 use crate::ids::AppName;
 use crate::time::Timestamp;
 use sha2::{Digest, Sha384};
@@ -37,7 +37,7 @@ impl ProofStatement<'_> {
 
     /// Checks that the holder of `device_key` made this statement. The caller must also check the token, and that it
     /// names this key.
-    pub fn verify(&self, device_key: &PublicKey, proof: &Signature) -> Result<(), SignatureRefused> {
+    pub fn verify(&self, device_key: &PublicKey, proof: &Signature) -> Result<(), BadSignature> {
         device_key.verify(&self.encode(), proof)
     }
 

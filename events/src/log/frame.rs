@@ -22,7 +22,7 @@
 //! **Torn or corrupt.** Damage below the `durable` of a later intact frame is corruption: those bytes had reached the
 //! disk and may have been acknowledged. Any other damage is a torn tail ([`is_torn_tail`]).
 
-use super::record::{Parts, Record, RecordError, Told};
+use super::record::{Record, RecordError, RecordFields, RecordPreview};
 use super::segment::{SegmentCipher, SegmentIdentity};
 use crate::limits::FRAME_BYTES_MAX;
 use aes_gcm::Aes256Gcm;
@@ -53,7 +53,7 @@ pub struct FramePlace {
 #[derive(Clone, Copy, Debug)]
 pub struct Frame<'a> {
     bytes: &'a [u8],
-    parts: Parts,
+    parts: RecordFields,
     pub place: FramePlace,
 }
 
@@ -61,7 +61,7 @@ pub struct Frame<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct DetachedFrame {
     length: u32,
-    parts: Parts,
+    parts: RecordFields,
     place: FramePlace,
 }
 
@@ -211,8 +211,8 @@ impl<'a> Frame<'a> {
 
     /// What the frame reveals without a key. Its checksum is right, but it is not authenticated.
     #[must_use]
-    pub fn told(&self) -> Told {
-        self.parts.told()
+    pub fn preview(&self) -> RecordPreview {
+        self.parts.preview()
     }
 }
 
@@ -285,7 +285,7 @@ fn find_magic(bytes: &[u8]) -> Option<usize> {
     bytes.windows(MAGIC.len()).position(|window| window == MAGIC)
 }
 
-fn frame_header(place: FramePlace, length: u32, parts: Parts) -> [u8; FRAME_HEADER_BYTES] {
+fn frame_header(place: FramePlace, length: u32, parts: RecordFields) -> [u8; FRAME_HEADER_BYTES] {
     let mut header = [0; FRAME_HEADER_BYTES];
     header[..4].copy_from_slice(&MAGIC);
     header[4..8].copy_from_slice(&length.to_le_bytes());
@@ -297,8 +297,8 @@ fn frame_header(place: FramePlace, length: u32, parts: Parts) -> [u8; FRAME_HEAD
     header
 }
 
-fn parts(header: &[u8; FRAME_HEADER_BYTES]) -> Parts {
-    Parts {
+fn parts(header: &[u8; FRAME_HEADER_BYTES]) -> RecordFields {
+    RecordFields {
         kind: header[12],
         schema: header[13],
         form: header[14],

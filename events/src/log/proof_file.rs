@@ -45,7 +45,7 @@ pub struct EntryProof {
 
 /// What a proof proves. `head` is the checkpoint that it was checked with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum ProvenClaim {
     Entry { index: LogIndex, batch: Option<BatchLeaf>, head: Checkpoint },
     Item { index: LogIndex, number: u32, item: Item, batch: BatchLeaf, head: Checkpoint },
     Growth { since: u64, head: Checkpoint },
@@ -111,11 +111,11 @@ impl ProofFile {
     }
 
     /// Verifies the proof. A proof of growth needs the `older` checkpoint.
-    pub fn check(&self, key: &PublicKey, older: Option<&Checkpoint>) -> Result<Shown, ProofError> {
+    pub fn check(&self, key: &PublicKey, older: Option<&Checkpoint>) -> Result<ProvenClaim, ProofError> {
         match self {
             ProofFile::Entry(entry) => {
                 let (batch, head) = entry.check(key)?;
-                Ok(Shown::Entry { index: entry.index, batch, head })
+                Ok(ProvenClaim::Entry { index: entry.index, batch, head })
             }
             ProofFile::Item { number, item, path, entry } => {
                 let (batch, head) = entry.check(key)?;
@@ -126,7 +126,7 @@ impl ProofFile {
                     return Err(ProofError::NotInTheBatch);
                 }
                 let item = Item::parse(item)?;
-                Ok(Shown::Item { index: entry.index, number: *number, item, batch, head })
+                Ok(ProvenClaim::Item { index: entry.index, number: *number, item, batch, head })
             }
             ProofFile::Growth { since, path, note } => {
                 let head = Checkpoint::open(note, key)?;
@@ -138,7 +138,7 @@ impl ProofFile {
                 if !is_consistent((old.size, old.root), (head.size, head.root), path) {
                     return Err(ProofError::NotGrown);
                 }
-                Ok(Shown::Growth { since: *since, head })
+                Ok(ProvenClaim::Growth { since: *since, head })
             }
         }
     }

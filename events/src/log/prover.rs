@@ -11,7 +11,7 @@ use crate::ids::LogIndex;
 
 /// What to prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum ProofRequest {
     Entry(LogIndex),
     /// One item of the entry's batch.
     Item(LogIndex, u32),
@@ -43,7 +43,7 @@ type ItemWithPath = (Vec<u8>, Vec<TreeHash>);
 
 /// A proof that is being made.
 pub struct Prover {
-    ask: Ask,
+    ask: ProofRequest,
     head: Checkpoint,
     path: Path,
     tree: Frontier,
@@ -53,13 +53,15 @@ pub struct Prover {
 
 impl Prover {
     /// A prover for the log with this head.
-    pub fn new(ask: Ask, head: Checkpoint) -> Result<Prover, ProverError> {
+    pub fn new(ask: ProofRequest, head: Checkpoint) -> Result<Prover, ProverError> {
         let size = head.size;
         let ranges = match ask {
-            Ask::Entry(index) | Ask::Item(index, _) => {
+            ProofRequest::Entry(index) | ProofRequest::Item(index, _) => {
                 inclusion_ranges(index, size).ok_or(ProverError::NotCovered { index, size })?
             }
-            Ask::Growth(old) => consistency_ranges(old, size).ok_or(ProverError::NotOlder { old, size })?,
+            ProofRequest::Growth(old) => {
+                consistency_ranges(old, size).ok_or(ProverError::NotOlder { old, size })?
+            }
         };
         let (path, tree) = (Path::over(ranges), Frontier::default());
         Ok(Prover { ask, head, path, tree, leaf: Vec::new(), item: Default::default() })
@@ -91,14 +93,14 @@ impl Prover {
         self.path.push(hash);
         self.tree.push(hash);
         match self.ask {
-            Ask::Entry(asked) if asked == index => self.leaf = leaf,
-            Ask::Item(asked, number) if asked == index => {
+            ProofRequest::Entry(asked) if asked == index => self.leaf = leaf,
+            ProofRequest::Item(asked, number) if asked == index => {
                 self.leaf = leaf;
                 self.item = item_of(body, number)
                     .map_err(unreadable)?
                     .map_err(|count| ProverError::NoItem { index, number, count })?;
             }
-            Ask::Entry(_) | Ask::Item(..) | Ask::Growth(_) => {}
+            ProofRequest::Entry(_) | ProofRequest::Item(..) | ProofRequest::Growth(_) => {}
         }
         Ok(self.tree.size() == self.head.size)
     }
@@ -112,12 +114,12 @@ impl Prover {
         }
         let entry = |index| EntryProof { leaf: self.leaf, index, path: path.clone(), note: note.clone() };
         Ok(match self.ask {
-            Ask::Entry(index) => ProofFile::Entry(entry(index)),
-            Ask::Item(index, number) => {
+            ProofRequest::Entry(index) => ProofFile::Entry(entry(index)),
+            ProofRequest::Item(index, number) => {
                 let (item, item_path) = self.item;
                 ProofFile::Item { number, item, path: item_path, entry: entry(index) }
             }
-            Ask::Growth(since) => ProofFile::Growth { since, path, note },
+            ProofRequest::Growth(since) => ProofFile::Growth { since, path, note },
         })
     }
 }
@@ -141,7 +143,7 @@ mod tests {
     use crate::ids::ClusterId;
     use crate::log::checkpoint::CheckpointError;
     use crate::log::leaf::{Item, entry_leaf_hash};
-    use crate::log::proof_file::{ProofError, Shown};
+    use crate::log::proof_file::{ProofError, ProvenClaim};
     use crate::time::Timestamp;
     use crate::vocabulary::{CheckpointSigned, Event, Tick};
 
@@ -169,7 +171,7 @@ mod tests {
         Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size, root }
     }
 
-    fn prove(ask: Ask, head: Checkpoint, entries: u64) -> Result<ProofFile, ProverError> {
+    fn prove(ask: ProofRequest, head: Checkpoint, entries: u64) -> Result<ProofFile, ProverError> {
         let mut prover = Prover::new(ask, head)?;
         for index in 0..entries {
             if prover.push(1, index, &body(index))? {
@@ -182,22 +184,28 @@ mod tests {
     #[test]
     fn a_proof_survives_its_file_and_holds_with_the_public_key_alone() {
         let head = head(23);
-        for ask in [Ask::Entry(0), Ask::Entry(22), Ask::Item(7, 0), Ask::Item(22, 1), Ask::Growth(11)] {
+        for ask in [
+            ProofRequest::Entry(0),
+            ProofRequest::Entry(22),
+            ProofRequest::Item(7, 0),
+            ProofRequest::Item(22, 1),
+            ProofRequest::Growth(11),
+        ] {
             let proof = prove(ask, head, 30).unwrap();
             let read = ProofFile::parse(&proof.write()).unwrap();
             assert_eq!(read, proof);
             let older = self::head(11);
             let shown = read.check(&key().public(), Some(&older)).unwrap();
             match (ask, shown) {
-                (Ask::Entry(asked), Shown::Entry { index, head: of, .. }) => {
+                (ProofRequest::Entry(asked), ProvenClaim::Entry { index, head: of, .. }) => {
                     assert_eq!((index, of), (asked, head));
                 }
-                (Ask::Item(asked, number), Shown::Item { index, number: shown, item, .. }) => {
+                (ProofRequest::Item(asked, number), ProvenClaim::Item { index, number: shown, item, .. }) => {
                     assert_eq!((index, shown), (asked, number));
                     let expected = if number == 0 { Tick {}.into() } else { event(asked) };
                     assert_eq!(item, Item::Event(Box::new(expected)));
                 }
-                (Ask::Growth(size), Shown::Growth { since, head: of }) => {
+                (ProofRequest::Growth(size), ProvenClaim::Growth { since, head: of }) => {
                     assert_eq!((since, of), (size, head));
                 }
                 (ask, shown) => panic!("{ask:?} shows {shown:?}"),
@@ -210,7 +218,7 @@ mod tests {
     #[test]
     fn every_changed_line_of_a_proof_breaks_it() {
         let older = head(11);
-        for ask in [Ask::Entry(7), Ask::Item(7, 1), Ask::Growth(11)] {
+        for ask in [ProofRequest::Entry(7), ProofRequest::Item(7, 1), ProofRequest::Growth(11)] {
             let text = prove(ask, head(23), 23).unwrap().write();
             for (at, byte) in text.bytes().enumerate() {
                 let mut changed = text.clone().into_bytes();
@@ -226,7 +234,7 @@ mod tests {
     #[test]
     fn a_proof_that_lost_a_line_is_damaged_and_not_wrong() {
         let older = head(11);
-        for ask in [Ask::Entry(7), Ask::Item(7, 1), Ask::Growth(11)] {
+        for ask in [ProofRequest::Entry(7), ProofRequest::Item(7, 1), ProofRequest::Growth(11)] {
             let text = prove(ask, head(23), 23).unwrap().write();
             let lines: Vec<_> = text.lines().collect();
             // The generation of a checkpoint may be missing, so its text is another one without it.
@@ -246,7 +254,7 @@ mod tests {
 
     #[test]
     fn growth_is_shown_from_its_own_beginning_only() {
-        let proof = prove(Ask::Growth(11), head(23), 23).unwrap();
+        let proof = prove(ProofRequest::Growth(11), head(23), 23).unwrap();
         assert_eq!(proof.check(&key().public(), None), Err(ProofError::NoOlder));
         let other = Checkpoint { root: [9; 32], ..head(11) };
         assert_eq!(proof.check(&key().public(), Some(&other)), Err(ProofError::NotGrown));
@@ -257,16 +265,22 @@ mod tests {
     fn what_cannot_be_shown_is_refused_and_says_why() {
         let refused = |ask, head, entries| prove(ask, head, entries).unwrap_err();
         let not_covered = ProverError::NotCovered { index: 23, size: 23 };
-        assert_eq!(refused(Ask::Entry(23), head(23), 30), not_covered);
-        assert_eq!(refused(Ask::Growth(24), head(23), 30), ProverError::NotOlder { old: 24, size: 23 });
-        assert_eq!(refused(Ask::Entry(2), head(23), 22), ProverError::TooShort { got: 22, size: 23 });
+        assert_eq!(refused(ProofRequest::Entry(23), head(23), 30), not_covered);
+        assert_eq!(
+            refused(ProofRequest::Growth(24), head(23), 30),
+            ProverError::NotOlder { old: 24, size: 23 }
+        );
+        assert_eq!(
+            refused(ProofRequest::Entry(2), head(23), 22),
+            ProverError::TooShort { got: 22, size: 23 }
+        );
         let other = Checkpoint { root: [9; 32], ..head(23) };
-        assert_eq!(refused(Ask::Entry(2), other, 23), ProverError::OtherRoot);
+        assert_eq!(refused(ProofRequest::Entry(2), other, 23), ProverError::OtherRoot);
         let no_item = ProverError::NoItem { index: 7, number: 2, count: 2 };
-        assert_eq!(refused(Ask::Item(7, 2), head(23), 23), no_item);
+        assert_eq!(refused(ProofRequest::Item(7, 2), head(23), 23), no_item);
         let no_item = ProverError::NoItem { index: 6, number: 0, count: 0 };
-        assert_eq!(refused(Ask::Item(6, 0), head(23), 23), no_item);
-        let mut prover = Prover::new(Ask::Entry(2), head(23)).unwrap();
+        assert_eq!(refused(ProofRequest::Item(6, 0), head(23), 23), no_item);
+        let mut prover = Prover::new(ProofRequest::Entry(2), head(23)).unwrap();
         let out_of_order = ProverError::OutOfOrder { expected: 0, got: 1 };
         assert_eq!(prover.push(1, 1, &body(1)), Err(out_of_order));
     }

@@ -92,7 +92,7 @@ const SCHEMA: u8 = 1;
 
 /// The parts of a record in a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Parts {
+pub(super) struct RecordFields {
     pub(super) kind: u8,
     pub(super) schema: u8,
     pub(super) form: u8,
@@ -102,7 +102,7 @@ pub(super) struct Parts {
 
 /// What a frame reveals of its record without a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum RecordPreview {
     Entry(LogPosition),
     Committed(LogPosition),
     PurgeFloor(LogPosition),
@@ -114,15 +114,15 @@ pub enum Told {
     Other,
 }
 
-impl Parts {
-    pub(super) fn told(&self) -> Told {
+impl RecordFields {
+    pub(super) fn preview(&self) -> RecordPreview {
         let at = LogPosition { term: self.term, index: self.index };
         match self.kind {
-            KIND_ENTRY => Told::Entry(at),
-            KIND_COMMITTED => Told::Committed(at),
-            KIND_PURGE_FLOOR => Told::PurgeFloor(at),
-            KIND_VOTE => Told::Vote { term: self.term },
-            _ => Told::Other,
+            KIND_ENTRY => RecordPreview::Entry(at),
+            KIND_COMMITTED => RecordPreview::Committed(at),
+            KIND_PURGE_FLOOR => RecordPreview::PurgeFloor(at),
+            KIND_VOTE => RecordPreview::Vote { term: self.term },
+            _ => RecordPreview::Other,
         }
     }
 }
@@ -149,8 +149,8 @@ impl<B: AsRef<[u8]>> EntryBody<B> {
 }
 
 impl<B: AsRef<[u8]>> Record<B> {
-    pub(super) fn parts(&self) -> Parts {
-        let at = |kind, form, position: LogPosition| Parts {
+    pub(super) fn parts(&self) -> RecordFields {
+        let at = |kind, form, position: LogPosition| RecordFields {
             kind,
             schema: SCHEMA,
             form,
@@ -218,8 +218,8 @@ impl<B> Record<B> {
 
 impl<B: AsRef<[u8]>> Record<B> {
     /// Puts a record together from what a frame held.
-    pub(super) fn assemble(parts: Parts, body: B) -> Result<Self, RecordError> {
-        let Parts { kind, schema, form, term, index } = parts;
+    pub(super) fn assemble(parts: RecordFields, body: B) -> Result<Self, RecordError> {
+        let RecordFields { kind, schema, form, term, index } = parts;
         if !(KIND_VOTE..=KIND_CLOSED).contains(&kind) {
             return Err(RecordError::UnknownKind(kind));
         }
@@ -337,15 +337,15 @@ mod tests {
         fn no_parts_panic_the_reader(
             kind: u8, schema in 0u8..3, form in 0u8..4, term in 0u64..2, index in 0u64..2, body: Vec<u8>,
         ) {
-            let _ = Record::assemble(Parts { kind, schema, form, term, index }, body);
+            let _ = Record::assemble(RecordFields { kind, schema, form, term, index }, body);
         }
     }
 
     #[test]
     fn what_a_newer_version_wrote_is_named_as_such() {
-        let parts = Parts { kind: 99, schema: 1, form: 0, term: 0, index: 0 };
+        let parts = RecordFields { kind: 99, schema: 1, form: 0, term: 0, index: 0 };
         assert_eq!(Record::assemble(parts, vec![]), Err(RecordError::UnknownKind(99)));
-        let parts = Parts { kind: 1, schema: 2, ..parts };
+        let parts = RecordFields { kind: 1, schema: 2, ..parts };
         assert_eq!(Record::assemble(parts, vec![]), Err(RecordError::UnknownSchema { kind: 1, schema: 2 }));
     }
 

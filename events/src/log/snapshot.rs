@@ -26,13 +26,13 @@ use aes_gcm::Aes256Gcm;
 use aes_gcm::aead::{AeadInOut, Nonce, Tag};
 
 /// Bytes of a snapshot's header.
-pub const SNAPSHOT_HEADER_BYTES: usize = SAID_BYTES + PROOF_BYTES;
+pub const SNAPSHOT_HEADER_BYTES: usize = HEADER_FIELDS_BYTES + PROOF_BYTES;
 /// Bytes of content in a part.
 pub const PART_BYTES: usize = 1024 * 1024;
 /// Bytes of a part beside its content.
 pub const PART_OVERHEAD_BYTES: usize = 16;
 
-const SAID_BYTES: usize = 96;
+const HEADER_FIELDS_BYTES: usize = 96;
 const MAGIC: &[u8; 8] = b"MUSTRSNP";
 const VERSION: u16 = 1;
 const KEY_LABEL: &[u8] = b"muster snapshot v1";
@@ -58,7 +58,7 @@ pub struct SealedSnapshotHeader {
 /// Seals and opens the parts of one snapshot.
 pub struct SnapshotCipher {
     aead: Aes256Gcm,
-    said: [u8; SAID_BYTES],
+    said: [u8; HEADER_FIELDS_BYTES],
 }
 
 /// A part that was changed, cut, or moved.
@@ -148,9 +148,9 @@ impl SnapshotCipher {
     }
 }
 
-fn said(bytes: &[u8; SNAPSHOT_HEADER_BYTES]) -> [u8; SAID_BYTES] {
-    let mut said = [0; SAID_BYTES];
-    said.copy_from_slice(&bytes[..SAID_BYTES]);
+fn said(bytes: &[u8; SNAPSHOT_HEADER_BYTES]) -> [u8; HEADER_FIELDS_BYTES] {
+    let mut said = [0; HEADER_FIELDS_BYTES];
+    said.copy_from_slice(&bytes[..HEADER_FIELDS_BYTES]);
     said
 }
 

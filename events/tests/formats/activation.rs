@@ -1,7 +1,7 @@
 //! Activation from seal to verified, and what an attacker gains at each gate (protocol.md rules 1, 15, 16, 17).
 
 use events::envelope::session::EpochBinding;
-use events::envelope::ticket::TicketRefused;
+use events::envelope::ticket::TicketError;
 use events::envelope::*;
 use events::identity::key::{DeviceSeed, PublicKey};
 use events::ids::{BootId, ClusterId, RecordDigest};
@@ -148,8 +148,8 @@ fn rule_1_an_activation_with_a_stale_or_foreign_ticket_stops_at_the_ticket() {
         let received = ReceivedActivation::parse(&sealed.message).unwrap();
         received.check_ticket(&world.keyring.ticket_key, generation, now).unwrap_err()
     };
-    assert_eq!(refuse(1, NOW.plus_millis(60_001)), EnvelopeError::Ticket(TicketRefused::Expired));
-    assert_eq!(refuse(2, NOW), EnvelopeError::Ticket(TicketRefused::Generation));
+    assert_eq!(refuse(1, NOW.plus_millis(60_001)), EnvelopeError::Ticket(TicketError::Expired));
+    assert_eq!(refuse(2, NOW), EnvelopeError::Ticket(TicketError::Generation));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use data_encoding::BASE64;
 use events::identity::key::PublicKey;
 use events::ids::ClusterId;
 use events::log::checkpoint::Checkpoint;
-use events::log::prover::{Ask, Prover, ProverError};
+use events::log::prover::{ProofRequest, Prover, ProverError};
 use projector::view::CheckpointView;
 
 /// The last signed heads of the log, and whether this node's own log has the same root.
@@ -65,9 +65,9 @@ pub(super) async fn prove(
     Extension(place): Extension<LargePlace>,
 ) -> Result<Json<ProofShown>, Refused> {
     let ask = match ask {
-        AskProof { index: Some(index), item: None, since: None } => Ask::Entry(index),
-        AskProof { index: Some(index), item: Some(item), since: None } => Ask::Item(index, item),
-        AskProof { index: None, item: None, since: Some(size) } => Ask::Growth(size),
+        AskProof { index: Some(index), item: None, since: None } => ProofRequest::Entry(index),
+        AskProof { index: Some(index), item: Some(item), since: None } => ProofRequest::Item(index, item),
+        AskProof { index: None, item: None, since: Some(size) } => ProofRequest::Growth(size),
         AskProof { .. } => {
             let why = "query: expected `index`, `index` and `item`, or `since`";
             return Err(Refused::malformed(why));
@@ -85,7 +85,7 @@ pub(super) async fn prove(
 }
 
 /// Blocks.
-fn make(log: &History, ask: Ask, head: Checkpoint, note: String) -> Result<String, Refused> {
+fn make(log: &History, ask: ProofRequest, head: Checkpoint, note: String) -> Result<String, Refused> {
     let through = head.size.saturating_sub(1);
     let mut prover = Prover::new(ask, head).map_err(not_proven)?;
     log.read(through, |entry| prover.push(entry.at.term, entry.at.index, &entry.body).map_err(not_proven))?;

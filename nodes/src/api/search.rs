@@ -146,7 +146,7 @@ fn why_nothing(words: &str) -> Option<String> {
 /// What the words mean if they have a typing error or two: only what has the fewest errors. A code may have one, since
 /// its check symbol finds it.
 async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Found> {
-    let meant = ActivationCode::meant_by(words);
+    let meant = ActivationCode::corrections_of(words);
     let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
     let mut similar: Vec<(u8, Found)> = state.deps.projector.read(|fold| {
         let found = digests.iter().filter_map(|code| of_code(fold, code, FoundBy::Code));

@@ -6,7 +6,7 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
     ECDSA_P384_SHA384_FIXED, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, UnparsedPublicKey,
 };
-use events::identity::key::{PublicKey, Signature, SignatureRefused, SigningKey};
+use events::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
 use events::keyring::engine::P384Engine;
 use events::keyring::{HpkeError, HpkeSecretKey};
 use parking_lot::RwLock;
@@ -41,16 +41,16 @@ impl P384Engine for AwsLcEngine {
         })
     }
 
-    fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), SignatureRefused> {
+    fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), BadSignature> {
         signature.check_low_s()?;
         let key = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, key.as_bytes());
-        key.verify(message, signature.as_bytes()).map_err(|_| SignatureRefused)
+        key.verify(message, signature.as_bytes()).map_err(|_| BadSignature)
     }
 
     fn sign(&self, key: &SigningKey, message: &[u8]) -> Signature {
         match self.try_sign(key, message) {
             Ok(signature) => signature,
-            Err(SignatureRefused) => {
+            Err(BadSignature) => {
                 // Neither a valid key nor the system's entropy can fail here; if they do, the other engine signs.
                 tracing::error!("aws-lc did not sign; signing in pure Rust");
                 key.sign(message)
@@ -68,15 +68,15 @@ impl AwsLcEngine {
         }
     }
 
-    fn try_sign(&self, key: &SigningKey, message: &[u8]) -> Result<Signature, SignatureRefused> {
+    fn try_sign(&self, key: &SigningKey, message: &[u8]) -> Result<Signature, BadSignature> {
         let public = key.public();
         let pair = self.signing.get_or_prepare(&public, || {
             let (algorithm, private) = (&ECDSA_P384_SHA384_FIXED_SIGNING, key.to_bytes());
             EcdsaKeyPair::from_private_key_and_public_key(algorithm, &private[..], public.as_bytes())
-                .map_err(|_| SignatureRefused)
+                .map_err(|_| BadSignature)
         })?;
-        let signature = pair.sign(&SystemRandom::new(), message).map_err(|_| SignatureRefused)?;
-        Signature::low_s(signature.as_ref().try_into().map_err(|_| SignatureRefused)?)
+        let signature = pair.sign(&SystemRandom::new(), message).map_err(|_| BadSignature)?;
+        Signature::low_s(signature.as_ref().try_into().map_err(|_| BadSignature)?)
     }
 }
 

@@ -5,11 +5,11 @@ use crate::support::served::{Served, TOKEN, served};
 use axum::http::StatusCode;
 use events::log::checkpoint::Checkpoint;
 use events::log::leaf::Item;
-use events::log::proof_file::{ProofFile, Shown};
+use events::log::proof_file::{ProofFile, ProvenClaim};
 use nodes::api::shapes::{CheckpointShown, CheckpointVerdict, CheckpointsShown, ProofShown, RefusalCode};
 use serde_json::{Value, json};
 
-async fn check(served: &Served, query: &str, older: Option<&Checkpoint>) -> Shown {
+async fn check(served: &Served, query: &str, older: Option<&Checkpoint>) -> ProvenClaim {
     let shown: ProofShown = served.get(&format!("/v1/proofs?{query}")).await;
     let key = served.members.keyring().checkpoint_key.public();
     ProofFile::parse(&shown.proof).unwrap().check(&key, older).unwrap()
@@ -25,19 +25,20 @@ async fn a_checkpoint_is_signed_on_demand_and_proofs_against_it_hold_with_the_pu
     let first: CheckpointShown = served.done("/v1/checkpoints", &json!({})).await;
     let older = Checkpoint::open(&first.note, &key).unwrap();
     assert!(older.size > index && first.index >= older.size);
-    let Shown::Entry { index: shown, batch, .. } = check(&served, &format!("index={index}"), None).await
+    let ProvenClaim::Entry { index: shown, batch, .. } =
+        check(&served, &format!("index={index}"), None).await
     else {
         panic!("no entry")
     };
     assert_eq!((shown, batch.unwrap().events), (index, 2));
     let item = check(&served, &format!("index={index}&item=1"), None).await;
-    let Shown::Item { item: Item::Event(event), .. } = item else { panic!("{item:?}") };
+    let ProvenClaim::Item { item: Item::Event(event), .. } = item else { panic!("{item:?}") };
     assert_eq!(*event, lot_created(2));
 
     proposer.propose_events(&[lot_created(3)]).await.unwrap();
     let second: CheckpointShown = served.done("/v1/checkpoints", &json!({})).await;
     let grown = check(&served, &format!("since={}", older.size), Some(&older)).await;
-    let Shown::Growth { since, head } = grown else { panic!("{grown:?}") };
+    let ProvenClaim::Growth { since, head } = grown else { panic!("{grown:?}") };
     assert_eq!((since, head.size), (first.size, second.size));
 
     let kept: CheckpointsShown = served.get("/v1/checkpoints").await;

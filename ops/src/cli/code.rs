@@ -20,7 +20,7 @@ use events::text::trim;
 use events::vocabulary::license::Plan;
 use nodes::api::shapes::{CodeFate, CodeFound, CodePage, Done, FindCode, PlainCode, VoidCode};
 use nodes::entropy::{EntropyRng, OsEntropy};
-use provisioning::codes::{IssuedCodes, Sold, VoidOrder, read_void_list};
+use provisioning::codes::{IssuedCodes, SaleTerms, VoidOrder, read_void_list};
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
@@ -98,9 +98,9 @@ pub(crate) struct IssueArguments {
 
 impl IssueArguments {
     /// The terms from the flags, with `usual` for the missing ones.
-    fn sold(&self, usual: &Sold) -> Sold {
-        let Sold { plan, reseller } = usual;
-        Sold {
+    fn sold(&self, usual: &SaleTerms) -> SaleTerms {
+        let SaleTerms { plan, reseller } = usual;
+        SaleTerms {
             plan: Plan {
                 name: self.plan.clone().unwrap_or_else(|| plan.name.clone()),
                 entitlements: self.entitlement.clone().unwrap_or_else(|| plan.entitlements.clone()),
@@ -126,14 +126,14 @@ fn term_text(plan: &Plan) -> String {
 }
 
 /// The default terms.
-fn usual() -> Sold {
+fn usual() -> SaleTerms {
     let plan = Plan {
         name: "basic".to_owned(),
         entitlements: vec![],
         term_seconds: 365 * 86_400,
         lease_seconds: 72 * 3_600,
     };
-    Sold { plan, reseller: "direct".to_owned() }
+    SaleTerms { plan, reseller: "direct".to_owned() }
 }
 
 #[derive(Serialize)]
@@ -230,7 +230,7 @@ fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     if arguments.sold(&codes.sold) == codes.sold {
         return Ok(codes);
     }
-    let Sold { plan, reseller } = &codes.sold;
+    let SaleTerms { plan, reseller } = &codes.sold;
     Err(coded(
         USAGE,
         format!(

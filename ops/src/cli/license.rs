@@ -20,7 +20,7 @@ use nodes::api::shapes::{
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
-use provisioning::codes::{IssuedCodes, Sold, read_codes};
+use provisioning::codes::{IssuedCodes, SaleTerms, read_codes};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -339,7 +339,7 @@ async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Res
     let ReissueArguments { license, out, signature: Signature { reason, by } } = arguments;
     let LicenseView { plan, reseller, .. } = show(api, license).await?;
     let interrupt = Interrupt::watch_write()?;
-    let code = code_in(&out, Sold { plan, reseller })?;
+    let code = code_in(&out, SaleTerms { plan, reseller })?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
     let request = ReissueLicense { code: Some(code), by: Some(by), reason };
     let done = interrupt.or_result_of(change(api, license, "reissue", &request)).await.map_err(|error| {
@@ -358,7 +358,7 @@ async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Res
 }
 
 /// The code is on disk before the cluster knows it, so that a valid code is never lost.
-fn code_in(file: &Path, sold: Sold) -> Result<ActivationCode> {
+fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
     let codes = if file.exists() {
         read_codes(file)?
     } else {

@@ -11,7 +11,7 @@ use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
 use nodes::api::shapes::{Done, LabelUnits, Labelled, NamedInPart, PlainCode, ReferToCodes, ReferToLicense};
 use projector::Decline;
-use provisioning::codes::Seen;
+use provisioning::codes::UniqueCodeReader;
 use provisioning::table::{self, Row};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -202,7 +202,7 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
 pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let mut rows = read_rows(list, &["code", "reference"])?;
     // Whatever can be seen to be wrong is said before anything is sent.
-    let mut seen = Seen::default();
+    let mut seen = UniqueCodeReader::default();
     for row in &rows {
         let read = seen.read(row.cell(0));
         read.map_err(|why| coded(USAGE, format!("{}, line {}: {why}", list.display(), row.line)))?;

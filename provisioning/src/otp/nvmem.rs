@@ -18,7 +18,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Fuse words are of this size or a divisor of it, in bytes.
-const WORD: usize = 4;
+const FUSE_WORD_BYTES: usize = 4;
 
 /// A slot in an nvmem device.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl NvmemOtp {
     ) -> Result<Self, OtpMemoryError> {
         let folder = folder.into();
         let memory = readable(&folder.join("nvmem"), offset.saturating_add(most)).unwrap_or(0);
-        let size = memory.saturating_sub(offset).min(most) / WORD * WORD;
+        let size = memory.saturating_sub(offset).min(most) / FUSE_WORD_BYTES * FUSE_WORD_BYTES;
         NvmemOtp::open(folder, offset, size.max(least), blank)
     }
 
@@ -89,7 +89,7 @@ impl NvmemOtp {
     }
 
     fn check_aligned(&self, length: usize) -> Result<(), OtpMemoryError> {
-        if self.offset.is_multiple_of(WORD) && length.is_multiple_of(WORD) {
+        if self.offset.is_multiple_of(FUSE_WORD_BYTES) && length.is_multiple_of(FUSE_WORD_BYTES) {
             return Ok(());
         }
         Err(OtpMemoryError::Misaligned { place: self.place(), offset: self.offset, length })
@@ -174,8 +174,8 @@ fn write_words(
     bytes: &[u8],
     mut write: impl FnMut(&[u8], usize) -> io::Result<usize>,
 ) -> Result<(), (usize, io::Error)> {
-    for (number, word) in bytes.chunks(WORD).enumerate() {
-        let at = number * WORD;
+    for (number, word) in bytes.chunks(FUSE_WORD_BYTES).enumerate() {
+        let at = number * FUSE_WORD_BYTES;
         match write(word, at) {
             Ok(written) if written == word.len() => {}
             // An incomplete word is not written again, because a fuse word can be written only once.
@@ -282,11 +282,11 @@ mod tests {
         let bytes: Vec<u8> = (0..240).collect();
         let mut burned = Vec::new();
         let as_imx_ocotp = |word: &[u8], at: usize| {
-            if word.len() != WORD || at != burned.len() {
+            if word.len() != FUSE_WORD_BYTES || at != burned.len() {
                 return Err(ErrorKind::InvalidInput.into());
             }
             burned.extend_from_slice(word);
-            Ok(WORD)
+            Ok(FUSE_WORD_BYTES)
         };
         write_words(&bytes, as_imx_ocotp).unwrap();
         assert_eq!(burned, bytes);
@@ -297,7 +297,7 @@ mod tests {
         let mut calls = 0;
         let fails_at_third = |_: &[u8], at: usize| {
             calls += 1;
-            if at == 8 { Err(io::Error::from_raw_os_error(22)) } else { Ok(WORD) }
+            if at == 8 { Err(io::Error::from_raw_os_error(22)) } else { Ok(FUSE_WORD_BYTES) }
         };
         let (burned, error) = write_words(&[9; 240], fails_at_third).unwrap_err();
         assert_eq!((burned, error.raw_os_error(), calls), (8, Some(22), 3));

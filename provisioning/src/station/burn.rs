@@ -15,7 +15,7 @@ use super::Station;
 use super::journal::JournalError;
 use super::ledger::UnitState;
 use super::step::{Bytes, PlannedUnit, Step, UnitNumber, VoidReason};
-use super::terminal::{Contents, Terminal, TerminalError};
+use super::terminal::{PlannedContents, Terminal, TerminalError};
 use crate::files::FileError;
 use crate::otp::OtpMemoryError;
 use events::identity::key::DeviceSeed;
@@ -83,7 +83,7 @@ pub enum BurnError {
 
 /// Why the last of several burns left the memory blank.
 #[derive(Debug, thiserror::Error)]
-enum Unburned {
+enum BlankCause {
     #[error(transparent)]
     Storage(#[from] FileError),
     #[error(transparent)]
@@ -171,12 +171,12 @@ impl Station {
         terminal: &mut Terminal<'_>,
         rng: &mut impl CryptoRng,
         now: Timestamp,
-    ) -> Result<(UnitNumber, Option<Unburned>), BurnError> {
+    ) -> Result<(UnitNumber, Option<BlankCause>), BurnError> {
         let (planned, contents) = self.plan(terminal, rng, now)?;
         let unit = planned.unit;
         self.journal.record_all(now, &[Step::Planned(planned), Step::Burning { unit }])?;
         let failed = match terminal.memory.prepare(&contents) {
-            Ok(()) => terminal.memory.burn(&contents).err().map(Unburned::from),
+            Ok(()) => terminal.memory.burn(&contents).err().map(BlankCause::from),
             Err(e) => Some(e.into()),
         };
         Ok((unit, failed))
@@ -189,7 +189,7 @@ impl Station {
         terminal: &mut Terminal<'_>,
         rng: &mut impl CryptoRng,
         now: Timestamp,
-    ) -> Result<(PlannedUnit, Contents), BurnError> {
+    ) -> Result<(PlannedUnit, PlannedContents), BurnError> {
         let unit = self.ledger().next_unit();
         let profile = terminal.memory.profile();
         let mut salt = [0; 16];
@@ -211,7 +211,7 @@ impl Station {
         let record = OtpRecord::seal(&params, &seed, terminal.fingerprint, &self.key)?;
         let body = EntryBody::new(&seed, terminal.fingerprint, &record, self.ledger().not_before_last(now));
         let entry = seal_entry(rng, self.cluster.cluster, &self.cluster.import_key, &body)?;
-        let contents = Contents::new(&record, fuses);
+        let contents = PlannedContents::new(&record, fuses);
         let planned = PlannedUnit {
             unit,
             device: body.device(),

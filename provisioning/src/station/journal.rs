@@ -173,15 +173,15 @@ mod tests {
 
     /// A disk in memory whose fsync fails after a number of calls.
     #[derive(Clone, Default)]
-    struct Paper {
+    struct MemoryMedium {
         bytes: Arc<Mutex<Vec<u8>>>,
         summary: Arc<Mutex<Option<Vec<u8>>>>,
         fsyncs_until_failure: Option<u32>,
     }
 
-    impl Paper {
+    impl MemoryMedium {
         fn with(bytes: &[u8]) -> Self {
-            Paper { bytes: Arc::new(Mutex::new(bytes.to_vec())), ..Paper::default() }
+            MemoryMedium { bytes: Arc::new(Mutex::new(bytes.to_vec())), ..MemoryMedium::default() }
         }
 
         fn bytes(&self) -> Vec<u8> {
@@ -193,7 +193,7 @@ mod tests {
         }
     }
 
-    impl Medium for Paper {
+    impl Medium for MemoryMedium {
         fn read(&mut self) -> io::Result<Vec<u8>> {
             Ok(self.bytes())
         }
@@ -247,7 +247,7 @@ mod tests {
 
     /// A journal that holds all of them.
     fn written() -> Vec<u8> {
-        let paper = Paper::default();
+        let paper = MemoryMedium::default();
         let mut journal = paper.open().unwrap();
         for step in steps() {
             journal.record(AT, step).unwrap();
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn a_journal_reads_as_it_was_written() {
-        let journal = Paper::with(&written()).open().unwrap();
+        let journal = MemoryMedium::with(&written()).open().unwrap();
         assert_eq!(journal.lines, steps().len() as u64);
         assert_eq!(journal.ledger().burned(), 1);
         assert_eq!(journal.ledger().unfinished().map(|(unit, _)| unit), Some(3));
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn steps_written_at_once_are_the_same_as_one_by_one() {
-        let paper = Paper::default();
+        let paper = MemoryMedium::default();
         paper.open().unwrap().record_all(AT, &steps()).unwrap();
         assert_eq!(paper.bytes(), written());
     }
@@ -275,7 +275,7 @@ mod tests {
     fn a_journal_cut_anywhere_opens_with_the_lines_that_were_whole() {
         let whole = written();
         for length in 0..whole.len() {
-            let paper = Paper::with(&whole[..length]);
+            let paper = MemoryMedium::with(&whole[..length]);
             let lines = whole[..length].iter().filter(|&&b| b == b'\n').count();
             assert_eq!(paper.open().unwrap().lines, lines as u64);
             let kept = paper.bytes();
@@ -287,7 +287,7 @@ mod tests {
     fn a_torn_tail_may_be_zeros_or_any_bytes() {
         let whole = written();
         for tail in [&[0; 512][..], b"garbage", b"garbage\nand\nmore\n", &whole[whole.len() - 20..]] {
-            let paper = Paper::with(&[&whole, tail].concat());
+            let paper = MemoryMedium::with(&[&whole, tail].concat());
             assert_eq!(paper.open().unwrap().lines, steps().len() as u64);
             assert_eq!(paper.bytes(), whole);
         }
@@ -299,7 +299,7 @@ mod tests {
         let units = (1..=LINES_UNSUMMED_MAX as u32 / 2).flat_map(|unit| {
             [Step::Planned(planned(unit)), Step::Voided { unit, reason: VoidReason::Blank }]
         });
-        let paper = Paper::default();
+        let paper = MemoryMedium::default();
         let steps: Vec<_> = std::iter::once(opened).chain(units).collect();
         paper.open().unwrap().record_all(AT, &steps).unwrap();
         let whole = paper.open().unwrap();
@@ -323,13 +323,13 @@ mod tests {
     fn a_missing_line_is_damage() {
         let whole = written();
         let second = whole.iter().position(|&b| b == b'\n').unwrap() + 1;
-        let refused = Paper::with(&whole[second..]).open();
+        let refused = MemoryMedium::with(&whole[second..]).open();
         assert!(matches!(refused, Err(JournalError::Damaged { line: 1, .. })));
     }
 
     #[test]
     fn a_step_out_of_order_is_not_written() {
-        let paper = Paper::with(&written());
+        let paper = MemoryMedium::with(&written());
         let mut journal = paper.open().unwrap();
         for step in [Step::Burning { unit: 1 }, Step::Planned(planned(1)), Step::Burned { unit: 2 }] {
             assert!(matches!(journal.record(AT, step), Err(JournalError::OutOfOrder(_))));
@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn after_a_failed_fsync_the_journal_refuses_everything() {
-        let paper = Paper { fsyncs_until_failure: Some(1), ..Paper::default() };
+        let paper = MemoryMedium { fsyncs_until_failure: Some(1), ..MemoryMedium::default() };
         let mut journal = paper.open().unwrap();
         let opened = &steps()[0];
         assert!(matches!(journal.record(AT, opened.clone()), Err(JournalError::Io { doing: "fsync", .. })));
@@ -362,7 +362,7 @@ mod tests {
             let mut bytes = written();
             let last = bytes[..bytes.len() - 1].iter().rposition(|&b| b == b'\n').unwrap() + 1;
             bytes[at.index(last)] ^= 1 << bit;
-            let refused = matches!(Paper::with(&bytes).open(), Err(JournalError::Damaged { .. }));
+            let refused = matches!(MemoryMedium::with(&bytes).open(), Err(JournalError::Damaged { .. }));
             prop_assert!(refused);
         }
     }

@@ -10,7 +10,7 @@ use super::Station;
 use super::burn::{BurnError, BurnedUnit};
 use super::ledger::{Unit, UnitState};
 use super::step::{PlannedUnit, Step, UnitNumber, VoidReason};
-use super::terminal::{Holding, Terminal, TerminalError};
+use super::terminal::{MemoryMatch, Terminal, TerminalError};
 use events::identity::otp::OtpRecord;
 use events::time::Timestamp;
 
@@ -51,9 +51,9 @@ impl Station {
         if self.hardware_tag(terminal.fingerprint) == planned.hardware {
             return Ok(());
         }
-        match terminal.memory.holds(planned) {
-            Ok(Holding::Expected) => Ok(()),
-            Ok(Holding::Blank | Holding::Other) | Err(TerminalError::Profile { .. }) => {
+        match terminal.memory.compare(planned) {
+            Ok(MemoryMatch::Expected) => Ok(()),
+            Ok(MemoryMatch::Blank | MemoryMatch::Other) | Err(TerminalError::Profile { .. }) => {
                 Err(BurnError::OtherTerminal { unit: planned.unit })
             }
             Err(unreadable) => Err(unreadable.into()),
@@ -71,16 +71,16 @@ impl Station {
         let Some((_, unit)) = self.ledger().unfinished() else { return Ok(None) };
         let (planned, state) = (unit.planned.clone(), unit.state);
         let void = |reason| Step::Voided { unit: number, reason };
-        match terminal.memory.holds(&planned)? {
-            Holding::Blank => {
+        match terminal.memory.compare(&planned)? {
+            MemoryMatch::Blank => {
                 self.journal.record(now, void(VoidReason::Blank))?;
                 Ok(None)
             }
-            Holding::Other => {
+            MemoryMatch::Other => {
                 self.journal.record(now, void(VoidReason::Partial))?;
                 Err(BurnError::Scrap { unit: number, reason: VoidReason::Partial })
             }
-            Holding::Expected => {
+            MemoryMatch::Expected => {
                 let opens = self.opens_on(&planned, terminal)?;
                 let mut steps = until_read_back(number, state);
                 steps.push(if opens { Step::Burned { unit: number } } else { void(VoidReason::Unsound) });

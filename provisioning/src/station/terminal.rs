@@ -26,14 +26,14 @@ pub enum Memory<'a> {
 
 /// The result of comparing a terminal's memory with the planned contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Holding {
+pub(super) enum MemoryMatch {
     Blank,
     Expected,
     Other,
 }
 
 /// The planned contents: the record and, in the `seed` profile, the secret that opens it.
-pub(super) struct Contents {
+pub(super) struct PlannedContents {
     pub(super) record: Zeroizing<Vec<u8>>,
     pub(super) fuses: Option<FuseSecret>,
 }
@@ -97,7 +97,7 @@ impl Memory<'_> {
 
     /// Writes everything that can be written again, so that the burn is the last step and the only one that cannot be
     /// undone.
-    pub(super) fn prepare(&mut self, contents: &Contents) -> Result<(), FileError> {
+    pub(super) fn prepare(&mut self, contents: &PlannedContents) -> Result<(), FileError> {
         match self {
             Memory::Full(_) => Ok(()),
             Memory::Seed { record, .. } => replace_secret(record, &contents.record),
@@ -105,12 +105,12 @@ impl Memory<'_> {
     }
 
     /// The one step that cannot be undone.
-    pub(super) fn burn(&mut self, contents: &Contents) -> Result<(), OtpMemoryError> {
+    pub(super) fn burn(&mut self, contents: &PlannedContents) -> Result<(), OtpMemoryError> {
         self.otp().burn(contents.burned())
     }
 
     /// Reads everything back and compares it with the planned contents.
-    pub(super) fn holds(&mut self, unit: &PlannedUnit) -> Result<Holding, TerminalError> {
+    pub(super) fn compare(&mut self, unit: &PlannedUnit) -> Result<MemoryMatch, TerminalError> {
         match (self.profile(), unit.fuses) {
             (OtpProfile::Full, Some(_)) => return Err(TerminalError::Profile { expected: "seed" }),
             (OtpProfile::Seed, None) => return Err(TerminalError::Profile { expected: "full" }),
@@ -119,7 +119,7 @@ impl Memory<'_> {
         let blank = self.otp().blank();
         let slot = Zeroizing::new(self.otp().read()?);
         if is_blank(&slot, blank) {
-            return Ok(Holding::Blank);
+            return Ok(MemoryMatch::Blank);
         }
         let used = unit.fuses.map_or(RECORD_BYTES, |_| FuseSecret::BYTES).min(slot.len());
         let (burned, rest) = slot.split_at(used);
@@ -128,25 +128,25 @@ impl Memory<'_> {
             Some(secret) => fuse_tag(burned) == secret,
         };
         if !as_burned || !is_blank(rest, blank) {
-            return Ok(Holding::Other);
+            return Ok(MemoryMatch::Other);
         }
         // The stored record matters only if the fuses are right.
         let stored = self.stored_record()?.is_none_or(|record| record_digest(&record) == unit.record);
-        Ok(if stored { Holding::Expected } else { Holding::Other })
+        Ok(if stored { MemoryMatch::Expected } else { MemoryMatch::Other })
     }
 
     /// The record, and the fuse secret that it needs in the `seed` profile.
-    pub(super) fn read_back(&mut self) -> Result<Contents, TerminalError> {
+    pub(super) fn read_back(&mut self) -> Result<PlannedContents, TerminalError> {
         let mut slot = Zeroizing::new(self.otp().read()?);
         match self.stored_record()? {
             Some(record) => {
                 let fuses = slot.first_chunk().map(|secret| FuseSecret::from_bytes(*secret));
-                Ok(Contents { record, fuses })
+                Ok(PlannedContents { record, fuses })
             }
             // Reads the slot as the terminal's agent does, with the bytes after the record.
             None => {
                 slot.truncate(SLOT_BYTES);
-                Ok(Contents { record: slot, fuses: None })
+                Ok(PlannedContents { record: slot, fuses: None })
             }
         }
     }
@@ -160,9 +160,9 @@ impl Memory<'_> {
     }
 }
 
-impl Contents {
+impl PlannedContents {
     pub(super) fn new(record: &OtpRecord, fuses: Option<FuseSecret>) -> Self {
-        Contents { record: Zeroizing::new(record.as_bytes().to_vec()), fuses }
+        PlannedContents { record: Zeroizing::new(record.as_bytes().to_vec()), fuses }
     }
 
     /// The bytes for the OTP.

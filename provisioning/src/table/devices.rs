@@ -5,7 +5,7 @@
 //! | a header with the column `device`, and other columns | the id in that column |
 //! | nothing, or another line that speaks of devices | its only id |
 
-use super::{Head, Record, Records, SEPARATORS, TableError, is_comment, name_of};
+use super::{Header, Record, Records, SEPARATORS, TableError, is_comment, name_of};
 use events::ids::DeviceId;
 use events::text::{bare, is_blank, trim};
 
@@ -71,14 +71,14 @@ pub fn read_devices(text: &str) -> Result<Devices, TableError> {
 }
 
 /// The last line before the first device that has the column.
-fn find_head(text: &str, separator: u8) -> Option<Head> {
+fn find_head(text: &str, separator: u8) -> Option<Header> {
     let records = Records::new(text, separator).map_while(Result::ok).filter(|it| !is_comment(it.text));
     let above = records.take_while(|it| is_marked(it.text) || ids(it.text).next().is_none());
     let heads =
         above.filter(|it| ids(it.text).next().is_none()).filter_map(|Record { line, cells, .. }| {
             let is_named = |place: &usize| NAMES.contains(&name_of(without_comment(&cells[*place])).as_str());
             let places: Vec<_> = (0..cells.len()).filter(is_named).collect();
-            (!places.is_empty()).then_some(Head { separator, line, places, width: cells.len() })
+            (!places.is_empty()).then_some(Header { separator, line, places, width: cells.len() })
         });
     heads.last()
 }
@@ -89,7 +89,7 @@ fn separator_of(text: &str) -> u8 {
     rows.flat_map(str::bytes).find(|byte| SEPARATORS.contains(byte)).unwrap_or(SEPARATORS[0])
 }
 
-fn in_column(Record { line, text, cells }: &Record<'_>, head: &Head) -> Result<DeviceId, TableError> {
+fn in_column(Record { line, text, cells }: &Record<'_>, head: &Header) -> Result<DeviceId, TableError> {
     let line = *line;
     let at = |shift: usize| -> Vec<&str> {
         let cells = head.places.iter().filter_map(|place| cells.get(place + shift));
@@ -150,7 +150,7 @@ fn is_numbered(text: &str) -> bool {
 }
 
 /// Whether a line that begins with `#` is a comment, and not a row whose first cell begins so.
-fn is_left_out(Record { text, cells, .. }: &Record<'_>, head: Option<&Head>) -> bool {
+fn is_left_out(Record { text, cells, .. }: &Record<'_>, head: Option<&Header>) -> bool {
     let has_id = |cell: &str| ids(cell).next().is_some();
     let is_row = match head {
         Some(head) => head.places != [0] && (is_numbered(text) || has_id(text)),

@@ -27,7 +27,7 @@ use events::vocabulary::license::Plan;
 use nodes::api::shapes::Status;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::gate::SpeaksFor;
-use provisioning::codes::{IssuedCodes, Sold};
+use provisioning::codes::{IssuedCodes, SaleTerms};
 use provisioning::lot::load_firmware;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -211,7 +211,7 @@ pub async fn sell_codes(api: &Api, dir: &Path, count: u32, reseller: &str) -> Re
         term_seconds: 365 * 86_400,
         lease_seconds: 72 * 3_600,
     };
-    let sold = Sold { plan, reseller: reseller.to_owned() };
+    let sold = SaleTerms { plan, reseller: reseller.to_owned() };
     let codes = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy))?;
     codes.write_csv(&dir.join("codes.csv"))?;
     until_decided(|| register_codes(api, &codes, None)).await?;

@@ -6,7 +6,7 @@ use super::super::core::Core;
 use super::super::effects::{Transmit, TransmitKind};
 use super::super::now::Now;
 use super::super::phase::Phase;
-use super::super::saved::{Saved, SavedSession};
+use super::super::saved::{SavedSession, SavedState};
 use super::super::settings::Settings;
 use super::offered;
 use data_encoding::HEXLOWER;
@@ -163,7 +163,7 @@ pub(super) struct Script<'a> {
 }
 
 impl<'a> Script<'a> {
-    pub fn begin(world: &'a World, says: &str, parts: &str, saved: Saved) -> Self {
+    pub fn begin(world: &'a World, says: &str, parts: &str, saved: SavedState) -> Self {
         Self::begin_offering(offered(), world, says, parts, saved)
     }
 
@@ -173,7 +173,7 @@ impl<'a> Script<'a> {
         world: &'a World,
         says: &str,
         parts: &str,
-        saved: Saved,
+        saved: SavedState,
     ) -> Self {
         let settings = Settings { offered, spool_bodies: 0, ..Settings::default() };
         let sessions = saved.current.iter().chain(&saved.next);
@@ -211,7 +211,7 @@ impl<'a> Script<'a> {
     fn sends(&mut self, kind: TransmitKind) -> &mut Self {
         let sent = loop {
             while let Some(snapshot) = self.machine.poll_persist() {
-                self.flash = shown(&Saved::decode(&snapshot.bytes).unwrap());
+                self.flash = shown(&SavedState::decode(&snapshot.bytes).unwrap());
                 self.machine.handle_persisted(snapshot.revision);
             }
             if let Some(sent) = self.machine.poll_transmit() {
@@ -413,7 +413,7 @@ impl<'a> Script<'a> {
 }
 
 /// The parts of the state on flash that other agents have, too (protocol.md 5.1).
-fn shown(saved: &Saved) -> Value {
+fn shown(saved: &SavedState) -> Value {
     let session = |session: &SavedSession| {
         json!({
             "epoch": session.epoch,

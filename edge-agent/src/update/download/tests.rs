@@ -1,6 +1,6 @@
 //! Tests downloads against a local server that interrupts, sends wrong bytes, repeats itself or has nothing.
 
-use super::super::mirrors::BARREN_TRIES_MAX;
+use super::super::mirrors::EMPTY_TRIES_MAX;
 use super::*;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::update::HttpClient;
@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 
 /// What the server does with its nth request. The last one applies to all further requests.
 #[derive(Clone)]
-enum Act {
+enum ServerAction {
     /// Sends the requested range, with the right length, and closes.
     Serve(Vec<u8>),
     /// Announces the whole range, and closes after this many bytes.
@@ -38,7 +38,7 @@ struct Server {
     asked: Arc<Mutex<Vec<u64>>>,
 }
 
-async fn server(acts: Vec<Act>) -> Server {
+async fn server(acts: Vec<ServerAction>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/artifact", listener.local_addr().unwrap());
     let asked: Arc<Mutex<Vec<u64>>> = Arc::default();
@@ -56,7 +56,7 @@ async fn server(acts: Vec<Act>) -> Server {
             book.lock().unwrap().push(from);
             let is_named = head.contains(concat!("\r\nuser-agent: muster-agent/", env!("CARGO_PKG_VERSION")));
             let answer = match acts.get(n).or(acts.last()).unwrap() {
-                Act::Firewall(_) if !is_named => answer(&Act::Status(403), 0),
+                ServerAction::Firewall(_) if !is_named => answer(&ServerAction::Status(403), 0),
                 act => answer(act, from as usize),
             };
             let _cut = stream.write_all(&answer).await;
@@ -66,7 +66,7 @@ async fn server(acts: Vec<Act>) -> Server {
     Server { url, asked }
 }
 
-fn answer(act: &Act, from: usize) -> Vec<u8> {
+fn answer(act: &ServerAction, from: usize) -> Vec<u8> {
     let part = |all: &[u8], sent: usize| {
         let head = match from {
             0 => format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len()),
@@ -81,19 +81,21 @@ fn answer(act: &Act, from: usize) -> Vec<u8> {
         [head.as_bytes(), &rest[..sent.min(rest.len())]].concat()
     };
     match act {
-        Act::Serve(all) | Act::Firewall(all) => part(all, usize::MAX),
-        Act::Cut(all, after) => part(all, *after),
-        Act::Whole(all) => {
+        ServerAction::Serve(all) | ServerAction::Firewall(all) => part(all, usize::MAX),
+        ServerAction::Cut(all, after) => part(all, *after),
+        ServerAction::Whole(all) => {
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
             [head.as_bytes(), all].concat()
         }
-        Act::WholeCut(all, beyond) => {
+        ServerAction::WholeCut(all, beyond) => {
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
             [head.as_bytes(), &all[..from.saturating_add_signed(*beyond).min(all.len())]].concat()
         }
-        Act::Status(status) => format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n").into_bytes(),
-        Act::HangsUp => Vec::new(),
-        Act::Says(status, head) => {
+        ServerAction::Status(status) => {
+            format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n").into_bytes()
+        }
+        ServerAction::HangsUp => Vec::new(),
+        ServerAction::Says(status, head) => {
             format!("HTTP/1.1 {status} No\r\n{head}\r\nContent-Length: 0\r\n\r\n").into_bytes()
         }
     }
@@ -122,7 +124,7 @@ fn http() -> HttpClient {
 }
 
 /// Downloads with very short pauses, and returns the result and the contents of the folder.
-async fn fetch(folder: &TempDir, offer: &Offer) -> (Fetched, Option<Vec<u8>>) {
+async fn fetch(folder: &TempDir, offer: &Offer) -> (DownloadOutcome, Option<Vec<u8>>) {
     let download = Download::new(offer, folder.path(), Duration::from_millis(1));
     let fetched = download.fetch(&mut http()).await;
     (fetched, fs::read(artifact(folder.path())).ok())
@@ -131,10 +133,10 @@ async fn fetch(folder: &TempDir, offer: &Offer) -> (Fetched, Option<Vec<u8>>) {
 #[tokio::test]
 async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
     let bytes = artifact_bytes();
-    let firewall = server(vec![Act::Firewall(bytes.clone())]).await;
-    let redirect = server(vec![Act::Says(302, format!("Location: {}", firewall.url))]).await;
+    let firewall = server(vec![ServerAction::Firewall(bytes.clone())]).await;
+    let redirect = server(vec![ServerAction::Says(302, format!("Location: {}", firewall.url))]).await;
     for first in [&firewall, &redirect] {
-        assert_eq!(fetch(&TempDir::new().unwrap(), &offer(&[first], &bytes)).await.0, Fetched::Whole);
+        assert_eq!(fetch(&TempDir::new().unwrap(), &offer(&[first], &bytes)).await.0, DownloadOutcome::Whole);
     }
 }
 
@@ -142,12 +144,12 @@ async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
 async fn a_download_that_does_not_get_on_names_the_host_the_share_that_came_and_the_cause() {
     let bytes = artifact_bytes();
     for (acts, expected) in [
-        (vec![Act::Status(404)], "from 127.0.0.1: the server answered 404"),
+        (vec![ServerAction::Status(404)], "from 127.0.0.1: the server answered 404"),
         (
-            vec![Act::Cut(bytes.clone(), 297_000), Act::Cut(bytes.clone(), 0)],
+            vec![ServerAction::Cut(bytes.clone(), 297_000), ServerAction::Cut(bytes.clone(), 0)],
             "beyond 99 % from 127.0.0.1: the transfer broke",
         ),
-        (vec![Act::Serve(vec![1; 10])], "from 127.0.0.1: the file has another size"),
+        (vec![ServerAction::Serve(vec![1; 10])], "from 127.0.0.1: the file has another size"),
     ] {
         let (folder, offer) = (TempDir::new().unwrap(), offer(&[&server(acts).await], &bytes));
         let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
@@ -167,10 +169,10 @@ fn an_artifact_that_an_updater_made_its_own_is_fetched_anew_and_a_disk_that_fail
 #[tokio::test]
 async fn a_connection_that_is_cut_goes_on_where_it_ended() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let cut = |after| Act::Cut(artifact_bytes(), after);
-    let server = server(vec![cut(100_000), cut(50_000), Act::Serve(bytes.clone())]).await;
+    let cut = |after| ServerAction::Cut(artifact_bytes(), after);
+    let server = server(vec![cut(100_000), cut(50_000), ServerAction::Serve(bytes.clone())]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found.as_ref()), (Fetched::Whole, Some(&bytes)));
+    assert_eq!((fetched, found.as_ref()), (DownloadOutcome::Whole, Some(&bytes)));
     let asked = server.asked.lock().unwrap().clone();
     assert_eq!(asked.len(), 3, "{asked:?}");
     assert!(asked[1] > 0 && asked[2] > asked[1], "no byte that came is fetched again: {asked:?}");
@@ -180,9 +182,9 @@ async fn a_connection_that_is_cut_goes_on_where_it_ended() {
 async fn what_an_earlier_start_left_is_continued() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..123]).unwrap();
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
     assert_eq!(*server.asked.lock().unwrap(), [123]);
 }
 
@@ -190,9 +192,9 @@ async fn what_an_earlier_start_left_is_continued() {
 async fn holes_that_a_power_cut_left_are_found_and_all_of_it_is_fetched_once_more() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), vec![0; 1000]).unwrap();
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
     assert_eq!(*server.asked.lock().unwrap(), [1000, 0]);
 }
 
@@ -200,17 +202,20 @@ async fn holes_that_a_power_cut_left_are_found_and_all_of_it_is_fetched_once_mor
 async fn a_server_without_ranges_is_read_from_the_start() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
-    let server = server(vec![Act::Whole(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Whole(bytes.clone())]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
 }
 
 #[tokio::test]
 async fn the_next_place_is_tried_when_one_has_nothing() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let (gone, good) = (server(vec![Act::Status(404)]).await, server(vec![Act::Serve(bytes.clone())]).await);
+    let (gone, good) = (
+        server(vec![ServerAction::Status(404)]).await,
+        server(vec![ServerAction::Serve(bytes.clone())]).await,
+    );
     let (fetched, found) = fetch(&folder, &offer(&[&gone, &good], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
 }
 
 #[tokio::test]
@@ -218,9 +223,9 @@ async fn an_altered_artifact_is_refused_and_nothing_of_it_stays() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let mut altered = bytes.clone();
     altered[299_999] ^= 1;
-    let server = server(vec![Act::Serve(altered)]).await;
+    let server = server(vec![ServerAction::Serve(altered)]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::Digest), None));
+    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Digest), None));
 }
 
 #[tokio::test]
@@ -229,10 +234,10 @@ async fn an_artifact_of_another_size_is_refused_whether_truncated_or_longer() {
     let longer = [&bytes[..], b"more"].concat();
     for other in [bytes[..bytes.len() - 1].to_vec(), longer] {
         let folder = tempfile::tempdir().unwrap();
-        let server = server(vec![Act::Serve(other)]).await;
+        let server = server(vec![ServerAction::Serve(other)]).await;
         let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-        assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::Size), None));
-        assert_eq!(server.asked.lock().unwrap().len(), BARREN_TRIES_MAX as usize, "it may be a passing page");
+        assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Size), None));
+        assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize, "it may be a passing page");
     }
 }
 
@@ -241,42 +246,52 @@ async fn a_page_of_a_portal_costs_a_try_and_neither_the_offer_nor_what_lies_on_f
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
     let page = b"<html>Accept our terms</html>".to_vec();
-    let acts = vec![Act::Whole(page.clone()), Act::Whole(page), Act::Serve(bytes.clone())];
+    let acts = vec![
+        ServerAction::Whole(page.clone()),
+        ServerAction::Whole(page),
+        ServerAction::Serve(bytes.clone()),
+    ];
     let server = server(acts).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
     assert_eq!(*server.asked.lock().unwrap(), [5000, 5000, 5000]);
 }
 
 #[tokio::test]
 async fn a_place_that_has_something_else_and_one_that_is_gone_are_no_verdict_on_the_size() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let (stale, gone) =
-        (server(vec![Act::Whole(b"old".to_vec())]).await, server(vec![Act::Status(404)]).await);
+    let (stale, gone) = (
+        server(vec![ServerAction::Whole(b"old".to_vec())]).await,
+        server(vec![ServerAction::Status(404)]).await,
+    );
     let (fetched, found) = fetch(&folder, &offer(&[&stale, &gone], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::Download), None));
+    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
 }
 
 #[tokio::test]
 async fn what_lies_on_flash_is_not_written_again_by_a_server_that_begins_anew_each_time() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let begins_anew = |beyond| Act::WholeCut(artifact_bytes(), beyond);
-    let acts =
-        vec![begins_anew(100_000), begins_anew(-90_000), begins_anew(50_000), Act::Serve(bytes.clone())];
+    let begins_anew = |beyond| ServerAction::WholeCut(artifact_bytes(), beyond);
+    let acts = vec![
+        begins_anew(100_000),
+        begins_anew(-90_000),
+        begins_anew(50_000),
+        ServerAction::Serve(bytes.clone()),
+    ];
     let server = server(acts).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
     assert_eq!(*server.asked.lock().unwrap(), [0, 100_000, 100_000, 150_000]);
 }
 
 #[tokio::test]
 async fn a_server_that_sends_all_of_it_for_a_little_more_each_time_is_given_up() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Act::WholeCut(bytes.clone(), 5_000)]).await;
+    let server = server(vec![ServerAction::WholeCut(bytes.clone(), 5_000)]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::Download), None));
+    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
     let sent: u64 = server.asked.lock().unwrap().iter().map(|from| from + 5_000).sum();
-    let most = bytes.len() as u64 * RECEIVED_MAX + RECEIVED_BESIDE;
+    let most = bytes.len() as u64 * RECEIVED_MAX + RECEIVED_EXTRA_BYTES;
     assert!(sent >= most && sent < most + bytes.len() as u64, "{sent} bytes came, {most} are enough");
 }
 
@@ -305,9 +320,12 @@ async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
             sleep(Duration::from_millis(1)).await;
         }
     });
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     // A pipe cannot be synced, so the download ends as with failed flash.
-    assert_eq!(fetch(&folder, &offer(&[&server], &bytes)).await.0, Fetched::Failed(UpdateFailure::Storage));
+    assert_eq!(
+        fetch(&folder, &offer(&[&server], &bytes)).await.0,
+        DownloadOutcome::Failed(UpdateFailure::Storage)
+    );
     ticking.abort();
     assert!(flash.join().unwrap(), "the loop stopped while flash was written");
 }
@@ -315,24 +333,24 @@ async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
 #[tokio::test]
 async fn a_place_that_never_has_it_is_given_up_after_some_tries() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Act::Status(404)]).await;
+    let server = server(vec![ServerAction::Status(404)]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::Download), None));
-    assert_eq!(server.asked.lock().unwrap().len(), BARREN_TRIES_MAX as usize);
+    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
+    assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
 }
 
 /// RFC 9110 15.5.9, 15.6 and RFC 6585 4: the server means "later", not "no".
 #[tokio::test]
 async fn a_server_that_is_overloaded_restarts_or_limits_us_is_waited_for_however_often_it_says_so() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let later = [408, 425, 429, 500, 501, 502, 503, 504, 505].map(Act::Status);
-    let mut acts: Vec<Act> = std::iter::repeat_n(later, 4).flatten().collect();
-    acts.extend(std::iter::repeat_n(Act::HangsUp, BARREN_TRIES_MAX as usize));
-    acts.push(Act::Serve(bytes.clone()));
+    let later = [408, 425, 429, 500, 501, 502, 503, 504, 505].map(ServerAction::Status);
+    let mut acts: Vec<ServerAction> = std::iter::repeat_n(later, 4).flatten().collect();
+    acts.extend(std::iter::repeat_n(ServerAction::HangsUp, EMPTY_TRIES_MAX as usize));
+    acts.push(ServerAction::Serve(bytes.clone()));
     let server = server(acts).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
-    assert!(server.asked.lock().unwrap().len() > 3 * BARREN_TRIES_MAX as usize);
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    assert!(server.asked.lock().unwrap().len() > 3 * EMPTY_TRIES_MAX as usize);
 }
 
 /// RFC 9110 10.2.3.
@@ -341,9 +359,10 @@ async fn retry_after_is_heeded_in_seconds_and_as_a_date_of_the_servers_own_clock
     let date = "Date: Tue, 15 Nov 1994 08:12:31 GMT\r\nRetry-After: Tue, 15 Nov 1994 08:12:32 GMT";
     for head in ["Retry-After: 1", date] {
         let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-        let server = server(vec![Act::Says(503, head.to_owned()), Act::Serve(bytes.clone())]).await;
+        let server =
+            server(vec![ServerAction::Says(503, head.to_owned()), ServerAction::Serve(bytes.clone())]).await;
         let began = Instant::now();
-        assert_eq!(fetch(&folder, &offer(&[&server], &bytes)).await.0, Fetched::Whole);
+        assert_eq!(fetch(&folder, &offer(&[&server], &bytes)).await.0, DownloadOutcome::Whole);
         assert!(began.elapsed() >= Duration::from_secs(1), "{head}");
     }
 }
@@ -353,29 +372,31 @@ async fn a_place_that_serves_wrong_bytes_hides_no_other() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let mut altered = bytes.clone();
     altered[7] ^= 1;
-    let (bad, good) =
-        (server(vec![Act::Serve(altered)]).await, server(vec![Act::Serve(bytes.clone())]).await);
+    let (bad, good) = (
+        server(vec![ServerAction::Serve(altered)]).await,
+        server(vec![ServerAction::Serve(bytes.clone())]).await,
+    );
     let (fetched, found) = fetch(&folder, &offer(&[&bad, &good], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
     assert_eq!(bad.asked.lock().unwrap().len(), 1);
 }
 
 #[tokio::test]
 async fn redirects_are_followed_and_one_that_leads_in_a_circle_is_not_followed_for_ever() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let good = server(vec![Act::Serve(bytes.clone())]).await;
-    let moved = |status, to: &str| Act::Says(status, format!("Location: {to}"));
+    let good = server(vec![ServerAction::Serve(bytes.clone())]).await;
+    let moved = |status, to: &str| ServerAction::Says(status, format!("Location: {to}"));
     let beside = moved(307, "other");
     let to_good = [301, 302, 303, 307, 308].map(|status| moved(status, &good.url));
     for act in to_good {
         let first = server(vec![beside.clone(), act]).await;
         let (fetched, found) = fetch(&folder, &offer(&[&first], &bytes)).await;
-        assert_eq!((fetched, found.as_ref()), (Fetched::Whole, Some(&bytes)));
+        assert_eq!((fetched, found.as_ref()), (DownloadOutcome::Whole, Some(&bytes)));
         fs::remove_file(artifact(folder.path())).unwrap();
     }
     let circle = server(vec![beside]).await;
     let failed = fetch(&folder, &offer(&[&circle], &bytes)).await;
-    assert_eq!(failed, (Fetched::Failed(UpdateFailure::Download), None));
+    assert_eq!(failed, (DownloadOutcome::Failed(UpdateFailure::Download), None));
 }
 
 /// A device that is always full replaces the file, until the test removes it.
@@ -383,47 +404,47 @@ async fn redirects_are_followed_and_one_that_leads_in_a_circle_is_not_followed_f
 async fn a_disk_that_is_full_for_a_moment_is_waited_for() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink("/dev/full", artifact(folder.path())).unwrap();
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     let (asked, file) = (server.asked.clone(), artifact(folder.path()));
-    let room = tokio::spawn(async move {
+    let free_space = tokio::spawn(async move {
         while asked.lock().unwrap().len() < 3 {
             sleep(Duration::from_millis(1)).await;
         }
         fs::remove_file(file).unwrap();
     });
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    room.await.unwrap();
-    assert_eq!((fetched, found), (Fetched::Whole, Some(bytes)));
+    free_space.await.unwrap();
+    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
 }
 
 #[tokio::test]
 async fn places_that_nobody_reaches_are_no_verdict_on_the_offer_however_often_they_are_tried() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     let mut offer = offer(&[&server], &bytes);
     // Nothing listens on port 1.
-    offer.urls.splice(0..0, vec!["http://127.0.0.1:1/artifact".to_owned(); 3 * BARREN_TRIES_MAX as usize]);
+    offer.urls.splice(0..0, vec!["http://127.0.0.1:1/artifact".to_owned(); 3 * EMPTY_TRIES_MAX as usize]);
     let download = Download::new(&offer, folder.path(), Duration::ZERO);
-    assert_eq!(download.fetch(&mut http()).await, Fetched::Whole);
+    assert_eq!(download.fetch(&mut http()).await, DownloadOutcome::Whole);
     assert_eq!(*server.asked.lock().unwrap(), [0]);
 }
 
 #[tokio::test]
 async fn an_artifact_that_does_not_fit_is_not_begun() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     let huge = Offer { size: u64::MAX / 4, ..offer(&[&server], &bytes) };
     let (fetched, found) = fetch(&folder, &huge).await;
-    assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::NoSpace), None));
+    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::NoSpace), None));
     assert!(server.asked.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Act::Serve(bytes.clone())]).await;
+    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
     let offer = offer(&[&server], &bytes);
-    assert_eq!(fetch(&folder, &offer).await.0, Fetched::Whole);
+    assert_eq!(fetch(&folder, &offer).await.0, DownloadOutcome::Whole);
     let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
     assert!(download.verify().await.unwrap());
     fs::write(artifact(folder.path()), vec![7; bytes.len()]).unwrap();
@@ -433,8 +454,8 @@ async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
 #[tokio::test]
 async fn a_place_that_gives_a_byte_a_connection_is_given_up_as_one_that_gives_nothing() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![Act::Cut(bytes.clone(), 1)]).await;
+    let server = server(vec![ServerAction::Cut(bytes.clone(), 1)]).await;
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (Fetched::Failed(UpdateFailure::Download), None));
-    assert_eq!(server.asked.lock().unwrap().len(), BARREN_TRIES_MAX as usize);
+    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
+    assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
 }

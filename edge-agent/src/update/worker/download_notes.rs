@@ -2,7 +2,7 @@
 //! failure, so it stops no rollout. It is not written to flash, and it is sent a few times only.
 
 use super::Worker;
-use crate::update::desk::Wanted;
+use crate::update::updater::UpdateEffect;
 use events::envelope::UpdateReport;
 use events::limits::UPDATE_WORDS_BYTES_MAX;
 use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS};
@@ -70,7 +70,7 @@ impl Worker {
     pub(super) fn send_note(&mut self) {
         if let Some((note, left @ 1..)) = &mut self.notes.repeated {
             *left -= 1;
-            let _full = self.wants.try_send(Wanted::Report(note.clone()));
+            let _full = self.wants.try_send(UpdateEffect::Report(note.clone()));
             self.notes.sent = Some(Instant::now());
         }
     }

@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 
 /// An empty file in the folder of updates. It is the hook's standard input, so the hook has its lock until it ends.
 const LOCK: &str = "installer";
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Takes the lock when no hook of an earlier start has it. This may take as long as a hook may run.
-pub(super) async fn alone(folder: &Path, patience: Duration) -> io::Result<File> {
-    let (file, until) = (folder.join(LOCK), Instant::now() + patience);
+pub(super) async fn lock_installer(folder: &Path, time_limit: Duration) -> io::Result<File> {
+    let (file, until) = (folder.join(LOCK), Instant::now() + time_limit);
     let mut is_told = false;
     loop {
         let mut options = OpenOptions::new();
@@ -30,7 +30,7 @@ pub(super) async fn alone(folder: &Path, patience: Duration) -> io::Result<File>
                 if !std::mem::replace(&mut is_told, true) {
                     tracing::info!("an installer of an earlier start still runs: waiting for it");
                 }
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -43,16 +43,16 @@ mod tests {
     #[tokio::test]
     async fn an_installer_that_outlived_its_agent_is_waited_for_and_one_that_never_ends_is_not() {
         let folder = tempfile::tempdir().unwrap();
-        let first = alone(folder.path(), Duration::ZERO).await.unwrap();
+        let first = lock_installer(folder.path(), Duration::ZERO).await.unwrap();
         let mut hook = std::process::Command::new("/bin/cat").stdin(first).spawn().unwrap();
         assert!(hook.wait().unwrap().success(), "its standard input is empty");
 
-        let first = alone(folder.path(), Duration::ZERO).await.unwrap();
-        let mut waiting = Box::pin(alone(folder.path(), Duration::from_secs(60)));
+        let first = lock_installer(folder.path(), Duration::ZERO).await.unwrap();
+        let mut waiting = Box::pin(lock_installer(folder.path(), Duration::from_secs(60)));
         let waits = tokio::time::timeout(Duration::from_millis(1), &mut waiting).await;
         assert!(waits.is_err());
         drop(first);
         let _second = waiting.await.unwrap();
-        let _third = alone(folder.path(), Duration::ZERO).await.unwrap();
+        let _third = lock_installer(folder.path(), Duration::ZERO).await.unwrap();
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Exit code of a hook that wants to run again later: `EX_TEMPFAIL` of sysexits.h.
-const NOT_NOW: i32 = 75;
+const EXIT_TRY_LATER: i32 = 75;
 
 impl Worker {
     /// When the hook may run, if an operator set time windows or the hook answered "not now". None for at once.
@@ -48,7 +48,7 @@ impl Worker {
             return self.fail(UpdateFailure::HookFailed, "no hook for this kind");
         };
         let limit = self.config.install_timeout();
-        let place = match installer::alone(&self.folder, limit).await {
+        let place = match installer::lock_installer(&self.folder, limit).await {
             Ok(place) => place,
             Err(error) => {
                 tracing::error!(%error, "the installer's lock cannot be used");
@@ -71,7 +71,7 @@ impl Worker {
                 self.tell(UpdateEvent::Installed { rollout: offer.rollout, firmware: offer.firmware });
                 Ok(())
             }
-            HookEnd::Failed(Some(NOT_NOW)) => {
+            HookEnd::Failed(Some(EXIT_TRY_LATER)) => {
                 tracing::info!(output, again = ?self.config.not_now(), "the update hook answered: not now");
                 self.not_before = Some(Instant::now() + self.config.not_now());
                 // The cluster may withdraw the rollout meanwhile.

@@ -2,15 +2,15 @@
 //! output. The report stays on flash until the cluster acknowledged it.
 
 use super::Worker;
-use crate::update::desk::Wanted;
 use crate::update::journal::JournalError;
+use crate::update::updater::UpdateEffect;
 use events::envelope::UpdateReport;
 
 /// The most verdicts between two attempts. Their number doubles up to this.
 const VERDICTS_MAX: u32 = 64;
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Reporting {
+pub(super) struct ReportBackoff {
     /// Verdicts that must come before the next attempt.
     wait: u32,
     last_wait: u32,
@@ -27,7 +27,7 @@ impl Worker {
         let Some(report) = self.new_report(result, words) else { return Ok(()) };
         self.notes.stop_repeating();
         self.journal.report(Some(report))?;
-        self.reporting = Reporting::default();
+        self.reporting = ReportBackoff::default();
         self.say();
         Ok(())
     }
@@ -46,10 +46,10 @@ impl Worker {
 
     fn say(&mut self) {
         if let Some(report) = self.journal.kept().said.report.clone() {
-            let _full = self.wants.try_send(Wanted::Report(report));
+            let _full = self.wants.try_send(UpdateEffect::Report(report));
         }
         let wait = (2 * self.reporting.last_wait).clamp(1, VERDICTS_MAX);
-        self.reporting = Reporting { wait, last_wait: wait };
+        self.reporting = ReportBackoff { wait, last_wait: wait };
     }
 
     pub(super) fn report_heard(&mut self) -> Result<(), JournalError> {

@@ -3,8 +3,8 @@
 
 use super::{Worker, kernel_boot};
 use crate::machine::UpdateEvent;
-use crate::update::job::Settled;
-use crate::update::journal::{Installed, JournalError};
+use crate::update::job::StartOutcome;
+use crate::update::journal::{InstalledVersion, JournalError};
 use events::update::UpdateFailure;
 
 impl Worker {
@@ -24,13 +24,13 @@ impl Worker {
         }
         let Some(job) = self.journal.kept().job.clone() else { return Ok(()) };
         match job.settle(running, &kernel_boot()) {
-            Settled::GoesOn => {
+            StartOutcome::GoesOn => {
                 if let (true, Some(offer)) = (job.withheld, job.offer()) {
                     self.tell(UpdateEvent::Held { rollout: offer.rollout });
                 }
                 Ok(())
             }
-            Settled::Installed { floor } => {
+            StartOutcome::Installed { floor } => {
                 self.journal.close_installed(floor)?;
                 self.remove_artifact();
                 self.shown.clear();
@@ -38,13 +38,13 @@ impl Worker {
                 self.tell_running();
                 Ok(())
             }
-            Settled::Failed(failure) => self.fail(failure, &format!("{running} runs after the start")),
+            StartOutcome::Failed(failure) => self.fail(failure, &format!("{running} runs after the start")),
         }
     }
 
     /// The boot loader fell back from a version that had run. If the agent accepted its offer again, it would install
     /// it again and again.
-    fn fall_back(&mut self, from: Installed) -> Result<(), JournalError> {
+    fn fall_back(&mut self, from: InstalledVersion) -> Result<(), JournalError> {
         self.journal.fell_back(from)?;
         let (rollout, reason) = (from.rollout, UpdateFailure::NotBooted);
         if self.journal.kept().job.is_none() {

@@ -7,7 +7,8 @@ use edge_agent::machine::AgentEvent;
 use edge_agent::platform::certificate_clock::CertificateClock;
 use edge_agent::platform::flash::{Flash, FolderFlash};
 use edge_agent::update::{
-    Kept, OfferTime, Step, UpdateConfig, UpdateDesk, UpdateEvent, UpdateIdentity, Wanted, folder, read,
+    OfferTime, Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, UpdateState, Updater, folder,
+    read,
 };
 use events::envelope::HeartbeatStatus;
 use events::identity::key::SigningKey;
@@ -46,9 +47,9 @@ fn clock() -> CertificateClock {
 }
 
 /// A verdict verified at this time.
-fn verdict(desk: &UpdateDesk, at: Timestamp) {
+fn verdict(updater: &Updater, at: Timestamp) {
     let status = HeartbeatStatus::Committed;
-    desk.event(&AgentEvent::Acknowledged { epoch: 1, sequence: 1, index: 1, status }, sealed(at));
+    updater.event(&AgentEvent::Acknowledged { epoch: 1, sequence: 1, index: 1, status }, sealed(at));
 }
 
 mod interrupted;
@@ -141,21 +142,21 @@ impl Bench {
     }
 
     /// A start of the agent that runs this version.
-    fn start(&self, firmware: u32) -> UpdateDesk {
+    fn start(&self, firmware: u32) -> Updater {
         self.start_at(firmware, believed(NOW))
     }
 
-    fn start_at(&self, firmware: u32, time: OfferTime) -> UpdateDesk {
-        UpdateDesk::open(&self.config, identity(firmware), self.dir.path(), time, clock()).unwrap()
+    fn start_at(&self, firmware: u32, time: OfferTime) -> Updater {
+        Updater::open(&self.config, identity(firmware), self.dir.path(), time, clock()).unwrap()
     }
 
-    fn give(&self, desk: &UpdateDesk, offer: Offer) {
-        self.give_bytes(desk, offer.sign(&self.key).unwrap().encode());
+    fn give(&self, updater: &Updater, offer: Offer) {
+        self.give_bytes(updater, offer.sign(&self.key).unwrap().encode());
     }
 
-    fn give_bytes(&self, desk: &UpdateDesk, offer: Vec<u8>) {
+    fn give_bytes(&self, updater: &Updater, offer: Vec<u8>) {
         *self.offered.lock().unwrap() = offer;
-        self.answer(desk);
+        self.answer(updater);
     }
 
     /// The cluster offers nothing any more, or not now.
@@ -163,27 +164,27 @@ impl Bench {
         self.offered.lock().unwrap().clear();
     }
 
-    fn answer(&self, desk: &UpdateDesk) {
+    fn answer(&self, updater: &Updater) {
         let offer = self.offered.lock().unwrap().clone();
-        desk.answered(
+        updater.answered(
             Bytes::from(UpdateAnswer { ask_after_millis: 0, offer, plan: None }.encode()),
             sealed(NOW),
         );
     }
 
     /// The next event, while the cluster answers what it is asked.
-    async fn next(&self, desk: &mut UpdateDesk) -> UpdateEvent {
+    async fn next(&self, updater: &mut Updater) -> UpdateEvent {
         loop {
-            let wanted = tokio::time::timeout(Duration::from_secs(20), desk.next()).await;
+            let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
             match wanted.expect("nothing is told").unwrap() {
-                Wanted::Tell(event) => return event,
-                Wanted::Ask(_) => self.answer(desk),
-                Wanted::Report(_) => {}
+                UpdateEffect::Tell(event) => return event,
+                UpdateEffect::Ask(_) => self.answer(updater),
+                UpdateEffect::Report(_) => {}
             }
         }
     }
 
-    fn kept(&self) -> Kept {
+    fn kept(&self) -> UpdateState {
         read(&FolderFlash::existing(&folder(self.dir.path())).unwrap()).unwrap()
     }
 
@@ -202,59 +203,59 @@ const GOOD_HOOK: &str = "sha384sum < \"$MUSTER_UPDATE_FILE\" >> ran";
 #[tokio::test]
 async fn what_a_verdict_names_is_asked_for_at_once() {
     let bench = Bench::new(GOOD_HOOK, artifact());
-    let mut desk = bench.start(7);
+    let mut updater = bench.start(7);
     for index in 1..=20 {
         let id = DirectiveId { generation: 1, index, ordinal: 1 };
-        desk.event(&AgentEvent::UpdateOffered { id }, sealed(NOW));
-        verdict(&desk, NOW);
-        let wanted = tokio::time::timeout(Duration::from_secs(20), desk.next()).await;
-        assert!(matches!(wanted.expect("nothing is asked").unwrap(), Wanted::Ask(_)), "{index}");
+        updater.event(&AgentEvent::UpdateOffered { id }, sealed(NOW));
+        verdict(&updater, NOW);
+        let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
+        assert!(matches!(wanted.expect("nothing is asked").unwrap(), UpdateEffect::Ask(_)), "{index}");
     }
 }
 
 #[tokio::test]
 async fn an_offer_is_fetched_checked_installed_and_settled_by_the_next_start_which_raises_the_floor() {
     let bench = Bench::new(GOOD_HOOK, artifact());
-    let mut desk = bench.start(7);
-    bench.give(&desk, bench.offer());
+    let mut updater = bench.start(7);
+    bench.give(&updater, bench.offer());
     let rollout = bench.offer().rollout;
-    assert_eq!(bench.next(&mut desk).await, UpdateEvent::Taken { rollout, firmware: 8 });
-    assert_eq!(bench.next(&mut desk).await, UpdateEvent::Verified { rollout });
-    assert_eq!(bench.next(&mut desk).await, UpdateEvent::Installed { rollout, firmware: 8 });
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Verified { rollout });
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Installed { rollout, firmware: 8 });
     assert_eq!(bench.floor(), 0, "what has not booted must not lock out what has");
-    drop(desk);
-    let mut desk = bench.start(8);
-    assert_eq!(bench.next(&mut desk).await, UpdateEvent::Running { firmware: 8, floor: 8 });
+    drop(updater);
+    let mut updater = bench.start(8);
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Running { firmware: 8, floor: 8 });
     assert_eq!(bench.floor(), 8);
-    drop(desk);
+    drop(updater);
     // The boot loader fell back later: what is below the floor is not taken, however well it is signed.
-    let mut desk = bench.start(6);
+    let mut updater = bench.start(6);
     let reason = UpdateFailure::NotBooted;
-    assert_eq!(bench.next(&mut desk).await, UpdateEvent::Failed { rollout, reason });
-    bench.give(&desk, Offer { firmware: 7, floor: 7, ..bench.offer() });
-    assert_eq!(bench.next(&mut desk).await, UpdateEvent::Refused { reason: UpdateRefusal::BelowFloor });
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Failed { rollout, reason });
+    bench.give(&updater, Offer { firmware: 7, floor: 7, ..bench.offer() });
+    assert_eq!(bench.next(&mut updater).await, UpdateEvent::Refused { reason: UpdateRefusal::BelowFloor });
 }
 
 #[tokio::test]
 async fn killed_after_any_step_it_goes_on_and_the_hook_sees_nothing_but_the_whole_artifact() {
     for steps in 0..3 {
         let bench = Bench::new(GOOD_HOOK, artifact());
-        let mut desk = bench.start(7);
-        bench.give(&desk, bench.offer());
+        let mut updater = bench.start(7);
+        bench.give(&updater, bench.offer());
         for _ in 0..=steps {
-            let _step = bench.next(&mut desk).await;
+            let _step = bench.next(&mut updater).await;
         }
-        drop(desk);
+        drop(updater);
         for _restart in 0..2 {
-            let mut desk = bench.start(7);
+            let mut updater = bench.start(7);
             while !bench.hook_ran() {
                 tokio::task::yield_now().await;
-                match tokio::time::timeout(Duration::from_millis(20), desk.next()).await {
-                    Ok(Ok(Wanted::Tell(UpdateEvent::Failed { reason, .. }))) => {
+                match tokio::time::timeout(Duration::from_millis(20), updater.next()).await {
+                    Ok(Ok(UpdateEffect::Tell(UpdateEvent::Failed { reason, .. }))) => {
                         panic!("after {steps} steps: {reason}");
                     }
-                    Ok(Ok(Wanted::Ask(_))) => bench.answer(&desk),
-                    Ok(Ok(Wanted::Tell(_) | Wanted::Report(_))) | Err(_) => {}
+                    Ok(Ok(UpdateEffect::Ask(_))) => bench.answer(&updater),
+                    Ok(Ok(UpdateEffect::Tell(_) | UpdateEffect::Report(_))) | Err(_) => {}
                     Ok(Err(error)) => panic!("after {steps} steps: {error}"),
                 }
             }
@@ -262,8 +263,8 @@ async fn killed_after_any_step_it_goes_on_and_the_hook_sees_nothing_but_the_whol
         let digest: String = Sha384::digest(artifact()).iter().map(|byte| format!("{byte:02x}")).collect();
         let seen = fs::read_to_string(bench.path("ran")).unwrap();
         assert!(seen.lines().all(|line| line.starts_with(&digest)), "after {steps} steps: {seen}");
-        let mut desk = bench.start(8);
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Running { firmware: 8, floor: 8 });
+        let mut updater = bench.start(8);
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Running { firmware: 8, floor: 8 });
     }
 }
 
@@ -276,21 +277,20 @@ async fn one_life() {
     let (dir, firmware) = (PathBuf::from(said("LIFE_DIR")), said("LIFE_FIRMWARE").parse().unwrap());
     let config: UpdateConfig = toml::from_str(&fs::read_to_string(dir.join("update.toml")).unwrap()).unwrap();
     let flash = FailingFlash::of_this_life(&folder(&dir));
-    let mut desk =
-        UpdateDesk::open_on(&config, identity(firmware), &dir, Box::new(flash), believed(NOW), clock())
-            .unwrap();
+    let mut updater =
+        Updater::open_on(&config, identity(firmware), &dir, Box::new(flash), believed(NOW), clock()).unwrap();
     let kept = || read(&FolderFlash::existing(&folder(&dir)).unwrap()).unwrap();
     let is_done = || match kept().job {
         Some(job) => matches!(job.step, Step::Installed { .. }) && firmware < 8,
         None => kept().floor == 8,
     };
     let answer = || Bytes::from(fs::read(dir.join("answer")).unwrap());
-    desk.answered(answer(), sealed(NOW));
+    updater.answered(answer(), sealed(NOW));
     while !is_done() {
-        match desk.next().await.unwrap() {
-            Wanted::Tell(event) => assert!(!matches!(event, UpdateEvent::Failed { .. }), "{event:?}"),
-            Wanted::Ask(_) => desk.answered(answer(), sealed(NOW)),
-            Wanted::Report(_) => {}
+        match updater.next().await.unwrap() {
+            UpdateEffect::Tell(event) => assert!(!matches!(event, UpdateEvent::Failed { .. }), "{event:?}"),
+            UpdateEffect::Ask(_) => updater.answered(answer(), sealed(NOW)),
+            UpdateEffect::Report(_) => {}
         }
     }
 }
@@ -344,7 +344,7 @@ async fn power_that_fails_at_any_written_step_of_an_update_ends_with_the_new_ver
 #[tokio::test]
 async fn what_is_unsigned_altered_old_expired_or_another_lots_is_refused_and_the_terminal_stays_as_it_was() {
     let bench = Bench::new(GOOD_HOOK, artifact());
-    let mut desk = bench.start(7);
+    let mut updater = bench.start(7);
     let good = bench.offer().sign(&bench.key).unwrap().encode();
     let stranger = bench.offer().sign(&SigningKey::from_bytes(&[2; 48]).unwrap()).unwrap().encode();
     let mut altered = good.clone();
@@ -355,8 +355,8 @@ async fn what_is_unsigned_altered_old_expired_or_another_lots_is_refused_and_the
         (altered, UpdateRefusal::NotAuthentic),
     ];
     for (bytes, reason) in bad {
-        bench.give_bytes(&desk, bytes);
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Refused { reason });
+        bench.give_bytes(&updater, bytes);
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Refused { reason });
     }
     let other_lot = UpdateScope::Lots(vec![LotId::from_bytes([2; 4])]);
     let signed_and_wrong = [
@@ -366,10 +366,10 @@ async fn what_is_unsigned_altered_old_expired_or_another_lots_is_refused_and_the
         (Offer { kind: "other".into(), ..bench.offer() }, UpdateRefusal::UnknownKind),
     ];
     for (offer, reason) in signed_and_wrong {
-        bench.give(&desk, offer);
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Refused { reason });
+        bench.give(&updater, offer);
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Refused { reason });
     }
-    assert_eq!(desk.failure(), None, "a refusal is told to nobody");
+    assert_eq!(updater.failure(), None, "a refusal is told to nobody");
     assert!(!bench.hook_ran() && bench.floor() == 0);
     assert!(!folder(bench.dir.path()).join("artifact").exists());
 }
@@ -381,16 +381,16 @@ async fn a_truncated_or_altered_artifact_never_reaches_the_hook_and_the_failure_
     let truncated = artifact()[..1000].to_vec();
     for (served, reason) in [(altered, UpdateFailure::Digest), (truncated, UpdateFailure::Size)] {
         let bench = Bench::new(GOOD_HOOK, served);
-        let mut desk = bench.start(7);
-        bench.give(&desk, bench.offer());
+        let mut updater = bench.start(7);
+        bench.give(&updater, bench.offer());
         let rollout = bench.offer().rollout;
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Taken { rollout, firmware: 8 });
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Failed { rollout, reason });
-        assert_eq!(desk.failure(), Some(reason));
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Failed { rollout, reason });
+        assert_eq!(updater.failure(), Some(reason));
         assert!(!bench.hook_ran());
-        drop(desk);
-        let desk = bench.start(7);
-        assert_eq!(desk.failure(), Some(reason), "the next start tells it on");
+        drop(updater);
+        let updater = bench.start(7);
+        assert_eq!(updater.failure(), Some(reason), "the next start tells it on");
     }
 }
 
@@ -399,17 +399,17 @@ async fn a_hook_that_fails_or_hangs_ends_the_update_and_the_rollout_is_not_taken
     for (script, reason) in [("exit 3", UpdateFailure::HookFailed), ("sleep 60", UpdateFailure::HookTimeout)]
     {
         let bench = Bench::new(script, artifact());
-        let mut desk = bench.start(7);
-        bench.give(&desk, bench.offer());
+        let mut updater = bench.start(7);
+        bench.give(&updater, bench.offer());
         let rollout = bench.offer().rollout;
-        let _taken = (bench.next(&mut desk).await, bench.next(&mut desk).await);
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Failed { rollout, reason });
-        bench.give(&desk, bench.offer());
+        let _taken = (bench.next(&mut updater).await, bench.next(&mut updater).await);
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Failed { rollout, reason });
+        bench.give(&updater, bench.offer());
         // Another rollout of the same version is another matter.
         let other = RolloutId::from_bytes([10; 16]);
-        bench.give(&desk, Offer { rollout: other, ..bench.offer() });
-        assert_eq!(bench.next(&mut desk).await, UpdateEvent::Taken { rollout: other, firmware: 8 });
-        assert_eq!(desk.failure(), None);
+        bench.give(&updater, Offer { rollout: other, ..bench.offer() });
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout: other, firmware: 8 });
+        assert_eq!(updater.failure(), None);
     }
 }
 
@@ -443,11 +443,11 @@ async fn flash_that_does_not_take_the_journal_ends_the_agent_rather_than_its_upd
     let bench = Bench::new(GOOD_HOOK, artifact());
     let dir = bench.dir.path();
     let flash = Box::new(WornOut(FolderFlash::open(&folder(dir)).unwrap()));
-    let mut desk =
-        UpdateDesk::open_on(&bench.config, identity(7), dir, flash, believed(NOW), clock()).unwrap();
-    bench.give(&desk, bench.offer());
+    let mut updater =
+        Updater::open_on(&bench.config, identity(7), dir, flash, believed(NOW), clock()).unwrap();
+    bench.give(&updater, bench.offer());
     let error = loop {
-        match tokio::time::timeout(Duration::from_secs(20), desk.next()).await.expect("nothing is told") {
+        match tokio::time::timeout(Duration::from_secs(20), updater.next()).await.expect("nothing is told") {
             Ok(_) => {}
             Err(error) => break error,
         }

@@ -8,99 +8,99 @@ use events::vocabulary::rollout::UpdateWindow;
 
 impl Bench {
     /// What the cluster answers to a terminal that knows plans.
-    fn give_planned(&self, desk: &UpdateDesk, attempt: u16, windows: &[UpdateWindow]) {
+    fn give_planned(&self, updater: &Updater, attempt: u16, windows: &[UpdateWindow]) {
         let offer = self.offer().sign(&self.key).unwrap().encode();
         let plan = Some(TerminalPlan { attempt, windows: windows.to_vec() });
         let answer = UpdateAnswer { ask_after_millis: 0, offer, plan };
-        desk.answered(Bytes::from(answer.encode()), sealed(NOW));
+        updater.answered(Bytes::from(answer.encode()), sealed(NOW));
     }
 
     /// The next thing that the agent's loop is to do, while the cluster offers this again and again.
-    async fn planned(&self, desk: &mut UpdateDesk, attempt: u16, windows: &[UpdateWindow]) -> Wanted {
+    async fn planned(&self, updater: &mut Updater, attempt: u16, windows: &[UpdateWindow]) -> UpdateEffect {
         loop {
-            let wanted = tokio::time::timeout(Duration::from_secs(20), desk.next()).await;
+            let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
             match wanted.expect("nothing is wanted").unwrap() {
-                Wanted::Ask(_) => self.give_planned(desk, attempt, windows),
+                UpdateEffect::Ask(_) => self.give_planned(updater, attempt, windows),
                 wanted => return wanted,
             }
         }
     }
 
     /// The same, but what is told to people.
-    async fn told(&self, desk: &mut UpdateDesk, attempt: u16, windows: &[UpdateWindow]) -> UpdateEvent {
+    async fn told(&self, updater: &mut Updater, attempt: u16, windows: &[UpdateWindow]) -> UpdateEvent {
         loop {
-            if let Wanted::Tell(event) = self.planned(desk, attempt, windows).await {
+            if let UpdateEffect::Tell(event) = self.planned(updater, attempt, windows).await {
                 return event;
             }
         }
     }
 }
 
-fn report(bench: &Bench, attempt: u16, result: u8, words: &str) -> Wanted {
-    Wanted::Report(UpdateReport::new(bench.offer().rollout, attempt, result, words))
+fn report(bench: &Bench, attempt: u16, result: u8, words: &str) -> UpdateEffect {
+    UpdateEffect::Report(UpdateReport::new(bench.offer().rollout, attempt, result, words))
 }
 
 #[tokio::test]
 async fn a_failure_is_reported_with_the_hooks_last_output_until_it_is_acknowledged_also_after_a_restart() {
     let bench = Bench::new("echo trying; echo 'no space on slot B' >&2; exit 1", artifact());
-    let mut desk = bench.start(7);
-    bench.give_planned(&desk, 1, &[]);
+    let mut updater = bench.start(7);
+    bench.give_planned(&updater, 1, &[]);
     let expected = report(&bench, 1, UpdateFailure::HookFailed as u8, "no space on slot B");
     loop {
-        match bench.planned(&mut desk, 1, &[]).await {
-            Wanted::Tell(UpdateEvent::Taken { .. } | UpdateEvent::Verified { .. }) => {}
+        match bench.planned(&mut updater, 1, &[]).await {
+            UpdateEffect::Tell(UpdateEvent::Taken { .. } | UpdateEvent::Verified { .. }) => {}
             wanted => {
                 assert_eq!(wanted, expected);
                 break;
             }
         }
     }
-    drop(desk);
-    let mut desk = bench.start(7);
-    verdict(&desk, NOW);
-    assert_eq!(desk.next().await.unwrap(), expected, "nobody acknowledged it");
-    desk.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT), sealed(NOW));
+    drop(updater);
+    let mut updater = bench.start(7);
+    verdict(&updater, NOW);
+    assert_eq!(updater.next().await.unwrap(), expected, "nobody acknowledged it");
+    updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT), sealed(NOW));
     while bench.kept().said.report.is_some() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    drop(desk);
-    let mut desk = bench.start(7);
+    drop(updater);
+    let mut updater = bench.start(7);
     for _ in 0..5 {
-        verdict(&desk, NOW);
+        verdict(&updater, NOW);
     }
-    let more = tokio::time::timeout(Duration::from_millis(300), desk.next()).await;
-    assert!(!matches!(more, Ok(Ok(Wanted::Report(_)))), "{more:?}");
+    let more = tokio::time::timeout(Duration::from_millis(300), updater.next()).await;
+    assert!(!matches!(more, Ok(Ok(UpdateEffect::Report(_)))), "{more:?}");
 }
 
 #[tokio::test]
 async fn an_operator_can_retry_a_failed_rollout_and_a_replayed_answer_cannot() {
     let bench = Bench::new("test -e room", artifact());
     let (rollout, reason) = (bench.offer().rollout, UpdateFailure::HookFailed);
-    let mut desk = bench.start(7);
-    bench.give_planned(&desk, 1, &[]);
-    while bench.told(&mut desk, 1, &[]).await != (UpdateEvent::Failed { rollout, reason }) {}
+    let mut updater = bench.start(7);
+    bench.give_planned(&updater, 1, &[]);
+    while bench.told(&mut updater, 1, &[]).await != (UpdateEvent::Failed { rollout, reason }) {}
     fs::write(bench.path("room"), "").unwrap();
-    bench.give_planned(&desk, 1, &[]);
-    bench.give_planned(&desk, 2, &[]);
-    assert_eq!(bench.told(&mut desk, 2, &[]).await, UpdateEvent::Taken { rollout, firmware: 8 });
-    assert_eq!(bench.told(&mut desk, 2, &[]).await, UpdateEvent::Verified { rollout });
-    assert_eq!(bench.told(&mut desk, 2, &[]).await, UpdateEvent::Installed { rollout, firmware: 8 });
+    bench.give_planned(&updater, 1, &[]);
+    bench.give_planned(&updater, 2, &[]);
+    assert_eq!(bench.told(&mut updater, 2, &[]).await, UpdateEvent::Taken { rollout, firmware: 8 });
+    assert_eq!(bench.told(&mut updater, 2, &[]).await, UpdateEvent::Verified { rollout });
+    assert_eq!(bench.told(&mut updater, 2, &[]).await, UpdateEvent::Installed { rollout, firmware: 8 });
 }
 
 #[tokio::test]
 async fn an_offer_that_is_named_again_after_the_failure_was_acknowledged_is_asked_for_at_once() {
     let bench = Bench::new("exit 1", artifact());
-    let mut desk = bench.start(7);
+    let mut updater = bench.start(7);
     let id = DirectiveId { generation: 1, index: 7, ordinal: 0 };
-    let name = |desk: &UpdateDesk| desk.event(&AgentEvent::UpdateOffered { id }, sealed(NOW));
-    name(&desk);
+    let name = |updater: &Updater| updater.event(&AgentEvent::UpdateOffered { id }, sealed(NOW));
+    name(&updater);
     let rollout = bench.offer().rollout;
     let failed = UpdateEvent::Failed { rollout, reason: UpdateFailure::HookFailed };
-    while bench.told(&mut desk, 1, &[]).await != failed {}
-    desk.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT), sealed(NOW));
-    name(&desk);
-    let asked = tokio::time::timeout(Duration::from_secs(20), desk.next()).await;
-    assert!(matches!(asked, Ok(Ok(Wanted::Ask(_)))), "{asked:?}");
+    while bench.told(&mut updater, 1, &[]).await != failed {}
+    updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT), sealed(NOW));
+    name(&updater);
+    let asked = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
+    assert!(matches!(asked, Ok(Ok(UpdateEffect::Ask(_)))), "{asked:?}");
 }
 
 #[tokio::test]
@@ -108,20 +108,20 @@ async fn a_hook_that_says_not_now_is_asked_again_and_neither_fails_nor_installs_
     let mut bench = Bench::new("test -e idle || { echo recording until 21:00; exit 75; }", artifact());
     bench.config.not_now_ms = Some(Millis::try_from(200).unwrap());
     let rollout = bench.offer().rollout;
-    let mut desk = bench.start(7);
-    bench.give_planned(&desk, 1, &[]);
-    let _taken = (bench.told(&mut desk, 1, &[]).await, bench.told(&mut desk, 1, &[]).await);
+    let mut updater = bench.start(7);
+    bench.give_planned(&updater, 1, &[]);
+    let _taken = (bench.told(&mut updater, 1, &[]).await, bench.told(&mut updater, 1, &[]).await);
     let words = "recording until 21:00".to_owned();
     for _ in 0..4 {
         // More often than a hook that never ends is run.
-        assert_eq!(bench.planned(&mut desk, 1, &[]).await, report(&bench, 1, 0, &words));
+        assert_eq!(bench.planned(&mut updater, 1, &[]).await, report(&bench, 1, 0, &words));
         let not_now = UpdateEvent::NotNow { rollout, words: words.clone() };
-        assert_eq!(bench.planned(&mut desk, 1, &[]).await, Wanted::Tell(not_now));
+        assert_eq!(bench.planned(&mut updater, 1, &[]).await, UpdateEffect::Tell(not_now));
     }
-    assert_eq!(desk.failure(), None);
+    assert_eq!(updater.failure(), None);
     fs::write(bench.path("idle"), "").unwrap();
     loop {
-        match bench.told(&mut desk, 1, &[]).await {
+        match bench.told(&mut updater, 1, &[]).await {
             UpdateEvent::NotNow { .. } => {}
             event => {
                 assert_eq!(event, UpdateEvent::Installed { rollout, firmware: 8 });
@@ -135,19 +135,19 @@ async fn a_hook_that_says_not_now_is_asked_again_and_neither_fails_nor_installs_
 async fn an_artifact_is_fetched_at_any_hour_and_installed_only_while_a_window_is_open() {
     let bench = Bench::new(GOOD_HOOK, artifact());
     let rollout = bench.offer().rollout;
-    let mut desk = bench.start(7);
+    let mut updater = bench.start(7);
     // Some hours from now, wherever this machine stands.
     let closed = |from: u16| UpdateWindow { from_minute: from, until_minute: from + 1, days: 127 };
     let minute = (NOW.as_millis() / 60_000 % 1_440) as u16;
     let windows = [closed((minute + 30) % 60 + 60 * ((minute / 60 + 12) % 24))];
-    bench.give_planned(&desk, 1, &windows);
-    assert_eq!(bench.told(&mut desk, 1, &windows).await, UpdateEvent::Taken { rollout, firmware: 8 });
-    assert_eq!(bench.told(&mut desk, 1, &windows).await, UpdateEvent::Verified { rollout });
-    let more = tokio::time::timeout(Duration::from_millis(500), bench.told(&mut desk, 1, &windows)).await;
+    bench.give_planned(&updater, 1, &windows);
+    assert_eq!(bench.told(&mut updater, 1, &windows).await, UpdateEvent::Taken { rollout, firmware: 8 });
+    assert_eq!(bench.told(&mut updater, 1, &windows).await, UpdateEvent::Verified { rollout });
+    let more = tokio::time::timeout(Duration::from_millis(500), bench.told(&mut updater, 1, &windows)).await;
     assert!(more.is_err() && !bench.hook_ran(), "{more:?}");
-    drop(desk);
+    drop(updater);
     // The operator allows it at any hour.
-    let mut desk = bench.start(7);
-    bench.give_planned(&desk, 1, &[]);
-    assert_eq!(bench.told(&mut desk, 1, &[]).await, UpdateEvent::Installed { rollout, firmware: 8 });
+    let mut updater = bench.start(7);
+    bench.give_planned(&updater, 1, &[]);
+    assert_eq!(bench.told(&mut updater, 1, &[]).await, UpdateEvent::Installed { rollout, firmware: 8 });
 }

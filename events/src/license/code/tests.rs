@@ -108,14 +108,14 @@ proptest! {
         long.insert(at, symbol);
         for typed in [wrong, swapped, short, long] {
             let typed: String = typed.into_iter().collect();
-            let meant = ActivationCode::meant_by(&typed);
+            let meant = ActivationCode::corrections_of(&typed);
             prop_assert!(meant.contains(&code) && meant.len() < 64, "{typed}");
         }
     }
 
     #[test]
     fn no_text_has_a_meaning_that_panics(text: String) {
-        let _ = ActivationCode::meant_by(&text);
+        let _ = ActivationCode::corrections_of(&text);
     }
 }
 

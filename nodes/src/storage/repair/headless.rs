@@ -3,12 +3,12 @@
 
 use crate::storage::salvage::frames_at_most;
 use events::log::frame::{Frame, next_intact};
-use events::log::record::Told;
+use events::log::record::RecordPreview;
 use events::log::segment::{HEADER_BYTES, SegmentIdentity};
 
 /// A piece of such a segment.
 pub(super) enum Piece {
-    Told(Told),
+    Told(RecordPreview),
     /// The most frames that were here; the exact number if an intact one follows.
     Hole {
         frames: u64,
@@ -51,7 +51,7 @@ impl Iterator for Headless<'_> {
             && frame.in_order(self.counter).is_ok()
         {
             self.go_to(&frame);
-            return Some(Piece::Told(frame.told()));
+            return Some(Piece::Told(frame.preview()));
         }
         let frames = match next_intact(&self.identity, self.bytes, self.offset) {
             Some(frame) if frame.place.counter >= self.counter => {

@@ -22,7 +22,7 @@ use crate::storage::salvage::{Salvage, SalvagedPiece, frames_at_most};
 use crate::storage::segment_file::{Owner, SegmentFile, last_segment, segment_number_of, segment_path};
 use crate::storage::unreadable::read_readable;
 use events::ids::LogIndex;
-use events::log::record::{EntryBody, PurgeFloor, Record, Told, VoteRecord};
+use events::log::record::{EntryBody, PurgeFloor, Record, RecordPreview, VoteRecord};
 use events::log::segment::{SegmentHeader, SegmentIdentity};
 use std::cmp::Ordering;
 use std::io::ErrorKind;
@@ -202,17 +202,19 @@ impl Findings {
         for piece in Headless::new(identity, bytes) {
             match piece {
                 Piece::Hole { frames } => self.take(SalvagedPiece::Hole { frames }),
-                Piece::Told(Told::Entry(at)) => {
+                Piece::Told(RecordPreview::Entry(at)) => {
                     self.take(SalvagedPiece::Record(Record::Entry { at, body: EntryBody::Blank }))
                 }
-                Piece::Told(Told::Committed(at)) => self.take(SalvagedPiece::Record(Record::Committed(at))),
-                Piece::Told(Told::PurgeFloor(floor)) => {
+                Piece::Told(RecordPreview::Committed(at)) => {
+                    self.take(SalvagedPiece::Record(Record::Committed(at)))
+                }
+                Piece::Told(RecordPreview::PurgeFloor(floor)) => {
                     let purge = PurgeFloor { floor, history_through: None };
                     self.take(SalvagedPiece::Record(Record::PurgeFloor(purge)));
                 }
                 // The candidate of the vote is unknown.
-                Piece::Told(Told::Vote { .. }) => self.vote_is_known = VoteCertainty::Unknown,
-                Piece::Told(Told::Other) => {}
+                Piece::Told(RecordPreview::Vote { .. }) => self.vote_is_known = VoteCertainty::Unknown,
+                Piece::Told(RecordPreview::Other) => {}
             }
         }
     }

@@ -8,7 +8,7 @@ use control::exit::{FAILED, NOT_HELD, USAGE, coded};
 use events::ids::{ClusterId, Generation, LogIndex, NodeId, Slot};
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::log::leaf::{BatchLeaf, Item};
-use events::log::proof_file::{ProofError, ProofFile, Shown};
+use events::log::proof_file::{ProofError, ProofFile, ProvenClaim};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use serde::Serialize;
@@ -98,13 +98,13 @@ impl Checked {
         Checked { cluster, generation, size, shown }
     }
 
-    fn of(shown: Shown) -> Checked {
+    fn of(shown: ProvenClaim) -> Checked {
         match shown {
-            Shown::Entry { index, batch, head } => {
+            ProvenClaim::Entry { index, batch, head } => {
                 Checked::at(head, What::Entry { index, batch: batch.map(BatchShown::of) })
             }
-            Shown::Growth { since, head } => Checked::at(head, What::Growth { since }),
-            Shown::Item { index, number, item, batch, head } => {
+            ProvenClaim::Growth { since, head } => Checked::at(head, What::Growth { since }),
+            ProvenClaim::Item { index, number, item, batch, head } => {
                 let batch = BatchShown::of(batch);
                 Checked::at(
                     head,

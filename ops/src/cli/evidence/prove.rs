@@ -11,7 +11,7 @@ use control::offline::{Fold, Moment, items_about, open_logs, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
-use events::log::prover::{Ask, Prover, ProverError};
+use events::log::prover::{ProofRequest, Prover, ProverError};
 use nodes::api::shapes::ProofShown;
 use std::path::{Path, PathBuf};
 
@@ -86,16 +86,16 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
     let passes = if arguments.device.is_some() { 3 } else { 2 };
     let mut progress = Progress::new(global, arguments.progress, passes * bytes);
     let ask = match (arguments.index, arguments.item, arguments.device, since) {
-        (Some(index), Some(item), ..) => Ask::Item(index, item),
+        (Some(index), Some(item), ..) => ProofRequest::Item(index, item),
         (Some(index), None, Some(device), _) => {
             let item = the_item(arguments, &keyring, index, device, &mut progress)?;
             progress.pass_done(bytes);
-            Ask::Item(index, item)
+            ProofRequest::Item(index, item)
         }
-        (Some(index), None, None, _) => Ask::Entry(index),
+        (Some(index), None, None, _) => ProofRequest::Entry(index),
         (None, _, _, Some(since)) => {
             let path = arguments.since.as_deref().unwrap_or(Path::new("--since"));
-            Ask::Growth(open_note(path, since, &key)?.size)
+            ProofRequest::Growth(open_note(path, since, &key)?.size)
         }
         (None, _, _, None) => return Err(coded(USAGE, "give an index, or --since")),
     };
@@ -119,7 +119,7 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
 fn head_for(
     arguments: &ProveArguments,
     keyring: &Keyring,
-    ask: Ask,
+    ask: ProofRequest,
     progress: &mut Progress,
 ) -> Result<(Checkpoint, String)> {
     let mut fold = Fold::new(open_logs(&arguments.data, keyring)?);
@@ -129,8 +129,8 @@ fn head_for(
         progress.read(fold.bytes_passed(), entry.entry.at.index);
     }
     let covers = |size: u64| match ask {
-        Ask::Entry(index) | Ask::Item(index, _) => index < size,
-        Ask::Growth(old) => old <= size,
+        ProofRequest::Entry(index) | ProofRequest::Item(index, _) => index < size,
+        ProofRequest::Growth(old) => old <= size,
     };
     let carried = audit.carried().iter().rev().find(|carried| covers(carried.checkpoint.size));
     Ok(match carried.filter(|_| !arguments.sign) {

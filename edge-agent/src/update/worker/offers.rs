@@ -15,7 +15,7 @@ const GO_BACK_AFTER: Duration = Duration::from_secs(300);
 /// A failed rollout is accepted again at most this often.
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 /// The most replaced rollouts that are remembered.
-const LEFT_MAX: usize = 8;
+const REPLACED_ROLLOUTS_MAX: usize = 8;
 
 impl Worker {
     /// Accepts an offer, or refuses it and changes nothing.
@@ -48,7 +48,7 @@ impl Worker {
         }
         self.remove_artifact();
         if let Some(before) = self.journal.kept().job.as_ref().and_then(Job::offer) {
-            self.left.truncate(LEFT_MAX - 1);
+            self.left.truncate(REPLACED_ROLLOUTS_MAX - 1);
             self.left.push_front((before.rollout, Instant::now()));
         }
         if self.journal.failure().is_some_and(|(rollout, _)| rollout == offer.rollout) {

@@ -1,7 +1,7 @@
 //! Deletes the artifact on a full disk. It can be downloaded again, while the agent must be able to write its state.
 
-use super::desk::folder;
 use super::download::{artifact, discard};
+use super::updater::folder;
 use rustix::fs::statvfs;
 use std::io;
 use std::path::Path;
@@ -9,11 +9,11 @@ use std::path::Path;
 /// Enough space to write all of the agent's own files again, in bytes.
 const STATE_BYTES: u64 = 256 * 1024;
 /// Space on the disk that updates must not use, in bytes.
-const SPACE_LEFT_ALONE: u64 = 16 * 1024 * 1024;
+const RESERVED_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Whether there is enough space for more bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum FreeSpace {
     Enough,
     /// Other files use the space.
     NotNow,
@@ -21,19 +21,19 @@ pub(super) enum Room {
     Never,
 }
 
-pub(super) fn room_for(folder: &Path, bytes: u64) -> io::Result<Room> {
+pub(super) fn room_for(folder: &Path, bytes: u64) -> io::Result<FreeSpace> {
     let disk = statvfs(folder)?;
-    let need = bytes.saturating_add(SPACE_LEFT_ALONE);
+    let need = bytes.saturating_add(RESERVED_BYTES);
     let has = |blocks: u64| blocks.saturating_mul(disk.f_frsize) >= need;
     Ok(match (has(disk.f_bavail), has(disk.f_blocks)) {
-        (true, _) => Room::Enough,
-        (false, true) => Room::NotNow,
-        (false, false) => Room::Never,
+        (true, _) => FreeSpace::Enough,
+        (false, true) => FreeSpace::NotNow,
+        (false, false) => FreeSpace::Never,
     })
 }
 
 /// Deletes the artifact in this folder if there is not enough space left for the agent's state.
-pub(super) fn spare(folder: &Path) -> io::Result<()> {
+pub(super) fn delete_artifact_if_full(folder: &Path) -> io::Result<()> {
     if free_bytes(folder)? < STATE_BYTES { discard(folder) } else { Ok(()) }
 }
 
@@ -45,7 +45,7 @@ fn free_bytes(folder: &Path) -> io::Result<u64> {
 
 /// Deletes the artifact if there is not enough space left for the agent's state; true if it did. An agent that could
 /// not write ends, and its next start calls this first.
-pub fn give_way(state_dir: &Path) -> io::Result<bool> {
+pub fn free_space_for_state(state_dir: &Path) -> io::Result<bool> {
     give_way_at(state_dir, free_bytes(state_dir)?)
 }
 

@@ -4,7 +4,7 @@
 //! - A newer standing replaces an older one that still waits for its hook.
 //! - `full` and `restricted` bring the terminal into a state. If one fails, it runs again, with back-off, until it
 //!   succeeds or the standing changes. A vendor's hook must therefore be idempotent.
-//! - `update` and `notify` run once each. A few can wait; the desk drops and logs the others.
+//! - `update` and `notify` run once each. A few can wait; the queue drops and logs the others.
 
 use super::HooksConfig;
 use super::occasion::{Occasion, TerminalStanding};
@@ -19,19 +19,19 @@ const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
 /// The agent's handle. Dropping it kills the hooks that run.
-pub struct HookDesk {
+pub struct HookQueue {
     standing: watch::Sender<Option<TerminalStanding>>,
     occasions: mpsc::Sender<Occasion>,
     worker: JoinHandle<()>,
 }
 
-impl HookDesk {
+impl HookQueue {
     #[must_use]
     pub fn open(hooks: HooksConfig) -> Self {
         let (standing, newest) = watch::channel(None);
         let (occasions, waiting) = mpsc::channel(WAITING_MAX);
         let worker = tokio::spawn(Worker { hooks, newest, waiting, failures: 0 }.work());
-        HookDesk { standing, occasions, worker }
+        HookQueue { standing, occasions, worker }
     }
 
     /// Runs the hook for what the terminal may do from now on.
@@ -47,7 +47,7 @@ impl HookDesk {
     }
 }
 
-impl Drop for HookDesk {
+impl Drop for HookQueue {
     fn drop(&mut self) {
         self.worker.abort();
     }

@@ -16,7 +16,7 @@ impl ActivationCode {
     /// The codes that differ from `text` by one wrong, missing or additional letter, or by two neighbours that changed
     /// places. There are at most some dozens, and none of them needs to exist.
     #[must_use]
-    pub fn meant_by(text: &str) -> Vec<ActivationCode> {
+    pub fn corrections_of(text: &str) -> Vec<ActivationCode> {
         let (mut typed, mut count) = (Zeroizing::new([UNREADABLE; SYMBOLS + 1]), 0);
         for letter in text.chars().map(of_usual_width).filter(|letter| letter.is_alphanumeric()) {
             let Some(place) = typed.get_mut(count) else { return Vec::new() };

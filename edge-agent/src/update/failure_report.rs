@@ -8,16 +8,16 @@ use events::update::UpdateFailure;
 const VERDICTS_BETWEEN: u8 = 2;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Shown {
+pub(super) struct FailureReport {
     failure: Option<(RolloutId, UpdateFailure)>,
     /// Verdicts that must come before `failure` is reported.
     silent_for: u8,
 }
 
-impl Shown {
+impl FailureReport {
     /// After a start, heartbeats go on reporting the earlier failure.
-    pub fn told_before(failure: Option<(RolloutId, UpdateFailure)>) -> Self {
-        Shown { failure: failure.filter(|(_, failure)| is_told(*failure)), silent_for: 0 }
+    pub fn after_start(failure: Option<(RolloutId, UpdateFailure)>) -> Self {
+        FailureReport { failure: failure.filter(|(_, failure)| is_told(*failure)), silent_for: 0 }
     }
 
     /// Another rollout was accepted, or one was installed.
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn between_the_failures_of_two_rollouts_a_heartbeat_tells_none() {
         let rollout = |n| RolloutId::from_bytes([n; 16]);
-        let mut shown = Shown::told_before(None);
+        let mut shown = FailureReport::after_start(None);
         shown.fail(rollout(1), UpdateFailure::Digest);
         assert_eq!(shown.now(), Some(UpdateFailure::Digest));
         shown.clear();

@@ -13,7 +13,7 @@ const NAME: &str = "home";
 
 /// The result of comparing the number in the file with the file's inode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Home {
+pub enum FolderOrigin {
     /// The file does not exist yet, or cannot be read.
     Unknown,
     Same,
@@ -24,38 +24,40 @@ pub enum Home {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Birth {
+struct OriginFile {
     inode: u64,
 }
 
 /// Compares, and changes nothing.
 #[must_use]
-pub fn look(state_dir: &Path) -> Home {
+pub fn look(state_dir: &Path) -> FolderOrigin {
     let file = state_dir.join(NAME);
-    let birth = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice::<Birth>(&bytes).ok());
+    let birth = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice::<OriginFile>(&bytes).ok());
     match (birth, fs::metadata(&file)) {
-        (Some(Birth { inode }), Ok(metadata)) if inode == metadata.ino() => Home::Same,
-        (Some(Birth { inode }), Ok(metadata)) => Home::Moved { born: inode, here: metadata.ino() },
-        _ => Home::Unknown,
+        (Some(OriginFile { inode }), Ok(metadata)) if inode == metadata.ino() => FolderOrigin::Same,
+        (Some(OriginFile { inode }), Ok(metadata)) => {
+            FolderOrigin::Moved { born: inode, here: metadata.ino() }
+        }
+        _ => FolderOrigin::Unknown,
     }
 }
 
 /// Writes the file if there is none.
-pub fn settle(state_dir: &Path) -> io::Result<Home> {
+pub fn settle(state_dir: &Path) -> io::Result<FolderOrigin> {
     let found = look(state_dir);
-    if found != Home::Unknown {
+    if found != FolderOrigin::Unknown {
         return Ok(found);
     }
     let temporary = state_dir.join("home.tmp");
     replace(&temporary, b"", 0o600)?;
     let mut file: File = OpenOptions::new().write(true).mode(0o600).open(&temporary)?;
-    let birth = Birth { inode: file.metadata()?.ino() };
+    let birth = OriginFile { inode: file.metadata()?.ino() };
     file.write_all(&serde_json::to_vec(&birth).map_err(io::Error::other)?)?;
     file.sync_all()?;
     // A rename does not change the inode.
     fs::rename(&temporary, state_dir.join(NAME))?;
     File::open(state_dir)?.sync_all()?;
-    Ok(Home::Same)
+    Ok(FolderOrigin::Same)
 }
 
 #[cfg(test)]
@@ -65,18 +67,18 @@ mod tests {
     #[test]
     fn a_state_directory_that_was_copied_is_told_from_one_that_was_born_there() {
         let (folder, image) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        assert_eq!(look(folder.path()), Home::Unknown);
-        assert_eq!(settle(folder.path()).unwrap(), Home::Same);
-        assert_eq!(settle(folder.path()).unwrap(), Home::Same);
+        assert_eq!(look(folder.path()), FolderOrigin::Unknown);
+        assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);
+        assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);
         fs::copy(folder.path().join(NAME), image.path().join(NAME)).unwrap();
-        assert!(matches!(settle(image.path()).unwrap(), Home::Moved { .. }));
+        assert!(matches!(settle(image.path()).unwrap(), FolderOrigin::Moved { .. }));
     }
 
     #[test]
     fn a_torn_file_is_written_anew() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join(NAME), "{\"ino").unwrap();
-        assert_eq!(settle(folder.path()).unwrap(), Home::Same);
-        assert_eq!(look(folder.path()), Home::Same);
+        assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);
+        assert_eq!(look(folder.path()), FolderOrigin::Same);
     }
 }

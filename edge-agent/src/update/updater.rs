@@ -40,7 +40,7 @@ pub struct UpdateIdentity {
 
 /// What the agent's loop must do for an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum UpdateEffect {
     /// Publish this as an update request.
     Ask(Vec<u8>),
     Tell(UpdateEvent),
@@ -49,16 +49,16 @@ pub enum Wanted {
 }
 
 /// Dropping it ends the worker. The next start continues from the state on flash.
-pub struct UpdateDesk {
+pub struct Updater {
     inputs: mpsc::Sender<Input>,
-    wanted: mpsc::Receiver<Wanted>,
+    wanted: mpsc::Receiver<UpdateEffect>,
     failure: watch::Receiver<Option<UpdateFailure>>,
     worker: JoinHandle<Result<(), JournalError>>,
     /// The time that was passed on last, and when.
     time: (OfferTime, Instant),
 }
 
-impl UpdateDesk {
+impl Updater {
     /// Opens the journal and continues its job. `time` is the time that the agent knows, and certificates are checked
     /// against `clock`.
     pub fn open(
@@ -69,10 +69,10 @@ impl UpdateDesk {
         clock: CertificateClock,
     ) -> Result<Self, JournalError> {
         let flash = FolderFlash::open(&folder(state_dir)).map_err(JournalError::Folder)?;
-        UpdateDesk::open_on(config, identity, state_dir, Box::new(flash), time, clock)
+        Updater::open_on(config, identity, state_dir, Box::new(flash), time, clock)
     }
 
-    /// [`UpdateDesk::open`] with a journal on any flash.
+    /// [`Updater::open`] with a journal on any flash.
     pub fn open_on(
         config: &UpdateConfig,
         identity: UpdateIdentity,
@@ -88,7 +88,7 @@ impl UpdateDesk {
         let http = HttpClient::new(config.ca_file.as_deref(), clock);
         let (worker, failure) = Worker::new(config.clone(), identity, folder, journal, http, (heard, wants));
         let worker = tokio::spawn(worker.work(time));
-        Ok(UpdateDesk { inputs, wanted, failure, worker, time: (time, Instant::now()) })
+        Ok(Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) })
     }
 
     /// The time that is known now. It is passed on only if it is not the expected one: a sealed time came, or
@@ -145,7 +145,7 @@ impl UpdateDesk {
     /// # Errors
     /// The journal could not be written, so the state of the flash is unknown. The process must end and start again
     /// from what is there, as for the agent's own state.
-    pub async fn next(&mut self) -> Result<Wanted, JournalError> {
+    pub async fn next(&mut self) -> Result<UpdateEffect, JournalError> {
         if let Some(wanted) = self.wanted.recv().await {
             return Ok(wanted);
         }
@@ -157,7 +157,7 @@ impl UpdateDesk {
     }
 }
 
-impl Drop for UpdateDesk {
+impl Drop for Updater {
     fn drop(&mut self) {
         self.worker.abort();
     }
