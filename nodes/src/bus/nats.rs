@@ -65,8 +65,8 @@ impl NatsBus {
     /// Connects. A server that is not there yet, refuses the login or is too old is tried again in the background for
     /// as long as it takes, with the bus `Disconnected` or `Refused` meanwhile: a node votes, and serves operators,
     /// without NATS. An error means that the options are wrong.
-    pub async fn connect(options: &NatsOptions) -> Result<NatsBus, BusError> {
-        NatsBus::connect_to(options, Writers::Terminals).await
+    pub fn connect(options: &NatsOptions) -> BoxFuture<'_, Result<NatsBus, BusError>> {
+        NatsBus::connect_to(options, Writers::Terminals).boxed()
     }
 
     /// A connection for messages of the servers themselves, not of terminals.

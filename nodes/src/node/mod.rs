@@ -7,6 +7,9 @@
 //! ```
 //!
 //! A node whose storage or raft failed stops at once and reports the cause. It neither answers nor retries.
+//!
+//! [`Node::start`], `Core::open` and `NatsBus::connect` return boxed futures. An `async fn` is compiled in each crate
+//! that awaits it, with that crate's optimisation and with all that it spawns: here, raft and every wire.
 
 mod addresses;
 mod backfill;

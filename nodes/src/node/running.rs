@@ -18,6 +18,7 @@ use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster, TonicTransport};
 use crate::storage::disk::{Disk, OsDisk};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
+use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,11 @@ pub struct Node {
 
 impl Node {
     /// Starts a node; everything it needs is checked before anything is served.
-    pub async fn start(config: NodeConfig, deps: NodeDeps) -> Result<Self, NodeError> {
+    pub fn start(config: NodeConfig, deps: NodeDeps) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::start_parts(config, deps))
+    }
+
+    async fn start_parts(config: NodeConfig, deps: NodeDeps) -> Result<Self, NodeError> {
         let config = Arc::new(config);
         let keyring = Arc::new(keyring::load(&config)?);
         let tls = PeerTls::load(&config.peers)?;

@@ -39,6 +39,7 @@ use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::scrub::Scrub;
 use crate::webhooks::{CURSORS_FILE, Cursors, WebhookDeps, Webhooks};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use projector::Projector;
 use std::sync::Arc;
@@ -55,7 +56,11 @@ const APPENDS_AT_ONCE_FAR: usize = 32;
 
 impl Core {
     /// Opens the disk and recovers the state; nothing is said to other members before [`Core::run`].
-    pub async fn open(deps: CoreDeps) -> Result<Self, NodeError> {
+    pub fn open(deps: CoreDeps) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::open_parts(deps))
+    }
+
+    async fn open_parts(deps: CoreDeps) -> Result<Self, NodeError> {
         let transport: Arc<dyn PeerTransport> =
             Arc::new(ConfiguredTransport::new(deps.transport.clone(), &deps.config.members));
         let deps = CoreDeps { transport, ..deps };
