@@ -16,7 +16,7 @@ use crate::output::say;
 use events::span::{self, SpanError};
 use events::text::{is_dash, trim};
 use events::time::Timestamp;
-use nodes::api::shapes::calendar::{self, Written};
+use nodes::api::shapes::calendar::{self, DayOrMoment};
 use nodes::clock::{Clock, SystemClock};
 
 pub use events::span::{Unit, in_words, read as lasting};
@@ -175,8 +175,8 @@ fn time_of_day(clock: &str) -> Option<u64> {
 /// RFC 3339, ISO 8601 without separators, and their shorter forms.
 fn calendar(text: &str, sense: Sense) -> Option<Timestamp> {
     Some(match calendar::read(text)? {
-        Written::Day(begin) => whole_day(begin.as_millis(), sense),
-        Written::Moment(time) => time,
+        DayOrMoment::Day(begin) => whole_day(begin.as_millis(), sense),
+        DayOrMoment::Moment(time) => time,
     })
 }
 

@@ -20,11 +20,11 @@ pub(crate) struct Bounds {
 pub(crate) struct ConnectionLimiter<K, T> {
     bounds: Bounds,
     /// Ordered by arrival.
-    present: Vec<Present<K, T>>,
+    present: Vec<OpenConnection<K, T>>,
     next: u64,
 }
 
-struct Present<K, T> {
+struct OpenConnection<K, T> {
     number: u64,
     name: K,
     who: T,
@@ -58,7 +58,7 @@ impl<K: Copy + Eq + Hash, T> ConnectionLimiter<K, T> {
     pub fn enter(&mut self, name: K, who: impl FnOnce(u64) -> T) {
         let number = self.next;
         self.next += 1;
-        self.present.push(Present { number, name, who: who(number) });
+        self.present.push(OpenConnection { number, name, who: who(number) });
     }
 
     pub fn leave(&mut self, number: u64) {

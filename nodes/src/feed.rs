@@ -23,14 +23,14 @@ const RECENT_KEPT: usize = 8 * LIVE_KEPT;
 
 /// Something that changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Changed {
+pub struct FeedEntry {
     /// The entry that caused the change; for a change of leadership, the entry that was applied last.
     pub index: LogIndex,
-    pub told: Told,
+    pub content: FeedContent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum FeedContent {
     Changes {
         stamp: Timestamp,
         changes: Vec<Change>,
@@ -57,12 +57,12 @@ pub struct KeptChanges {
 /// One writer, many watchers.
 pub struct ChangeFeed {
     inner: Mutex<Inner>,
-    live: broadcast::Sender<Arc<Changed>>,
+    live: broadcast::Sender<Arc<FeedEntry>>,
 }
 
 struct Inner {
     /// Ascending by index.
-    recent: VecDeque<Arc<Changed>>,
+    recent: VecDeque<Arc<FeedEntry>>,
     /// All changes of entries above this index are kept.
     complete_above: LogIndex,
     applied: LogIndex,
@@ -70,9 +70,9 @@ struct Inner {
 }
 
 /// Where a new watcher begins.
-pub struct Subscribed {
-    pub kept: VecDeque<Arc<Changed>>,
-    pub live: broadcast::Receiver<Arc<Changed>>,
+pub struct FeedSubscription {
+    pub kept: VecDeque<Arc<FeedEntry>>,
+    pub live: broadcast::Receiver<Arc<FeedEntry>>,
     /// Some of the requested changes are not kept any more; from this index on they are complete.
     pub gap: Option<LogIndex>,
     /// How far this node's state came.
@@ -96,7 +96,7 @@ impl ChangeFeed {
         if changes.is_empty() {
             return;
         }
-        let changed = Arc::new(Changed { index, told: Told::Changes { stamp, changes } });
+        let changed = Arc::new(FeedEntry { index, content: FeedContent::Changes { stamp, changes } });
         if inner.recent.len() == RECENT_KEPT
             && let Some(oldest) = inner.recent.pop_front()
         {
@@ -110,7 +110,7 @@ impl ChangeFeed {
     /// Publishes who leads now. It is not kept.
     pub fn tell_leadership(&self, leader: Option<NodeId>, term: u64) {
         let inner = self.inner.lock();
-        let changed = Changed { index: inner.applied, told: Told::Leadership { leader, term } };
+        let changed = FeedEntry { index: inner.applied, content: FeedContent::Leadership { leader, term } };
         let _ = self.live.send(Arc::new(changed));
     }
 
@@ -118,7 +118,9 @@ impl ChangeFeed {
     pub fn tell_restore(&self, restore: LastRestore) {
         let mut inner = self.inner.lock();
         if std::mem::replace(&mut inner.restore, restore).at != restore.at {
-            let _ = self.live.send(Arc::new(Changed { index: inner.applied, told: Told::Restored(restore) }));
+            let _ = self
+                .live
+                .send(Arc::new(FeedEntry { index: inner.applied, content: FeedContent::Restored(restore) }));
         }
     }
 
@@ -127,16 +129,16 @@ impl ChangeFeed {
         let mut inner = self.inner.lock();
         inner.recent.clear();
         (inner.complete_above, inner.applied) = (applied, applied);
-        let _ = self.live.send(Arc::new(Changed { index: applied, told: Told::Replaced }));
+        let _ = self.live.send(Arc::new(FeedEntry { index: applied, content: FeedContent::Replaced }));
     }
 
     /// What is kept, for the next start.
     #[must_use]
     pub fn kept(&self) -> KeptChanges {
         let inner = self.inner.lock();
-        let changes = inner.recent.iter().filter_map(|changed| match &changed.told {
-            Told::Changes { stamp, changes } => Some((changed.index, *stamp, changes.clone())),
-            Told::Leadership { .. } | Told::Replaced | Told::Restored(_) => None,
+        let changes = inner.recent.iter().filter_map(|changed| match &changed.content {
+            FeedContent::Changes { stamp, changes } => Some((changed.index, *stamp, changes.clone())),
+            FeedContent::Leadership { .. } | FeedContent::Replaced | FeedContent::Restored(_) => None,
         });
         let changes = changes.collect();
         KeptChanges { complete_above: inner.complete_above, through: inner.applied, changes }
@@ -155,7 +157,9 @@ impl ChangeFeed {
                 inner.complete_above = index;
                 return;
             }
-            inner.recent.push_front(Arc::new(Changed { index, told: Told::Changes { stamp, changes } }));
+            inner
+                .recent
+                .push_front(Arc::new(FeedEntry { index, content: FeedContent::Changes { stamp, changes } }));
         }
     }
 
@@ -175,16 +179,16 @@ impl ChangeFeed {
 
     /// Subscribes to live changes; those that are kept after `after` come first.
     #[must_use]
-    pub fn subscribe(&self, after: Option<LogIndex>) -> Subscribed {
+    pub fn subscribe(&self, after: Option<LogIndex>) -> FeedSubscription {
         let inner = self.inner.lock();
         let live = self.live.subscribe();
         let (applied, restore) = (inner.applied, inner.restore);
         let Some(after) = after else {
-            return Subscribed { kept: VecDeque::new(), live, gap: None, applied, restore };
+            return FeedSubscription { kept: VecDeque::new(), live, gap: None, applied, restore };
         };
         let gap = (after < inner.complete_above).then_some(inner.complete_above + 1);
         let kept = inner.recent.iter().filter(|changed| changed.index > after).cloned().collect();
-        Subscribed { kept, live, gap, applied, restore }
+        FeedSubscription { kept, live, gap, applied, restore }
     }
 }
 

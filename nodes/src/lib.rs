@@ -14,7 +14,7 @@
 //! |---|---|
 //! | [`clock`], [`entropy`] | the only doors to time and randomness |
 //! | [`text_file`] | reads files that operators wrote, in any encoding that editors save |
-//! | [`renewed`] | values from files that are renewed while the node runs |
+//! | [`reloadable`] | values from files that are renewed while the node runs |
 //! | [`crypto_engine`] | the P-384 arithmetic of nodes |
 //! | [`tls`] | certificates and keys, for every TLS of a node |
 //! | [`feed`] | what changed, for those who watch live |
@@ -62,7 +62,7 @@ pub mod proposer;
 pub mod raft;
 pub mod raft_types;
 mod rare_log;
-pub mod renewed;
+pub mod reloadable;
 pub mod shared_projector;
 pub mod storage;
 pub mod telemetry;

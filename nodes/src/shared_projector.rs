@@ -4,7 +4,7 @@ use crate::applied_tree::AppliedTree;
 use crate::clock::Clock;
 use crate::feed::{ChangeFeed, LastRestore};
 use crate::telemetry::measures::Measures;
-use crate::telemetry::traced::Traced;
+use crate::telemetry::traced_batches::TracedBatches;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use parking_lot::{Mutex, RwLock};
@@ -22,7 +22,7 @@ const EFFECTS_KEPT: usize = 1024;
 
 /// An effect, and the entry that caused it.
 #[derive(Clone, Debug)]
-pub struct Caused {
+pub struct EntryEffect {
     pub index: LogIndex,
     pub effect: Effect,
 }
@@ -43,9 +43,9 @@ pub struct SharedProjector(Arc<Inner>);
 struct Inner {
     fold: RwLock<Projector>,
     applied: watch::Sender<LogIndex>,
-    effects: broadcast::Sender<Caused>,
+    effects: broadcast::Sender<EntryEffect>,
     feed: ChangeFeed,
-    traced: Traced,
+    traced: TracedBatches,
     measures: Arc<Measures>,
     /// The node's clock, and its monotonic time at the start.
     started: Option<(Arc<dyn Clock>, u64)>,
@@ -87,7 +87,7 @@ impl SharedProjector {
             applied,
             effects,
             feed: ChangeFeed::default(),
-            traced: Traced::default(),
+            traced: TracedBatches::default(),
             measures,
             started: clock.map(|clock| (clock.clone(), clock.monotonic_millis())),
             tree: AppliedTree::default(),
@@ -110,7 +110,7 @@ impl SharedProjector {
     /// Effects of what is applied from now on. Subscribe after the log was recovered, so that old ones are not
     /// carried out again.
     #[must_use]
-    pub fn effects(&self) -> broadcast::Receiver<Caused> {
+    pub fn effects(&self) -> broadcast::Receiver<EntryEffect> {
         self.0.effects.subscribe()
     }
 
@@ -127,7 +127,7 @@ impl SharedProjector {
 
     /// Batches that came with a trace.
     #[must_use]
-    pub fn traced(&self) -> &Traced {
+    pub fn traced(&self) -> &TracedBatches {
         &self.0.traced
     }
 
@@ -161,7 +161,7 @@ impl SharedProjector {
                 self.0.tree.compare(checkpoint.clone());
             }
             // Nobody listens on a node without egress.
-            let _ = self.0.effects.send(Caused { index, effect });
+            let _ = self.0.effects.send(EntryEffect { index, effect });
         }
         let measures = &self.0.measures;
         measures.heartbeat_rate.lock().note(now, heartbeats, interval);

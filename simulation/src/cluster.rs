@@ -11,7 +11,7 @@ use events::vocabulary::{Event, OperationOrdered, Tick};
 use nodes::clock::Clock;
 use nodes::config::Limits;
 use nodes::entropy::Entropy;
-use nodes::feed::{Changed, Told};
+use nodes::feed::{FeedContent, FeedEntry};
 use nodes::gate::Networks;
 use nodes::ingress::stepped::{SteppedIngress, apply};
 use nodes::ingress::{IngressLimits, IngressParts};
@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
     /// The boot number of operators' batches. It is random, so that the fold does not take them for repetitions.
     boot: u64,
     batches: u64,
-    changes: broadcast::Receiver<Arc<Changed>>,
+    changes: broadcast::Receiver<Arc<FeedEntry>>,
 }
 
 struct Entry {
@@ -191,7 +191,7 @@ impl Cluster {
         loop {
             match self.changes.try_recv() {
                 Ok(changed) => {
-                    if let Told::Changes { changes, .. } = &changed.told {
+                    if let FeedContent::Changes { changes, .. } = &changed.content {
                         all.extend(changes.iter().cloned());
                     }
                 }

@@ -150,7 +150,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 2] = [
             "clock",
             "entropy",
             "text_file",
-            "renewed",
+            "reloadable",
             "dial",
             "rare_log",
             "connection_limiter",

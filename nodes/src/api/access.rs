@@ -40,7 +40,7 @@ impl fmt::Display for Caller {
 
 /// The verified certificate of a connection, as an extension of its requests.
 #[derive(Clone, Debug)]
-pub(super) struct Shown(pub(super) Option<Arc<CertificateDer<'static>>>);
+pub(super) struct ClientCertificate(pub(super) Option<Arc<CertificateDer<'static>>>);
 
 /// Authenticates the caller before anything else of the request is read.
 pub(super) async fn identify(State(state): State<ApiState>, mut request: Request, next: Next) -> Response {
@@ -49,7 +49,7 @@ pub(super) async fn identify(State(state): State<ApiState>, mut request: Request
     let caller = match given.and_then(token_of) {
         Some(token) => of_token(&config.api, token),
         None => {
-            let shown = request.extensions().get::<Shown>().and_then(|shown| shown.0.clone());
+            let shown = request.extensions().get::<ClientCertificate>().and_then(|shown| shown.0.clone());
             shown.and_then(|certificate| of_certificate(&config.api, config.cluster, &certificate))
         }
     };

@@ -1,13 +1,13 @@
 //! Bans: sources that NATS and the nodes refuse.
 
 use super::ApiState;
-use super::cursor::PageAsk;
-use super::extract::{Asked, Id, Write};
-use super::people::refuse_unless_known;
+use super::breaker::refuse_unless_known;
+use super::cursor::PageRequest;
+use super::extract::{Id, QueryParams, Write};
 use super::refusal::Refused;
 use super::shapes::{BanPage, BanQuery, BanSource, Done, Refusal, UnbanSource};
 use super::unknown_names::{self, of_empty_page};
-use super::write::{commit, signed};
+use super::write::{author_and_reason, commit};
 use axum::Json;
 use axum::extract::State;
 use events::ids::SourceId;
@@ -36,18 +36,18 @@ pub(super) async fn ban(
         "to ban a source with a static user, remove that user from the NATS servers",
     )?;
     check(&state, &source)?;
-    let (name, reason) = signed(&caller, Some(ban.by), ban.reason)?;
+    let (name, reason) = author_and_reason(&caller, Some(ban.by), ban.reason)?;
     let until = ban.for_seconds.map_or(Timestamp::ZERO, |seconds| {
         super::freshness::now(&state).plus_millis(seconds.saturating_mul(1_000))
     });
-    let warning = state.deps.projector.read(|fold| doubt(&state, fold, &source));
+    let warning = state.deps.projector.read(|fold| ban_warning(&state, fold, &source));
     let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };
     let Json(done) = commit(&state, key, banned.into()).await?;
     Ok(Json(Done { warning, ..done }))
 }
 
 /// Why a ban may stop nobody. It is stored all the same, since a source may be banned before its first message.
-fn doubt(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<String> {
+fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<String> {
     let Some(unknown) = fold.unknown_source(source) else {
         let device = FlagSubject::Source(source.clone()).device()?;
         let used = fold.device(fold.slot_of(&device)?)?.source()?;
@@ -77,7 +77,7 @@ pub(super) async fn unban(
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_BANS, "nobody is banned yet")?;
     check(&state, &source)?;
-    let (by, reason) = signed(&caller, Some(unban.by), unban.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(unban.by), unban.reason)?;
     let warning = state.deps.projector.read(|fold| {
         let banned = fold.bans().map(|ban| ban.source.as_str());
         names::unknown("banned source", source.as_str(), banned)
@@ -92,10 +92,10 @@ pub(super) async fn unban(
     responses((status = 200, body = BanPage), (status = "default", body = Refusal)))]
 pub(super) async fn list(
     State(state): State<ApiState>,
-    Asked(query): Asked<BanQuery>,
+    QueryParams(query): QueryParams<BanQuery>,
 ) -> Result<Json<BanPage>, Refused> {
     let BanQuery { source, .. } = &query;
-    let ask = PageAsk::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
     let is_wanted = |ban: &&BanView| {
         ban.index >= ask.from && source.as_ref().is_none_or(|wanted| ban.source.is_meant_by(wanted))
     };

@@ -2,17 +2,17 @@
 //! automation asks for.
 
 use super::ApiState;
-use super::cursor::PageAsk;
-use super::extract::{Asked, Id, Write};
-use super::people::refuse_unless_known;
+use super::breaker::refuse_unless_known;
+use super::cursor::PageRequest;
+use super::extract::{Id, QueryParams, Write};
 use super::policies::MEANWHILE;
 use super::reads::from_end;
 use super::refusal::Refused;
 use super::shapes::{
-    AnswerAsk, CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, Refusal,
+    CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, Refusal, StepDecision,
 };
 use super::unknown_names::{self, of_empty_page};
-use super::write::{commit, done, propose_each, signed};
+use super::write::{author_and_reason, commit, done, propose_each};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
 use axum::extract::State;
@@ -30,10 +30,10 @@ const CASES_MAX: usize = 1000;
     responses((status = 200, body = CasePage), (status = "default", body = Refusal)))]
 pub(super) async fn list(
     State(state): State<ApiState>,
-    Asked(query): Asked<CaseQuery>,
+    QueryParams(query): QueryParams<CaseQuery>,
 ) -> Result<Json<CasePage>, Refused> {
     let CaseQuery { open, asks, kind, device, .. } = query.clone();
-    let ask = PageAsk::new(
+    let ask = PageRequest::new(
         &state,
         format!("cases {open:?} {asks:?} {kind:?} {device:?}"),
         query.after.as_ref(),
@@ -86,7 +86,7 @@ pub(super) async fn decide(
         let why = format!("`cases` names {} cases, expected 1 to {CASES_MAX}", body.cases.len());
         return Err(Refused::malformed(why));
     }
-    let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     let decided = |case: &CaseNumber| -> Event {
         let (by, reason) = (by.clone(), reason.clone());
         CaseDecided { case: case.at(), decision: body.decision, by, reason }.into()
@@ -113,28 +113,28 @@ const fn instead_of(decision: Decision) -> &'static str {
 }
 
 /// Allows the step that automation asks for in this case. Where it needs two people, two different callers.
-#[utoipa::path(post, path = "/v1/cases/{number}/approve", tag = "cases", request_body = AnswerAsk,
+#[utoipa::path(post, path = "/v1/cases/{number}/approve", tag = "cases", request_body = StepDecision,
     params(("number" = CaseNumber, Path), ("Idempotency-Key" = Option<String>, Header)),
     responses((status = 200, body = Done), (status = "default", body = Refusal)))]
 pub(super) async fn approve(
     State(state): State<ApiState>,
     Id(number): Id<CaseNumber>,
-    Write { body, caller, key, .. }: Write<AnswerAsk>,
+    Write { body, caller, key, .. }: Write<StepDecision>,
 ) -> Result<Json<Done>, Refused> {
     let approver = caller.name.clone();
-    let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, StepApproved { case: number.at(), approver, by, reason }.into()).await
 }
 
 /// Does not allow the step that automation asks for in this case.
-#[utoipa::path(post, path = "/v1/cases/{number}/reject", tag = "cases", request_body = AnswerAsk,
+#[utoipa::path(post, path = "/v1/cases/{number}/reject", tag = "cases", request_body = StepDecision,
     params(("number" = CaseNumber, Path), ("Idempotency-Key" = Option<String>, Header)),
     responses((status = 200, body = Done), (status = "default", body = Refusal)))]
 pub(super) async fn reject(
     State(state): State<ApiState>,
     Id(number): Id<CaseNumber>,
-    Write { body, caller, key, .. }: Write<AnswerAsk>,
+    Write { body, caller, key, .. }: Write<StepDecision>,
 ) -> Result<Json<Done>, Refused> {
-    let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, StepRejected { case: number.at(), by, reason }.into()).await
 }

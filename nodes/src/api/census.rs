@@ -14,10 +14,10 @@ const COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// What was counted last.
 #[derive(Default)]
-pub(super) struct Census(Mutex<Option<(Instant, Counted)>>);
+pub(super) struct Census(Mutex<Option<(Instant, FleetCounts)>>);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Counted {
+pub(super) struct FleetCounts {
     /// Terminals that spoke before and missed several heartbeats.
     pub silent: u64,
     /// Silent terminals and those that were heard lately, by region.
@@ -29,7 +29,7 @@ pub(super) struct Counted {
 impl Census {
     /// The last count, or a new one if that is old. It is made on a copy of the state, so that apply does not wait
     /// for it.
-    pub async fn now(&self, state: &ApiState) -> Counted {
+    pub async fn now(&self, state: &ApiState) -> FleetCounts {
         let mut kept = self.0.lock().await;
         if let Some((_, counted)) = kept.as_ref().filter(|(at, _)| at.elapsed() < COUNTS_FOR) {
             return counted.clone();
@@ -42,7 +42,7 @@ impl Census {
     }
 }
 
-fn count(frozen: &FrozenState, keyring: &Keyring) -> Counted {
+fn count(frozen: &FrozenState, keyring: &Keyring) -> FleetCounts {
     let uses = key_uses(&frozen.wrapped_under());
     let has = |one: &KeyUse| {
         let list = KeyList::ALL.into_iter().find(|list| list.as_str() == one.purpose);
@@ -50,7 +50,7 @@ fn count(frozen: &FrozenState, keyring: &Keyring) -> Counted {
     };
     let terminals = frozen.terminals_by_region();
     let silent = terminals.values().map(|region| region.silent).sum();
-    Counted { silent, terminals, lacking: uses.into_iter().filter(|one| !has(one)).collect() }
+    FleetCounts { silent, terminals, lacking: uses.into_iter().filter(|one| !has(one)).collect() }
 }
 
 /// The counts by key, as the API shows them.

@@ -4,7 +4,7 @@ use super::ApiState;
 use super::census::key_uses;
 use super::extract::Write;
 use super::refusal::Refused;
-use super::shapes::{KeyUse, Refusal, RefusalCode, TransferLeader, Transferring, Triggered};
+use super::shapes::{KeyUse, LeaderTransfer, Refusal, RefusalCode, SnapshotAnswer, TransferLeader};
 use crate::leader::transfer;
 use crate::peers::{PeerError, PeerReply, PeerRequest};
 use crate::raft::leadership::Leadership;
@@ -20,11 +20,11 @@ const HOLD_SECONDS_MAX: u32 = 604_800;
 /// The leader, wherever it is, asks another voter to lead. It takes no `Idempotency-Key`: nothing is written to the
 /// log. With `to`, a repetition changes nothing more; without it, the then leader hands over again.
 #[utoipa::path(post, path = "/v1/leader/transfer", tag = "cluster", request_body = TransferLeader,
-    responses((status = 200, body = Transferring), (status = "default", body = Refusal)))]
+    responses((status = 200, body = LeaderTransfer), (status = "default", body = Refusal)))]
 pub(super) async fn transfer_leader(
     State(state): State<ApiState>,
     Write { body: request, .. }: Write<TransferLeader>,
-) -> Result<Json<Transferring>, Refused> {
+) -> Result<Json<LeaderTransfer>, Refused> {
     if request.hold_seconds.is_some_and(|seconds| seconds > HOLD_SECONDS_MAX) {
         return Err(Refused::malformed(format!("`hold_seconds`: expected {HOLD_SECONDS_MAX} at most")));
     }
@@ -88,11 +88,11 @@ async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), 
 
 /// This node makes a snapshot. It takes no `Idempotency-Key`: nothing is written to the log, and another snapshot does no harm.
 #[utoipa::path(post, path = "/v1/snapshot", tag = "cluster",
-    responses((status = 200, body = Triggered), (status = "default", body = Refusal)))]
-pub(super) async fn snapshot(State(state): State<ApiState>) -> Result<Json<Triggered>, Refused> {
+    responses((status = 200, body = SnapshotAnswer), (status = "default", body = Refusal)))]
+pub(super) async fn snapshot(State(state): State<ApiState>) -> Result<Json<SnapshotAnswer>, Refused> {
     let triggered = state.deps.raft.trigger().snapshot().await;
     triggered.map_err(|stopped| unavailable(stopped.to_string()))?;
-    Ok(Json(Triggered { node: state.deps.config.node }))
+    Ok(Json(SnapshotAnswer { node: state.deps.config.node }))
 }
 
 /// The keys under which the present state's secrets are wrapped. A key may be retired once it is not listed.
@@ -107,12 +107,12 @@ pub(super) async fn keys(State(state): State<ApiState>) -> Result<Json<Vec<KeyUs
 }
 
 /// The member that was named leads already, so nothing changes.
-fn stays(leader: NodeId) -> Transferring {
+fn stays(leader: NodeId) -> LeaderTransfer {
     moves(leader, leader)
 }
 
-fn moves(from: NodeId, to: NodeId) -> Transferring {
-    Transferring { from, to, warning: None }
+fn moves(from: NodeId, to: NodeId) -> LeaderTransfer {
+    LeaderTransfer { from, to, warning: None }
 }
 
 /// The leader may have handed over, although its answer did not come.

@@ -112,7 +112,7 @@ pub(super) async fn void(
 ) -> Result<Json<Done>, Refused> {
     let code = digest(&state, &void.code, None)?;
     let reason = words("reason", void.reason)?;
-    if !super::missing::codes(&state, &[code]).await.is_empty() {
+    if !super::unknown_items::codes(&state, &[code]).await.is_empty() {
         return Err(Refused::declined(projector::Decline::UnknownCode));
     }
     commit(&state, key, CodeVoided { code, reason }.into()).await

@@ -92,8 +92,8 @@ impl ApiConnections {
 
 impl Place {
     /// Wraps the connection's stream, which ends once another connection took the place.
-    pub fn guard<I>(&self, stream: I) -> Guarded<I> {
-        Guarded {
+    pub fn guard<I>(&self, stream: I) -> GuardedStream<I> {
+        GuardedStream {
             stream,
             gone: Box::pin(self.connection.gone.clone().cancelled_owned()),
             waits: None,
@@ -109,17 +109,17 @@ impl Drop for Place {
 }
 
 /// A request in progress; it ends with the last byte of its answer.
-struct Visit(Arc<Place>);
+struct ActiveRequest(Arc<Place>);
 
-impl Visit {
-    fn begin(extensions: &Extensions) -> Option<Visit> {
+impl ActiveRequest {
+    fn begin(extensions: &Extensions) -> Option<ActiveRequest> {
         let place = extensions.get::<Arc<Place>>()?.clone();
         place.connection.under_way.fetch_add(1, Ordering::Relaxed);
-        Some(Visit(place))
+        Some(ActiveRequest(place))
     }
 }
 
-impl Drop for Visit {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         let Place { connections, connection, .. } = &*self.0;
         connection.used.store(connections.next_use(), Ordering::Relaxed);
@@ -129,17 +129,17 @@ impl Drop for Visit {
 
 /// Notes that a connection is in use.
 pub(super) async fn visit(request: Request, next: Next) -> Response {
-    let visit = Visit::begin(request.extensions());
-    next.run(request).await.map(|body| Body::new(Visited { body, _visit: visit }))
+    let visit = ActiveRequest::begin(request.extensions());
+    next.run(request).await.map(|body| Body::new(TrackedBody { body, _visit: visit }))
 }
 
 /// An answer's body. The request is in progress until the body is sent.
-struct Visited {
+struct TrackedBody {
     body: Body,
-    _visit: Option<Visit>,
+    _visit: Option<ActiveRequest>,
 }
 
-impl HttpBody for Visited {
+impl HttpBody for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -160,7 +160,7 @@ impl HttpBody for Visited {
 }
 
 /// A stream that ends once its place is taken, or once the other end did not read for too long.
-pub(super) struct Guarded<I> {
+pub(super) struct GuardedStream<I> {
     stream: I,
     gone: Pin<Box<WaitForCancellationFutureOwned>>,
     waits: Option<Pin<Box<Sleep>>>,
@@ -168,7 +168,7 @@ pub(super) struct Guarded<I> {
     lingers: Option<Pin<Box<Sleep>>>,
 }
 
-impl<I> Guarded<I> {
+impl<I> GuardedStream<I> {
     fn is_gone(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.gone.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::Error::from(io::ErrorKind::ConnectionAborted)),
@@ -188,7 +188,7 @@ impl<I> Guarded<I> {
     }
 }
 
-impl<I: AsyncRead + Unpin> AsyncRead for Guarded<I> {
+impl<I: AsyncRead + Unpin> AsyncRead for GuardedStream<I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -199,7 +199,7 @@ impl<I: AsyncRead + Unpin> AsyncRead for Guarded<I> {
     }
 }
 
-impl<I: AsyncRead + Unpin> Guarded<I> {
+impl<I: AsyncRead + Unpin> GuardedStream<I> {
     /// Discards what still arrives. A connection that is closed while bytes wait to be read is reset, and the other
     /// end may lose the answer that it did not read yet.
     fn hear_out(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -221,7 +221,7 @@ impl<I: AsyncRead + Unpin> Guarded<I> {
     }
 }
 
-impl<I: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Guarded<I> {
+impl<I: AsyncRead + AsyncWrite + Unpin> AsyncWrite for GuardedStream<I> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.is_gone(cx)?;
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
@@ -255,10 +255,10 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    fn request_of(place: &Arc<Place>) -> Visit {
+    fn request_of(place: &Arc<Place>) -> ActiveRequest {
         let mut extensions = Extensions::new();
         extensions.insert(place.clone());
-        Visit::begin(&extensions).unwrap()
+        ActiveRequest::begin(&extensions).unwrap()
     }
 
     #[tokio::test]

@@ -21,14 +21,14 @@ pub(super) const PAGE_MAX: usize = 1_000;
 
 /// One page as asked for.
 #[derive(Debug)]
-pub(super) struct PageAsk<P = u64> {
+pub(super) struct PageRequest<P = u64> {
     pub(super) limit: usize,
     /// Position of the first item to look at.
     pub(super) from: P,
     query: String,
 }
 
-impl PageAsk {
+impl PageRequest {
     /// `query` names the list and its conditions, without cursor and limit.
     pub(super) fn new(
         state: &ApiState,
@@ -36,7 +36,7 @@ impl PageAsk {
         after: Option<&Cursor>,
         limit: Option<usize>,
     ) -> Result<Self, Refused> {
-        PageAsk::read(in_history(state, query), after, limit, number)
+        PageRequest::read(in_history(state, query), after, limit, number)
     }
 
     /// The cursor of the page that begins at `position`.
@@ -45,15 +45,15 @@ impl PageAsk {
     }
 }
 
-impl PageAsk<String> {
-    /// As [`PageAsk::new`], for a list that is ordered by names.
+impl PageRequest<String> {
+    /// As [`PageRequest::new`], for a list that is ordered by names.
     pub(super) fn by_name(
         state: &ApiState,
         query: String,
         after: Option<&Cursor>,
         limit: Option<usize>,
     ) -> Result<Self, Refused> {
-        PageAsk::read(in_history(state, query), after, limit, name)
+        PageRequest::read(in_history(state, query), after, limit, name)
     }
 
     /// The cursor of the page that begins with `name`.
@@ -62,7 +62,7 @@ impl PageAsk<String> {
     }
 }
 
-impl<P: Default> PageAsk<P> {
+impl<P: Default> PageRequest<P> {
     fn read(
         query: String,
         after: Option<&Cursor>,
@@ -84,7 +84,7 @@ impl<P: Default> PageAsk<P> {
                 )
             })?,
         };
-        Ok(PageAsk { limit, from, query })
+        Ok(PageRequest { limit, from, query })
     }
 }
 
@@ -130,8 +130,8 @@ fn binding(query: &str, position: &[u8]) -> [u8; 8] {
 mod tests {
     use super::*;
 
-    fn ask(query: &str, after: Option<&Cursor>) -> Result<PageAsk, Refused> {
-        PageAsk::read(query.to_owned(), after, Some(10), number)
+    fn ask(query: &str, after: Option<&Cursor>) -> Result<PageRequest, Refused> {
+        PageRequest::read(query.to_owned(), after, Some(10), number)
     }
 
     #[test]
@@ -139,7 +139,7 @@ mod tests {
         let next = ask("devices", None).unwrap().next(41);
         assert_eq!(ask("devices", Some(&next)).unwrap().from, 41);
         assert!(ask("devices lot_1", Some(&next)).is_err());
-        let by_name = |after| PageAsk::read("groups".to_owned(), after, None, name);
+        let by_name = |after| PageRequest::read("groups".to_owned(), after, None, name);
         let next = by_name(None).unwrap().next("lab");
         assert_eq!(by_name(Some(&next)).unwrap().from, "lab");
         assert!(ask("groups", Some(&next)).is_err(), "a name is no number");

@@ -1,13 +1,13 @@
 //! The log as evidence: its signed heads, and proofs that are made from this node's files.
 
 use super::ApiState;
-use super::extract::{Asked, Write};
+use super::extract::{QueryParams, Write};
 use super::history::{History, with_history};
 use super::limits::LargePlace;
 use super::refusal::Refused;
 use super::shapes::{
-    AskProof, CheckpointShown, CheckpointVerdict, CheckpointsShown, ProofShown, Refusal, RefusalCode,
-    SignCheckpoint, TreeShown,
+    AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, Refusal, RefusalCode,
+    SignCheckpoint, TreeHead,
 };
 use crate::applied_tree::{Head, Verdict};
 use crate::leader::checkpoint_signer::SignCheckpointError;
@@ -22,8 +22,8 @@ use projector::view::CheckpointView;
 
 /// The last signed heads of the log, and whether this node's own log has the same root.
 #[utoipa::path(get, path = "/v1/checkpoints", tag = "evidence",
-    responses((status = 200, body = CheckpointsShown), (status = "default", body = Refusal)))]
-pub(super) async fn checkpoints(State(state): State<ApiState>) -> Json<CheckpointsShown> {
+    responses((status = 200, body = CheckpointList), (status = "default", body = Refusal)))]
+pub(super) async fn checkpoints(State(state): State<ApiState>) -> Json<CheckpointList> {
     let (cluster, projector) = (state.deps.config.cluster, &state.deps.projector);
     let key = state.deps.checkpoint_signer.key.public();
     let verdict = match projector.tree().compared().borrow().verdict {
@@ -31,9 +31,9 @@ pub(super) async fn checkpoints(State(state): State<ApiState>) -> Json<Checkpoin
         Verdict::Differs => CheckpointVerdict::Differs,
         Verdict::Unknown => CheckpointVerdict::Unknown,
     };
-    let shown = |head: Head| TreeShown { size: head.size, root: BASE64.encode(&head.root) };
+    let shown = |head: Head| TreeHead { size: head.size, root: BASE64.encode(&head.root) };
     let kept = projector.read(|fold| fold.checkpoints().rev().cloned().collect::<Vec<_>>());
-    Json(CheckpointsShown {
+    Json(CheckpointList {
         tree: projector.tree().head().map(shown),
         verdict,
         checkpoints: kept.iter().map(|checkpoint| show(checkpoint, cluster, &key)).collect(),
@@ -42,11 +42,11 @@ pub(super) async fn checkpoints(State(state): State<ApiState>) -> Json<Checkpoin
 
 /// Signs the head of the log as this node applied it, and commits it.
 #[utoipa::path(post, path = "/v1/checkpoints", tag = "evidence", request_body = SignCheckpoint,
-    responses((status = 200, body = CheckpointShown), (status = "default", body = Refusal)))]
+    responses((status = 200, body = CheckpointAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn sign(
     State(state): State<ApiState>,
     Write { body: SignCheckpoint {}, .. }: Write<SignCheckpoint>,
-) -> Result<Json<CheckpointShown>, Refused> {
+) -> Result<Json<CheckpointAnswer>, Refused> {
     let signed = state.deps.checkpoint_signer.checkpoint().await.map_err(refused)?;
     // So that the next request for a proof finds this checkpoint.
     state.caught_up(signed.index).await;
@@ -58,12 +58,12 @@ pub(super) async fn sign(
 /// batch is shown), or that the log only grew.
 #[utoipa::path(get, path = "/v1/proofs", tag = "evidence",
     params(("index" = Option<u64>, Query), ("item" = Option<u32>, Query), ("since" = Option<u64>, Query)),
-    responses((status = 200, body = ProofShown), (status = "default", body = Refusal)))]
+    responses((status = 200, body = ProofAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn prove(
     State(state): State<ApiState>,
-    Asked(ask): Asked<AskProof>,
+    QueryParams(ask): QueryParams<AskProof>,
     Extension(place): Extension<LargePlace>,
-) -> Result<Json<ProofShown>, Refused> {
+) -> Result<Json<ProofAnswer>, Refused> {
     let ask = match ask {
         AskProof { index: Some(index), item: None, since: None } => ProofRequest::Entry(index),
         AskProof { index: Some(index), item: Some(item), since: None } => ProofRequest::Item(index, item),
@@ -81,7 +81,7 @@ pub(super) async fn prove(
     let head = last.checkpoint(state.deps.config.cluster);
     let note = head.note(&last.signature, &state.deps.checkpoint_signer.key.public());
     let proof = with_history(&state.deps.history, place, move |log| make(log, ask, head, note)).await?;
-    Ok(Json(ProofShown { size: last.size, proof }))
+    Ok(Json(ProofAnswer { size: last.size, proof }))
 }
 
 /// Blocks.
@@ -92,9 +92,9 @@ fn make(log: &History, ask: ProofRequest, head: Checkpoint, note: String) -> Res
     prover.finish(note).map(|proof| proof.write()).map_err(not_proven)
 }
 
-fn show(checkpoint: &CheckpointView, cluster: ClusterId, key: &PublicKey) -> CheckpointShown {
+fn show(checkpoint: &CheckpointView, cluster: ClusterId, key: &PublicKey) -> CheckpointAnswer {
     let signed = checkpoint.checkpoint(cluster);
-    CheckpointShown {
+    CheckpointAnswer {
         index: checkpoint.index,
         at: checkpoint.at,
         generation: checkpoint.generation,

@@ -180,16 +180,16 @@ where
 }
 
 /// The query, parsed into one type. Ids, names and states may have capitals.
-pub(super) struct Asked<T>(pub(super) T);
+pub(super) struct QueryParams<T>(pub(super) T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T> {
     type Rejection = Refused;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
         let query: Result<Query<T>, QueryRejection> = Query::from_request_parts(parts, state).await;
         query
             .or_else(|e| in_lower_case(parts).ok_or(e))
-            .map(|Query(query)| Asked(query))
+            .map(|Query(query)| QueryParams(query))
             .map_err(|e| Refused::malformed(format!("query: {}", plain(&e.body_text()))))
     }
 }
@@ -224,13 +224,13 @@ mod tests {
     async fn a_query_that_cannot_be_read_names_its_parameter_and_what_was_expected() {
         let asked = async |query: &str| {
             let request = Request::builder().uri(format!("/v1/licenses?{query}")).body(()).unwrap();
-            Asked::<LicenseQuery>::from_request_parts(&mut request.into_parts().0, &()).await
+            QueryParams::<LicenseQuery>::from_request_parts(&mut request.into_parts().0, &()).await
         };
         let refused = asked("limit=ten").await.err().unwrap().0.message;
         assert_eq!(refused, "query: `limit`: expected a whole number");
         let refused = asked("ends_before=soon").await.err().unwrap().0.message;
         assert!(refused.contains("`ends_before`") && refused.contains("got `soon`"), "{refused}");
-        let Asked(query) = asked("ends_before=2027-01-15T08:00:00Z").await.unwrap();
+        let QueryParams(query) = asked("ends_before=2027-01-15T08:00:00Z").await.unwrap();
         assert_eq!(query.ends_before, Some(Timestamp::from_millis(1_800_000_000_000)));
     }
 

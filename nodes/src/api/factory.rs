@@ -4,8 +4,8 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::Refused;
-use super::shapes::{Base64, Certified, CertifyStation, CreateLot, Done, Reason, Refusal};
-use super::write::{believed, commit, done, propose_one, words};
+use super::shapes::{Base64, CertifyStation, CreateLot, Done, Reason, Refusal, StationAnswer};
+use super::write::{commit, done, propose_one, trusted_key, words};
 use crate::entropy::EntropyRng;
 use axum::Json;
 use axum::extract::State;
@@ -40,18 +40,18 @@ pub(super) async fn create_lot(
 /// A station that the factory certified.
 #[utoipa::path(post, path = "/v1/stations", tag = "factory", request_body = CertifyStation,
     params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Certified), (status = "default", body = Refusal)))]
+    responses((status = 200, body = StationAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn certify_station(
     State(state): State<ApiState>,
     Write { body: certify, key, .. }: Write<CertifyStation>,
-) -> Result<Json<Certified>, Refused> {
+) -> Result<Json<StationAnswer>, Refused> {
     let factory = factory_key(&state, &certify.factory_key)?;
     let malformed = |e: &dyn std::fmt::Display| Refused::malformed(format!("`certificate`: {e}"));
     let certificate = StationCertificate::parse(&certify.certificate.0).map_err(|e| malformed(&e))?;
     let station = certificate.verify(&factory).map_err(|e| malformed(&e))?;
     let (outcomes, outcome) = propose_one(&state, key, station_certified(&station).into()).await?;
     let Done { index, duplicate, .. } = done(outcomes.index, &outcome)?;
-    Ok(Json(Certified { station: station.station(), lot: station.lot(), index, duplicate }))
+    Ok(Json(StationAnswer { station: station.station(), lot: station.lot(), index, duplicate }))
 }
 
 /// What a station signs from now on is refused.
@@ -68,7 +68,7 @@ pub(super) async fn revoke_station(
 
 /// The factory key that a request names, if this node trusts it.
 pub(super) fn factory_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    believed("factory_key", given, &state.deps.config.factory_keys, || {
+    trusted_key("factory_key", given, &state.deps.config.factory_keys, || {
         (
             "the factory key is none of those that this node's configuration names",
             "check which factory signed it; add its key to `factory_keys` if it is yours",

@@ -1,11 +1,11 @@
 //! One finding: who took part, what follows, and whether it was right.
 
 use super::ApiState;
+use super::breaker::refuse_unless_known;
 use super::extract::{Id, Write};
-use super::people::refuse_unless_known;
 use super::refusal::Refused;
 use super::shapes::{ClearFlag, Done, FlagDetail, Refusal};
-use super::write::{commit, signed};
+use super::write::{author_and_reason, commit};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
 use axum::extract::State;
@@ -47,7 +47,7 @@ pub(super) async fn confirm(
     Write { body, caller, key, .. }: Write<ClearFlag>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_POLICIES, "a flag can be cleared")?;
-    let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, FlagConfirmed { flag, by, reason }.into()).await
 }
 
@@ -61,6 +61,6 @@ pub(super) async fn withdraw(
     Write { body, caller, key, .. }: Write<ClearFlag>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_POLICIES, "a flag can be cleared")?;
-    let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, ConfirmationWithdrawn { flag, by, reason }.into()).await
 }

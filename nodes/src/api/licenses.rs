@@ -8,7 +8,7 @@ use super::refusal::Refused;
 use super::shapes::{
     Done, LicenseDone, Refusal, ReissueLicense, RenewLicense, SwitchLicense, TokenLeft, TransferLicense,
 };
-use super::write::{all_know, commit_unless_changed, done, propose_with, signed};
+use super::write::{all_know, author_and_reason, commit_unless_changed, done, propose_with};
 use axum::Json;
 use axum::extract::State;
 use events::ids::LicenseId;
@@ -46,7 +46,7 @@ pub(super) async fn transfer(
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<TransferLicense>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let from = body.from;
     let event = LicenseTransferred { license, from, to: body.to, by: by.clone(), reason: reason.clone() };
     let recall = LicenseTokenRecalled { license, device: from, by, reason };
@@ -64,7 +64,7 @@ pub(super) async fn renew(
     since: UnchangedSince,
     Write { body, caller, key, .. }: Write<RenewLicense>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let expires = body.expires;
     let event = LicenseRenewed { license, expires, by, reason }.into();
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
@@ -88,7 +88,7 @@ pub(super) async fn suspend(
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let event = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
     // For an unknown license the fold's refusal is the answer.
     let Ok(LicenseView { device, .. }) = read(&state, &license) else {
@@ -106,7 +106,7 @@ pub(super) async fn resume(
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
 }
 
@@ -120,7 +120,7 @@ pub(super) async fn reissue(
     Id(license): Id<LicenseId>,
     Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let made = match &body.code {
         Some(_) => None,
         None => codes::make(&state, seed.as_deref(), 1).pop(),

@@ -5,7 +5,7 @@ use super::access::Caller;
 use super::refusal::Refused;
 use super::routes::{BODY_BYTES_MAX, LARGE_BODY_BYTES_MAX};
 use super::shapes::RefusalCode;
-use super::shares::{Full, SharePlace, Shares};
+use super::shares::{NoPlace, SharePlace, Shares};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::middleware::Next;
@@ -147,14 +147,14 @@ fn caller_of(request: &Request) -> &str {
 }
 
 /// The refusal of a request for which there is no place; `kind` names such requests.
-pub(super) fn refuse(state: &ApiState, full: Full, kind: &str) -> Response {
+pub(super) fn refuse(state: &ApiState, full: NoPlace, kind: &str) -> Response {
     let refused = match full {
-        Full::All => {
+        NoPlace::All => {
             state.counters.busy.fetch_add(1, Ordering::Relaxed);
             let why = format!("as many {kind} are under way as may be");
             Refused::new(RefusalCode::Busy, why, "try again in a second, or ask another node")
         }
-        Full::Share(own) => {
+        NoPlace::Share(own) => {
             state.counters.share_taken.fetch_add(1, Ordering::Relaxed);
             let why = format!("{own} {kind} of yours are under way, as many as one caller may have");
             let what_to_do = "wait for their answers before you send more; give each program a name and a token of its own";

@@ -4,11 +4,11 @@
 use super::ApiState;
 use super::access::Caller;
 use super::clock_times;
-use super::extract::Asked;
+use super::extract::QueryParams;
 use super::limits;
 use super::refusal::Refused;
 use super::shapes::{LiveEvent, Refusal};
-use crate::feed::{ChangeFeed, Changed, LastRestore, Subscribed, Told, index_of};
+use crate::feed::{ChangeFeed, FeedContent, FeedEntry, FeedSubscription, LastRestore, index_of};
 use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -52,7 +52,7 @@ pub(super) struct LiveQuery {
 pub(super) async fn events(
     State(state): State<ApiState>,
     Extension(caller): Extension<Caller>,
-    Asked(query): Asked<LiveQuery>,
+    QueryParams(query): QueryParams<LiveQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Refused> {
     let after = match headers.get(LAST_EVENT_ID) {
@@ -83,8 +83,8 @@ struct Watcher {
     /// The index after which it begins, if the request names none.
     begins_after: Option<LogIndex>,
     /// Kept changes, which are sent before live ones.
-    kept: VecDeque<Arc<Changed>>,
-    live: broadcast::Receiver<Arc<Changed>>,
+    kept: VecDeque<Arc<FeedEntry>>,
+    live: broadcast::Receiver<Arc<FeedEntry>>,
     /// If set, changes are complete only from this index on.
     reset: Option<LogIndex>,
     /// The index that was sent last, or that the watcher named.
@@ -108,7 +108,7 @@ fn watch<P: Send + 'static>(
     let doubted = after.is_some_and(|id| subscribed.restore.doubts(id)).then_some(seen + 1);
     let reset = subscribed.gap.or(of_another_log).or(doubted);
     let begins_after = after.is_none().then_some(subscribed.applied);
-    let Subscribed { kept, live, restore, .. } = subscribed;
+    let FeedSubscription { kept, live, restore, .. } = subscribed;
     let mut watcher = Watcher { begins_after, kept, live, reset, seen, restore, cut: false };
     let (events, handed_on) = mpsc::channel(UNREAD_MAX);
     tokio::spawn(async move {
@@ -160,24 +160,24 @@ impl Watcher {
             Err(broadcast::error::RecvError::Lagged(missed)) => {
                 self.cut = true;
                 let what_to_do = "come again with `Last-Event-ID`, and read faster".to_owned();
-                Some(said(&LiveEvent::Cut { missed, what_to_do }, None))
+                Some(sse_event(&LiveEvent::Cut { missed, what_to_do }, None))
             }
         }
     }
 
-    fn tell(&mut self, changed: &Changed) -> Event {
-        match &changed.told {
-            Told::Changes { stamp, changes } => {
+    fn tell(&mut self, changed: &FeedEntry) -> Event {
+        match &changed.content {
+            FeedContent::Changes { stamp, changes } => {
                 self.seen = changed.index;
                 let event =
                     LiveEvent::Changes { index: changed.index, stamp: *stamp, changes: changes.clone() };
-                said(&event, Some(self.restore.id_of(changed.index)))
+                sse_event(&event, Some(self.restore.id_of(changed.index)))
             }
-            Told::Leadership { leader, term } => {
-                said(&LiveEvent::Leadership { leader: *leader, term: *term }, None)
+            FeedContent::Leadership { leader, term } => {
+                sse_event(&LiveEvent::Leadership { leader: *leader, term: *term }, None)
             }
-            Told::Replaced => self.begin_again(changed.index + 1),
-            Told::Restored(restore) => {
+            FeedContent::Replaced => self.begin_again(changed.index + 1),
+            FeedContent::Restored(restore) => {
                 self.restore = *restore;
                 self.begin_again(changed.index + 1)
             }
@@ -188,11 +188,11 @@ impl Watcher {
     fn begin_again(&mut self, from: LogIndex) -> Event {
         let after = std::mem::replace(&mut self.seen, from - 1);
         let restored_at = self.restore.recent();
-        said(&LiveEvent::Reset { after, from, restored_at }, Some(self.restore.id_of(from - 1)))
+        sse_event(&LiveEvent::Reset { after, from, restored_at }, Some(self.restore.id_of(from - 1)))
     }
 }
 
-fn said(event: &LiveEvent, id: Option<LogIndex>) -> Event {
+fn sse_event(event: &LiveEvent, id: Option<LogIndex>) -> Event {
     let name = match event {
         LiveEvent::Changes { .. } => "changes",
         LiveEvent::Leadership { .. } => "leadership",
@@ -201,10 +201,10 @@ fn said(event: &LiveEvent, id: Option<LogIndex>) -> Event {
     };
     // A struct of strings and numbers has a JSON form.
     let data = clock_times::with_times(&serde_json::to_vec(event).unwrap_or_default());
-    let said = Event::default().event(name).data(in_ascii(&String::from_utf8_lossy(&data)));
+    let sse_event = Event::default().event(name).data(in_ascii(&String::from_utf8_lossy(&data)));
     match id {
-        Some(index) => said.id(index.to_string()),
-        None => said,
+        Some(index) => sse_event.id(index.to_string()),
+        None => sse_event,
     }
 }
 

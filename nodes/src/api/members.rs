@@ -4,8 +4,8 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::Refused;
-use super::shapes::{AddMember, Done, Refusal, RefusalCode, RemoveMember, Restored};
-use super::write::{commit, signed, words};
+use super::shapes::{AddMember, DeclareRestore, Done, Refusal, RefusalCode, RemoveMember};
+use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
 use crate::peers::watch::PeerReport;
 use axum::Json;
@@ -43,7 +43,7 @@ pub(super) async fn add(
         let why = format!("a cluster has at most {MEMBERS_MAX} members");
         return Err(Refused::new(RefusalCode::Declined, why, "remove one first"));
     }
-    let (by, reason) = signed(&caller, by, reason)?;
+    let (by, reason) = author_and_reason(&caller, by, reason)?;
     let place = MemberPlace { name: words("name", name)?, region, address, votes };
     commit(&state, key, MemberAdded { node: id, place, by, reason }.into()).await
 }
@@ -67,18 +67,18 @@ pub(super) async fn remove(
         let why = format!("node {node} is the only one that votes");
         return Err(Refused::new(RefusalCode::Declined, why, "add another member first"));
     }
-    let (by, reason) = signed(&caller, remove.by, remove.reason)?;
+    let (by, reason) = author_and_reason(&caller, remove.by, remove.reason)?;
     commit(&state, key, MemberRemoved { node, by, reason }.into()).await
 }
 
 /// The nodes' data was put back from a backup: the cluster begins a new generation, so that terminals with newer
 /// sessions resume or re-key without being taken for copies (protocol.md rule 7).
-#[utoipa::path(post, path = "/v1/restored", tag = "cluster", request_body = Restored,
+#[utoipa::path(post, path = "/v1/restored", tag = "cluster", request_body = DeclareRestore,
     params(("Idempotency-Key" = Option<String>, Header)),
     responses((status = 200, body = Done), (status = "default", body = Refusal)))]
 pub(super) async fn restored(
     State(state): State<ApiState>,
-    Write { key, body: Restored {}, .. }: Write<Restored>,
+    Write { key, body: DeclareRestore {}, .. }: Write<DeclareRestore>,
 ) -> Result<Json<Done>, Refused> {
     let (generation, heartbeat_millis) =
         state.deps.projector.read(|fold| (fold.generation() + 1, fold.heartbeat_millis()));

@@ -14,6 +14,7 @@
 
 mod access;
 mod bans;
+mod breaker;
 mod cases;
 mod census;
 mod clock_times;
@@ -21,14 +22,14 @@ mod cluster;
 mod codes;
 mod connections;
 mod cursor;
-mod early;
+mod early_health;
 mod evidence;
 mod extract;
 mod factory;
 mod findings;
 mod freshness;
 mod health;
-mod held;
+mod held_steps;
 mod history;
 mod import;
 mod licenses;
@@ -36,13 +37,11 @@ mod limits;
 mod live;
 mod members;
 mod metrics;
-mod missing;
 mod naming;
 pub mod openapi;
 pub mod orders;
 mod own_writes;
 mod past_events;
-mod people;
 mod policies;
 mod reads;
 mod refusal;
@@ -55,13 +54,14 @@ mod shares;
 mod standings;
 mod status;
 mod steering;
+mod unknown_items;
 mod unknown_names;
-mod unread;
+mod unread_body;
 mod updates;
 mod whole_story;
 mod write;
 
-pub use early::EarlyHealth;
+pub use early_health::EarlyHealth;
 pub use live::UNBUFFERED;
 
 use crate::bus::{BusHealth, UsedServer};
@@ -72,7 +72,7 @@ use crate::history::PastChanges;
 use crate::ingress::IngressLevels;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
-use crate::leader::home::Held;
+use crate::leader::home::LeadershipHold;
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerCounters, PeerTransport, Roster};
 use crate::proposer::Proposer;
@@ -118,7 +118,7 @@ pub struct ApiDeps {
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub automation: AutomationSwitch,
     pub clock_guard: Arc<ClockGuard>,
-    pub held: Held,
+    pub held: LeadershipHold,
     pub peer_counters: Arc<PeerCounters>,
     /// Whether what this node takes in can be committed now.
     pub serving: watch::Receiver<bool>,
@@ -153,7 +153,7 @@ struct StateInner {
     counters: ApiCounters,
     places: Places,
     census: census::Census,
-    last_read: past_events::LastRead,
+    last_read: past_events::PastChangesCache,
     /// The node is about to stop, so health checks say that it is not ready.
     draining: Arc<AtomicBool>,
     /// Cancelled when the node stops, to end streams that have no end of their own.
@@ -218,7 +218,7 @@ impl ApiServer {
     /// Serves on a socket that is bound already.
     pub fn start(listener: std::net::TcpListener, deps: ApiDeps) -> Result<Self, ApiError> {
         let limits = &deps.config.api.limits;
-        let door = serve::Door::new(serve::tls(&deps.config.api)?, limits.connections);
+        let door = serve::ApiAcceptor::new(serve::tls(&deps.config.api)?, limits.connections);
         let places = Places::new(limits);
         let leadership =
             tokio::spawn(tell_leadership(deps.raft.clone(), deps.projector.clone(), deps.measures.clone()));
@@ -229,7 +229,7 @@ impl ApiServer {
             counters,
             places,
             census: census::Census::default(),
-            last_read: past_events::LastRead::default(),
+            last_read: past_events::PastChangesCache::default(),
             draining: draining.clone(),
             stopping: stopping.clone(),
         };

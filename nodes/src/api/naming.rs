@@ -1,13 +1,13 @@
 //! Labels and references: the operators' own text for units, codes and licenses, which they can change and erase.
 
 use super::ApiState;
+use super::breaker::refuse_unless_known;
 use super::codes::digest;
-use super::extract::{Asked, Id, Write};
-use super::missing;
-use super::people::refuse_unless_known;
+use super::extract::{Id, QueryParams, Write};
 use super::refusal::Refused;
-use super::shapes::{Done, LabelUnits, Labelled, NamedInPart, ReferToCodes, ReferToLicense, Refusal};
+use super::shapes::{DeviceLabel, Done, LabelUnits, PartialNaming, ReferToCodes, ReferToLicense, Refusal};
 use super::steering::name_unknown;
+use super::unknown_items;
 use super::write::{author, commit};
 use axum::Json;
 use axum::extract::State;
@@ -36,19 +36,19 @@ pub(super) struct NamingQuery {
 /// Sets or erases the labels that are printed on the cases of units.
 #[utoipa::path(post, path = "/v1/labels", tag = "devices", request_body = LabelUnits,
     params(("Idempotency-Key" = Option<String>, Header), NamingQuery),
-    responses((status = 200, body = Done), (status = 207, body = NamedInPart), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done), (status = 207, body = PartialNaming), (status = "default", body = Refusal)))]
 pub(super) async fn label(
     State(state): State<ApiState>,
-    Asked(query): Asked<NamingQuery>,
+    QueryParams(query): QueryParams<NamingQuery>,
     Write { body, caller, key, .. }: Write<LabelUnits>,
 ) -> Result<Response, Refused> {
     within("labels", body.labels.len(), LABELS_PER_EVENT_MAX)?;
     knows_names(&state)?;
-    let label = |Labelled { device, label }| Ok(UnitLabel { device, label: name("label", label)? });
+    let label = |DeviceLabel { device, label }| Ok(UnitLabel { device, label: name("label", label)? });
     let labels: Vec<_> = body.labels.into_iter().map(label).collect::<Result<_, Refused>>()?;
     let by = author(&caller, body.by)?;
     let devices: Vec<_> = labels.iter().map(|unit| unit.device).collect();
-    let unknown = missing::devices(&state, &devices).await;
+    let unknown = unknown_items::devices(&state, &devices).await;
     if !unknown.is_empty() && query.skip_unknown != Some(true) {
         return Err(name_unknown(&state, &devices, Refused::declined(Decline::UnknownDevice)));
     }
@@ -60,10 +60,10 @@ pub(super) async fn label(
 /// TLS.
 #[utoipa::path(post, path = "/v1/codes/reference", tag = "licenses", request_body = ReferToCodes,
     params(("Idempotency-Key" = Option<String>, Header), NamingQuery),
-    responses((status = 200, body = Done), (status = 207, body = NamedInPart), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done), (status = 207, body = PartialNaming), (status = "default", body = Refusal)))]
 pub(super) async fn refer_to_codes(
     State(state): State<ApiState>,
-    Asked(query): Asked<NamingQuery>,
+    QueryParams(query): QueryParams<NamingQuery>,
     Write { body, caller, key, .. }: Write<ReferToCodes>,
 ) -> Result<Response, Refused> {
     within("codes", body.codes.len(), CODES_MAX)?;
@@ -71,7 +71,7 @@ pub(super) async fn refer_to_codes(
     let codes: Vec<_> = codes.collect::<Result<_, _>>()?;
     knows_names(&state)?;
     let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
-    let unknown = missing::codes(&state, &codes).await;
+    let unknown = unknown_items::codes(&state, &codes).await;
     if !unknown.is_empty() && query.skip_unknown != Some(true) {
         return Err(Refused::declined(Decline::UnknownCode));
     }
@@ -115,7 +115,9 @@ async fn commit_known(
     };
     Ok(match unknown.is_empty() {
         true => Json(Done { index, duplicate, warning: None }).into_response(),
-        false => (StatusCode::MULTI_STATUS, Json(NamedInPart { index, duplicate, unknown })).into_response(),
+        false => {
+            (StatusCode::MULTI_STATUS, Json(PartialNaming { index, duplicate, unknown })).into_response()
+        }
     })
 }
 

@@ -3,11 +3,11 @@
 
 use super::ApiState;
 use super::access::Caller;
+use super::breaker::refuse_unless_known;
 use super::extract::{Id, Write};
-use super::people::refuse_unless_known;
 use super::refusal::Refused;
-use super::shapes::{OrderOperation, Ordered, Refusal};
-use super::write::{done, propose_each, propose_one, signed};
+use super::shapes::{OrderAnswer, OrderOperation, Refusal};
+use super::write::{author_and_reason, done, propose_each, propose_one};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
 use axum::extract::State;
@@ -45,19 +45,19 @@ pub struct OrderedMany {
 pub struct OrderedDevice {
     pub device: DeviceId,
     /// None if the log refused it. A duplicate, too, if the device stood already as the order wants it.
-    pub done: Option<Ordered>,
+    pub done: Option<OrderAnswer>,
     pub refused: Option<String>,
 }
 
 /// Orders an operation for a device; it obeys with its next verdict.
 #[utoipa::path(post, path = "/v1/devices/{id}/operations", tag = "operations", request_body = OrderOperation,
     params(("id" = DeviceId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Ordered), (status = "default", body = Refusal)))]
+    responses((status = 200, body = OrderAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn order(
     State(state): State<ApiState>,
     Id(device): Id<DeviceId>,
     Write { body: order, caller, key, .. }: Write<OrderOperation>,
-) -> Result<Json<Ordered>, Refused> {
+) -> Result<Json<OrderAnswer>, Refused> {
     let event = event(&order, device, &given(&state, &caller, &order)?);
     let (outcomes, outcome) = propose_one(&state, key, event).await?;
     answer(outcomes.index, &outcome).map(Json)
@@ -79,7 +79,8 @@ pub(super) async fn order_many(
     let mut named = BTreeSet::new();
     devices.retain(|device| named.insert(*device));
     let given = given(&state, &caller, &order)?;
-    let (index, outcomes) = match super::missing::devices(&state, &devices).await.len() == devices.len() {
+    let (index, outcomes) = match super::unknown_items::devices(&state, &devices).await.len() == devices.len()
+    {
         true => (0, vec![Outcome::Declined(Decline::UnknownDevice); devices.len()]),
         false => {
             propose_each(&state, key, devices.iter().map(|device| event(&order, *device, &given))).await?
@@ -93,7 +94,7 @@ pub(super) async fn order_many(
                 let known = fold.slot_of(&device).and_then(|slot| fold.device(slot));
                 let stands = known.map(|known| known.legitimacy());
                 if *outcome == Outcome::Declined(Decline::NotApplicable) && stands_so(fold, &order, stands) {
-                    let done = Ordered { index, directive: None, duplicate: true };
+                    let done = OrderAnswer { index, directive: None, duplicate: true };
                     return OrderedDevice { device, done: Some(done), refused: None };
                 }
                 let stands = stands.map_or_else(String::new, |stands| format!("; it is {stands}"));
@@ -120,13 +121,13 @@ fn stands_so(fold: &Projector, order: &OrderOperation, stands: Option<Legitimacy
 }
 
 /// Who gives an order, why, and when.
-struct Given {
+struct OrderAuthor {
     by: String,
     reason: String,
     now: Timestamp,
 }
 
-fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Given, Refused> {
+fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<OrderAuthor, Refused> {
     if order.for_seconds == Some(0) {
         return Err(Refused::out_of_bounds(
             "`for_seconds` is 0, expected at least 1; without end if left out",
@@ -135,12 +136,12 @@ fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Gi
     if order.kind == OperationKind::Challenge {
         refuse_unless_known(state, LEVEL_THAT_KNOWS_POLICIES, "no terminal is asked for more proof")?;
     }
-    let (by, reason) = signed(caller, Some(order.by.clone()), order.reason.clone())?;
-    Ok(Given { by, reason, now: super::freshness::now(state) })
+    let (by, reason) = author_and_reason(caller, Some(order.by.clone()), order.reason.clone())?;
+    Ok(OrderAuthor { by, reason, now: super::freshness::now(state) })
 }
 
 /// The order for one device.
-fn event(order: &OrderOperation, device: DeviceId, given: &Given) -> Event {
+fn event(order: &OrderOperation, device: DeviceId, given: &OrderAuthor) -> Event {
     let (by, reason) = (given.by.clone(), given.reason.clone());
     let in_seconds = |seconds: u64| given.now.plus_millis(seconds.saturating_mul(1000));
     if order.kind == OperationKind::Challenge {
@@ -155,10 +156,10 @@ fn event(order: &OrderOperation, device: DeviceId, given: &Given) -> Event {
     OperationOrdered { kind: order.kind, device, cause: Cause::Operator { name: by, reason }, expires }.into()
 }
 
-fn answer(index: LogIndex, outcome: &Outcome) -> Result<Ordered, Refused> {
+fn answer(index: LogIndex, outcome: &Outcome) -> Result<OrderAnswer, Refused> {
     let directive = match outcome {
         Outcome::Ordered { directive } => *directive,
         _ => None,
     };
-    done(index, outcome).map(|done| Ordered { index: done.index, directive, duplicate: done.duplicate })
+    done(index, outcome).map(|done| OrderAnswer { index: done.index, directive, duplicate: done.duplicate })
 }

@@ -1,10 +1,10 @@
 //! Past changes, page by page: from those that this node keeps in memory, or by folding its log again.
 
 use super::ApiState;
-use super::extract::Asked;
+use super::extract::QueryParams;
 use super::refusal::Refused;
 use super::shapes::{LiveEvent, PastEventPage, PastEventQuery, Refusal};
-use crate::feed::{Changed, LastRestore, Told, index_of};
+use crate::feed::{FeedContent, FeedEntry, LastRestore, index_of};
 use crate::history::{HistoryError, PastChanges};
 use axum::Json;
 use axum::extract::State;
@@ -20,13 +20,13 @@ const READ_AT_ONCE: usize = 32_768;
 
 /// What was read from the log last: the pages that follow come from it.
 #[derive(Default)]
-pub(super) struct LastRead(Mutex<Option<Part>>);
+pub(super) struct PastChangesCache(Mutex<Option<Part>>);
 
 /// All changes of the entries above `after`, up to `through`.
 struct Part {
     after: LogIndex,
     through: LogIndex,
-    changed: Vec<Arc<Changed>>,
+    changed: Vec<Arc<FeedEntry>>,
 }
 
 /// What changed after an entry of the log, oldest first: for whoever was away too long for `/v1/events`, or began later. What is
@@ -35,7 +35,7 @@ struct Part {
     responses((status = 200, body = PastEventPage), (status = "default", body = Refusal)))]
 pub(super) async fn past_events(
     State(state): State<ApiState>,
-    Asked(query): Asked<PastEventQuery>,
+    QueryParams(query): QueryParams<PastEventQuery>,
 ) -> Result<Json<PastEventPage>, Refused> {
     let limit = match query.limit.unwrap_or(PAGE) {
         limit @ 1..=PAGE_MAX => limit,
@@ -64,14 +64,14 @@ pub(super) async fn past_events(
     Ok(Json(PastEventPage { restored_at: restore.at, ..page(events, limit, is_all) }))
 }
 
-impl LastRead {
+impl PastChangesCache {
     /// What changed above `after` and up to `through`, or the first part of it, and whether it is all.
     async fn between(
         &self,
         past: &PastChanges,
         after: LogIndex,
         through: LogIndex,
-    ) -> Result<(Vec<Arc<Changed>>, bool), HistoryError> {
+    ) -> Result<(Vec<Arc<FeedEntry>>, bool), HistoryError> {
         let mut last = self.0.lock().await;
         if let Some(found) = last.as_ref().and_then(|part| part.above(after, through)) {
             return Ok(found);
@@ -85,7 +85,7 @@ impl LastRead {
 
 impl Part {
     /// None if it does not say what comes next after `after`.
-    fn above(&self, after: LogIndex, through: LogIndex) -> Option<(Vec<Arc<Changed>>, bool)> {
+    fn above(&self, after: LogIndex, through: LogIndex) -> Option<(Vec<Arc<FeedEntry>>, bool)> {
         let (is_all, begin) =
             (through <= self.through, self.changed.partition_point(|one| one.index <= after));
         let knows = self.after <= after && (is_all || begin < self.changed.len());
@@ -93,12 +93,12 @@ impl Part {
     }
 }
 
-fn event(changed: &Changed) -> Option<LiveEvent> {
-    match &changed.told {
-        Told::Changes { stamp, changes } => {
+fn event(changed: &FeedEntry) -> Option<LiveEvent> {
+    match &changed.content {
+        FeedContent::Changes { stamp, changes } => {
             Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes: changes.clone() })
         }
-        Told::Leadership { .. } | Told::Replaced | Told::Restored(_) => None,
+        FeedContent::Leadership { .. } | FeedContent::Replaced | FeedContent::Restored(_) => None,
     }
 }
 
@@ -120,8 +120,8 @@ mod tests {
 
     #[test]
     fn a_part_of_the_log_answers_for_what_it_holds_and_for_nothing_else() {
-        let told = || Told::Changes { stamp: Timestamp::ZERO, changes: Vec::new() };
-        let changed = [12, 15, 20].map(|index| Arc::new(Changed { index, told: told() }));
+        let told = || FeedContent::Changes { stamp: Timestamp::ZERO, changes: Vec::new() };
+        let changed = [12, 15, 20].map(|index| Arc::new(FeedEntry { index, content: told() }));
         let part = Part { after: 10, through: 20, changed: changed.into() };
         let above = |after, through| {
             let (changed, is_all) = part.above(after, through)?;

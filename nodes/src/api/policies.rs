@@ -1,11 +1,11 @@
 //! Policies: what is in force, whether a file makes sense, and its adoption.
 
 use super::ApiState;
+use super::breaker::refuse_unless_known;
 use super::extract::{UnchangedSince, Write};
-use super::people::refuse_unless_known;
 use super::refusal::Refused;
 use super::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, Refusal, RefusalCode};
-use super::write::{commit_unless_changed, signed};
+use super::write::{author_and_reason, commit_unless_changed};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
 use axum::extract::State;
@@ -68,7 +68,7 @@ pub(super) async fn adopt(
                           breaker holds what is too much";
         return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
     }
-    let (by, reason) = signed(&caller, Some(body.by), body.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     let event = PoliciesAdopted { text: body.text, by, reason }.into();
     commit_unless_changed(&state, key, (WriteSubject::Policies, since), event).await
 }

@@ -2,8 +2,8 @@
 //! of items, however few of them match.
 
 use super::ApiState;
-use super::cursor::PageAsk;
-use super::extract::{Asked, Id};
+use super::cursor::PageRequest;
+use super::extract::{Id, QueryParams};
 use super::refusal::Refused;
 use super::shapes::{
     CodePage, Cursor, DeviceDetail, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicensePage, LicenseQuery,
@@ -37,13 +37,13 @@ type Answer<T> = Result<Json<T>, Refused>;
     responses((status = 200, body = DevicePage), (status = "default", body = Refusal)))]
 pub(super) async fn devices(
     State(state): State<ApiState>,
-    Asked(query): Asked<DeviceQuery>,
+    QueryParams(query): QueryParams<DeviceQuery>,
 ) -> Answer<DevicePage> {
     let DeviceQuery { legitimacy, lot, source, flag, license, silent, region, .. } = &query;
     let name =
         format!("devices {legitimacy:?} {lot:?} {source:?} {flag:?} {license:?} {silent:?} {region:?}");
-    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
-    let part = |fold: &Projector, ask: &PageAsk| {
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
+    let part = |fold: &Projector, ask: &PageRequest| {
         let from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
         let all = (from..).map_while(|slot| fold.device(slot));
         page(ask, all.map(|device| wanted(fold, &query, &device).then(|| device.summary())))
@@ -62,8 +62,8 @@ pub(super) async fn devices(
 /// Fills a page from several reads of the fold, each of which gives a [`page`].
 async fn in_parts<T>(
     state: &ApiState,
-    mut ask: PageAsk,
-    part: impl Fn(&Projector, &PageAsk) -> (Vec<T>, Option<Cursor>),
+    mut ask: PageRequest,
+    part: impl Fn(&Projector, &PageRequest) -> (Vec<T>, Option<Cursor>),
 ) -> (Vec<T>, Option<Cursor>) {
     let (mut items, mut next) = (Vec::new(), None);
     for _ in 0..PARTS_OF_A_PAGE {
@@ -140,13 +140,13 @@ pub(super) async fn story(State(state): State<ApiState>, Id(id): Id<DeviceId>) -
 pub(super) async fn flags(
     State(state): State<ApiState>,
     heads: HeaderMap,
-    Asked(query): Asked<FlagQuery>,
+    QueryParams(query): QueryParams<FlagQuery>,
 ) -> Answer<FlagPage> {
     let FlagQuery { open, kind, device, source, scenario, since_index, since, .. } = &query;
     let open = open_as_meant(*open, &heads);
     let name =
         format!("flags {open:?} {kind:?} {device:?} {source:?} {scenario:?} {since_index:?} {since:?}");
-    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_on = |subject: &FlagSubject| match (subject, device, source) {
         (_, None, None) => true,
         (FlagSubject::Device(on), Some(device), _) => on == device,
@@ -193,12 +193,12 @@ fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
 pub(super) async fn operations(
     State(state): State<ApiState>,
     heads: HeaderMap,
-    Asked(query): Asked<OperationQuery>,
+    QueryParams(query): QueryParams<OperationQuery>,
 ) -> Answer<OperationPage> {
     let OperationQuery { open, kind, device, .. } = &query;
     let open = open_as_meant(*open, &heads);
     let name = format!("operations {open:?} {kind:?} {device:?}");
-    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |operation: &OperationView| {
         open.is_none_or(|open| open == operation.settled.is_none())
             && kind.is_none_or(|wanted| operation.directive.kind == wanted)
@@ -221,11 +221,11 @@ pub(super) async fn operations(
     responses((status = 200, body = LicensePage), (status = "default", body = Refusal)))]
 pub(super) async fn licenses(
     State(state): State<ApiState>,
-    Asked(query): Asked<LicenseQuery>,
+    QueryParams(query): QueryParams<LicenseQuery>,
 ) -> Answer<LicensePage> {
     let LicenseQuery { state: wanted, reseller, device, batch, reference, ends_before, .. } = &query;
     let name = format!("licenses {wanted:?} {reseller:?} {device:?} {batch:?} {reference:?} {ends_before:?}");
-    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |license: &LicenseView| {
         wanted.is_none_or(|wanted| license.state == wanted)
             && reseller.as_ref().is_none_or(|wanted| same(&license.reseller, wanted))
@@ -235,7 +235,7 @@ pub(super) async fn licenses(
                 .is_none_or(|wanted| license.reference.as_ref().is_some_and(|own| same(own, wanted)))
             && ends_before.is_none_or(|end| license.expires != Timestamp::ZERO && license.expires < end)
     };
-    let part = |fold: &Projector, ask: &PageAsk| {
+    let part = |fold: &Projector, ask: &PageRequest| {
         if let Some(device) = device {
             let own = fold.slot_of(device).and_then(|slot| fold.device(slot)).and_then(|view| view.license());
             let own = own.and_then(|license| fold.license(&license)).filter(is_wanted);
@@ -266,8 +266,11 @@ pub(super) async fn licenses(
 /// Lots and their stations.
 #[utoipa::path(get, path = "/v1/lots", tag = "factory", params(PageQuery),
     responses((status = 200, body = LotPage), (status = "default", body = Refusal)))]
-pub(super) async fn lots(State(state): State<ApiState>, Asked(query): Asked<PageQuery>) -> Answer<LotPage> {
-    let ask = PageAsk::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
+pub(super) async fn lots(
+    State(state): State<ApiState>,
+    QueryParams(query): QueryParams<PageQuery>,
+) -> Answer<LotPage> {
+    let ask = PageRequest::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
     // Lots are ordered by id, and new ones come in between, so a page begins at an id and not at a number.
     let place = |lot: &LotId| u64::from(u32::from_be_bytes(*lot.as_bytes()));
     Ok(Json(state.deps.projector.read(|fold| {
@@ -285,9 +288,9 @@ pub(super) async fn lots(State(state): State<ApiState>, Asked(query): Asked<Page
     responses((status = 200, body = SourcePage), (status = "default", body = Refusal)))]
 pub(super) async fn sources(
     State(state): State<ApiState>,
-    Asked(query): Asked<PageQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> Answer<SourcePage> {
-    let ask = PageAsk::new(&state, "sources".to_owned(), query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, "sources".to_owned(), query.after.as_ref(), query.limit)?;
     let (sources, next) = state.deps.projector.read(|fold| {
         let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
         page(&ask, (from..).map_while(|at| fold.source_numbered(at)).map(Some))
@@ -298,8 +301,11 @@ pub(super) async fn sources(
 /// Issues of codes: how many were issued, used, voided.
 #[utoipa::path(get, path = "/v1/codes", tag = "factory", params(PageQuery),
     responses((status = 200, body = CodePage), (status = "default", body = Refusal)))]
-pub(super) async fn codes(State(state): State<ApiState>, Asked(query): Asked<PageQuery>) -> Answer<CodePage> {
-    let ask = PageAsk::new(&state, "codes".to_owned(), query.after.as_ref(), query.limit)?;
+pub(super) async fn codes(
+    State(state): State<ApiState>,
+    QueryParams(query): QueryParams<PageQuery>,
+) -> Answer<CodePage> {
+    let ask = PageRequest::new(&state, "codes".to_owned(), query.after.as_ref(), query.limit)?;
     let (batches, next) = state.deps.projector.read(|fold| {
         let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
         page(&ask, (from..).map_while(|at| fold.code_batch_numbered(at)).map(Some))
@@ -324,14 +330,14 @@ pub(super) async fn charts(State(state): State<ApiState>) -> Json<Charts> {
 }
 
 /// Fills a page from `all`, which begins at the requested position; `None` is an item that does not match.
-fn page<T>(ask: &PageAsk, all: impl Iterator<Item = Option<T>>) -> (Vec<T>, Option<Cursor>) {
+fn page<T>(ask: &PageRequest, all: impl Iterator<Item = Option<T>>) -> (Vec<T>, Option<Cursor>) {
     fill(ask, all, |looked_at| ask.from + looked_at)
 }
 
 /// As [`page`], from the end of a list that only grows. A position counts the items below the page, so that what is
 /// added meanwhile shifts nothing; zero, with which every list begins, is the list's end.
 fn page_from_end<'a, T: Clone + 'a>(
-    ask: &PageAsk,
+    ask: &PageRequest,
     count: u32,
     numbered: impl Fn(u32) -> Option<&'a T>,
     is_wanted: impl Fn(&T) -> bool,
@@ -341,7 +347,7 @@ fn page_from_end<'a, T: Clone + 'a>(
 
 /// As [`page_from_end`]; `wanted` gives the item of a number if it is wanted.
 pub(super) fn from_end<T>(
-    ask: &PageAsk,
+    ask: &PageRequest,
     count: u32,
     wanted: impl Fn(u32) -> Option<T>,
 ) -> (Vec<T>, Option<Cursor>) {
@@ -354,7 +360,7 @@ pub(super) fn from_end<T>(
 }
 
 fn fill<T>(
-    ask: &PageAsk,
+    ask: &PageRequest,
     all: impl Iterator<Item = Option<T>>,
     position: impl Fn(u64) -> u64,
 ) -> (Vec<T>, Option<Cursor>) {

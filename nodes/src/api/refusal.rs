@@ -92,7 +92,7 @@ impl IntoResponse for Refused {
     fn into_response(self) -> Response {
         let (status, code) = (self.status(), self.0.code);
         let mut response = (status, Json(self.0)).into_response();
-        if let Some((head, value)) = said_besides(code) {
+        if let Some((head, value)) = required_header(code) {
             response.headers_mut().insert(head, HeaderValue::from_static(value));
         }
         response
@@ -100,7 +100,7 @@ impl IntoResponse for Refused {
 }
 
 /// The headers that HTTP demands with some answers: how to authenticate (RFC 9110, 11.6.1), and when to try again.
-fn said_besides(code: RefusalCode) -> Option<(HeaderName, &'static str)> {
+fn required_header(code: RefusalCode) -> Option<(HeaderName, &'static str)> {
     match code {
         RefusalCode::Unauthorized => Some((WWW_AUTHENTICATE, "Bearer")),
         RefusalCode::Busy | RefusalCode::ShareTaken | RefusalCode::Unavailable => Some((RETRY_AFTER, "1")),

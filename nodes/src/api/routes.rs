@@ -4,9 +4,10 @@ use super::limits::{bound, bound_by_size, bound_large, bound_proofs, bound_stori
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
-    ApiState, access, bans, cases, clock_times, cluster, codes, connections, evidence, factory, findings,
-    freshness, health, held, import, licenses, live, members, metrics, naming, openapi, orders, own_writes,
-    past_events, people, policies, reads, scenarios, search, status, steering, unread, updates, whole_story,
+    ApiState, access, bans, breaker, cases, clock_times, cluster, codes, connections, evidence, factory,
+    findings, freshness, health, held_steps, import, licenses, live, members, metrics, naming, openapi,
+    orders, own_writes, past_events, policies, reads, scenarios, search, status, steering, unread_body,
+    updates, whole_story,
 };
 use crate::config::Right;
 use axum::Router;
@@ -33,7 +34,7 @@ pub(super) fn router(state: ApiState) -> Router {
             Refused::new(RefusalCode::MethodNotAllowed, why, "look at /v1/openapi.json")
         })
         .with_state(state)
-        .layer(from_fn(unread::read_away_or_close))
+        .layer(from_fn(unread_body::read_away_or_close))
         .layer(from_fn(connections::visit))
 }
 
@@ -130,7 +131,7 @@ fn small_reads() -> OpenApiRouter<ApiState> {
         .routes(routes!(scenarios::in_force))
         .routes(routes!(scenarios::check))
         .routes(routes!(reads::operations))
-        .routes(routes!(held::list))
+        .routes(routes!(held_steps::list))
         .routes(routes!(reads::licenses))
         .routes(routes!(licenses::show))
         .routes(routes!(reads::sources))
@@ -176,13 +177,13 @@ fn operating() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(orders::order))
         .routes(routes!(orders::order_many))
-        .routes(routes!(people::clear_flag))
+        .routes(routes!(breaker::clear_flag))
         .routes(routes!(findings::confirm))
         .routes(routes!(findings::withdraw))
-        .routes(routes!(people::reset_breaker))
-        .routes(routes!(people::trip_breaker))
-        .routes(routes!(held::release))
-        .routes(routes!(held::drop_steps))
+        .routes(routes!(breaker::reset_breaker))
+        .routes(routes!(breaker::trip_breaker))
+        .routes(routes!(held_steps::release))
+        .routes(routes!(held_steps::drop_steps))
         .routes(routes!(policies::adopt))
         .routes(routes!(cases::decide))
         .routes(routes!(cases::approve))

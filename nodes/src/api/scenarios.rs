@@ -11,7 +11,7 @@ use super::shapes::{
     TryScenarios, UNTESTED,
 };
 use super::standings::standings;
-use super::write::{commit, commit_unless_changed, signed};
+use super::write::{author_and_reason, commit, commit_unless_changed};
 use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
@@ -83,13 +83,13 @@ pub(super) async fn adopt(
     refuse_unless_known(&state)?;
     let set = read(&state, &heads, &adopt.text)?;
     if set.needs_level_11() {
-        super::people::refuse_unless_raised(&state, 11, "`tell_customer` or `known` in a scenario")?;
+        super::breaker::refuse_unless_raised(&state, 11, "`tell_customer` or `known` in a scenario")?;
     }
     if set.is_empty() {
         let why = "the set names no scenario: nothing would be found any more";
         return Err(Refused::new(RefusalCode::Malformed, why, "name those that are to be in force"));
     }
-    let (by, reason) = signed(&caller, Some(adopt.by), adopt.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
     commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await
 }
@@ -177,7 +177,7 @@ pub(super) async fn allow(
         return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
     }
     let subject = subject.to_string();
-    let (by, reason) = signed(&caller, Some(allow.by), allow.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(allow.by), allow.reason)?;
     let event: Event = match allow.until {
         Some(until) => SubjectAllowed { subject, until, by, reason }.into(),
         None => AllowanceEnded { subject, by, reason }.into(),

@@ -9,10 +9,10 @@
 
 use super::ApiState;
 use super::codes;
-use super::extract::Asked;
+use super::extract::QueryParams;
 use super::refusal::Refused;
 use super::shapes::{
-    Found, FoundBy, FoundDevice, FoundLicense, PlainCode, Refusal, SearchAnswer, SearchQuery,
+    FoundBy, FoundDevice, FoundLicense, PlainCode, Refusal, SearchAnswer, SearchQuery, SearchResult,
 };
 use axum::Json;
 use axum::extract::State;
@@ -40,7 +40,7 @@ const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
     responses((status = 200, body = SearchAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn search(
     State(state): State<ApiState>,
-    Asked(query): Asked<SearchQuery>,
+    QueryParams(query): QueryParams<SearchQuery>,
 ) -> Result<Json<SearchAnswer>, Refused> {
     let words = query.words.trim();
     let length = words.chars().count();
@@ -49,7 +49,7 @@ pub(super) async fn search(
         return Err(Refused::malformed(why));
     }
     let words = as_meant(words);
-    let mut finds = Finds::default();
+    let mut finds = SearchResults::default();
     if let Ok(code) = codes::digest(&state, &PlainCode(words.to_owned().into()), None) {
         finds.extend(state.deps.projector.read(|fold| of_code(fold, &code, FoundBy::Code)));
     }
@@ -83,8 +83,8 @@ pub(super) async fn search(
 }
 
 /// The licenses of devices that were found by another name. Only for what is shown, since many more may match.
-fn add_licenses(fold: &Projector, found: &mut [Found]) {
-    for Found { device, license, by, .. } in found {
+fn add_licenses(fold: &Projector, found: &mut [SearchResult]) {
+    for SearchResult { device, license, by, .. } in found {
         let Some(device) = device.as_ref().filter(|_| license.is_none()) else { continue };
         let own = fold.slot_of(&device.device).and_then(|slot| fold.device(slot)?.license());
         let code = own.map(|license| CodeDigest::from_bytes(*license.as_bytes()));
@@ -145,14 +145,14 @@ fn why_nothing(words: &str) -> Option<String> {
 
 /// What the words mean if they have a typing error or two: only what has the fewest errors. A code may have one, since
 /// its check symbol finds it.
-async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Found> {
+async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<SearchResult> {
     let meant = ActivationCode::corrections_of(words);
     let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
-    let mut similar: Vec<(u8, Found)> = state.deps.projector.read(|fold| {
+    let mut similar: Vec<(u8, SearchResult)> = state.deps.projector.read(|fold| {
         let found = digests.iter().filter_map(|code| of_code(fold, code, FoundBy::Code));
-        found.map(|found| (1, Found { whole: false, ..found })).collect()
+        found.map(|found| (1, SearchResult { whole: false, ..found })).collect()
     });
-    let mut keep = |found: Vec<(u8, Found)>| {
+    let mut keep = |found: Vec<(u8, SearchResult)>| {
         similar.extend(found);
         let least = similar.iter().map(|(errors, _)| *errors).min();
         similar.retain(|(errors, _)| Some(*errors) == least);
@@ -180,14 +180,14 @@ async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Fou
 }
 
 #[derive(Default)]
-struct Finds {
-    whole: Vec<Found>,
-    parts: Vec<Found>,
+struct SearchResults {
+    whole: Vec<SearchResult>,
+    parts: Vec<SearchResult>,
     more: bool,
 }
 
-impl Finds {
-    fn extend(&mut self, found: impl IntoIterator<Item = Found>) {
+impl SearchResults {
+    fn extend(&mut self, found: impl IntoIterator<Item = SearchResult>) {
         for found in found {
             let list = if found.whole { &mut self.whole } else { &mut self.parts };
             if list.len() == FOUND_MAX {
@@ -223,45 +223,45 @@ pub(super) async fn look_through<T>(
     }
 }
 
-fn plain_find(by: FoundBy) -> Found {
-    Found { by, whole: true, device: None, license: None, source: None, case: None }
+fn plain_find(by: FoundBy) -> SearchResult {
+    SearchResult { by, whole: true, device: None, license: None, source: None, case: None }
 }
 
 /// Whom a case is about, by the number that a terminal shows.
-fn of_case(fold: &Projector, words: &str) -> Option<Found> {
+fn of_case(fold: &Projector, words: &str) -> Option<SearchResult> {
     let case = fold.case(words.parse().ok()?)?;
     let device = case.device.and_then(|device| found_device(fold, fold.slot_of(&device)?));
     let source = match case.subject {
         FlagSubject::Source(source) => Some(source),
         _ => None,
     };
-    Some(Found { device, source, case: Some(case.case), ..plain_find(FoundBy::Case) })
+    Some(SearchResult { device, source, case: Some(case.case), ..plain_find(FoundBy::Case) })
 }
 
 /// Cases, licenses and sources by their ids.
-fn named_whole(fold: &Projector, words: &str) -> Vec<Found> {
+fn named_whole(fold: &Projector, words: &str) -> Vec<SearchResult> {
     let license = words.parse::<LicenseId>().ok();
     let license = license.map(|license| CodeDigest::from_bytes(*license.as_bytes()));
     let license = license.and_then(|code| of_code(fold, &code, FoundBy::LicenseId));
-    let mut found: Vec<Found> = of_case(fold, words).into_iter().chain(license).collect();
+    let mut found: Vec<SearchResult> = of_case(fold, words).into_iter().chain(license).collect();
     if let Ok(asked) = words.to_lowercase().parse() {
         let meant = fold.sources().map(|source| source.source).filter(|source| source.is_meant_by(&asked));
-        let source = |source| Found { source: Some(source), ..plain_find(FoundBy::Source) };
+        let source = |source| SearchResult { source: Some(source), ..plain_find(FoundBy::Source) };
         found.extend(meant.take(FOUND_MAX).map(source));
     }
     found
 }
 
-fn of_device(fold: &Projector, hit: &Hit<Slot>) -> Option<Found> {
+fn of_device(fold: &Projector, hit: &Hit<Slot>) -> Option<SearchResult> {
     let device = found_device(fold, hit.what)?;
     let by = if hit.by_id { FoundBy::DeviceId } else { FoundBy::Label };
-    Some(Found { whole: hit.whole, device: Some(device), ..plain_find(by) })
+    Some(SearchResult { whole: hit.whole, device: Some(device), ..plain_find(by) })
 }
 
-fn of_license(fold: &Projector, hit: &Hit<LicenseId>) -> Option<Found> {
+fn of_license(fold: &Projector, hit: &Hit<LicenseId>) -> Option<SearchResult> {
     let code = CodeDigest::from_bytes(*hit.what.as_bytes());
     let by = if hit.by_id { FoundBy::LicenseId } else { FoundBy::Reference };
-    Some(Found { whole: hit.whole, ..of_code(fold, &code, by)? })
+    Some(SearchResult { whole: hit.whole, ..of_code(fold, &code, by)? })
 }
 
 fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {
@@ -271,7 +271,7 @@ fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {
 }
 
 /// The license of this code; none if the log does not know the code.
-fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Found> {
+fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchResult> {
     let own = LicenseId::from_bytes(*code.as_bytes());
     let state = fold.code(code);
     // A code that was replaced by another still finds its license.
@@ -295,7 +295,7 @@ fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<Found> {
         reference: reference.or_else(|| fold.reference(&own).map(ToOwned::to_owned)),
     };
     let device = slot.and_then(|slot| found_device(fold, slot));
-    Some(Found { device, license: Some(sold), ..plain_find(by) })
+    Some(SearchResult { device, license: Some(sold), ..plain_find(by) })
 }
 
 #[cfg(test)]

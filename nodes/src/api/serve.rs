@@ -2,10 +2,10 @@
 //! slow clients.
 
 use super::ApiError;
-use super::access::Shown;
-use super::connections::{ApiConnections, Guarded, Place};
+use super::access::ClientCertificate;
+use super::connections::{ApiConnections, GuardedStream, Place};
 use crate::config::ApiConfig;
-use crate::renewed::Renewed;
+use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
 use axum::Extension;
 use axum::middleware::AddExtension;
@@ -25,11 +25,11 @@ use tower::Layer;
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(10);
 
 /// TLS for the API; a client may show a certificate if an authority for clients is configured.
-pub(super) fn tls(config: &ApiConfig) -> Result<Renewed<Arc<ServerConfig>>, ApiError> {
+pub(super) fn tls(config: &ApiConfig) -> Result<Reloadable<Arc<ServerConfig>>, ApiError> {
     let files =
         [config.certificate.clone(), config.key.clone()].into_iter().chain(config.client_authority.clone());
     let config = config.clone();
-    Renewed::load(files, move || read_tls(&config))
+    Reloadable::load(files, move || read_tls(&config))
 }
 
 fn read_tls(config: &ApiConfig) -> Result<Arc<ServerConfig>, ApiError> {
@@ -57,22 +57,22 @@ fn read_tls(config: &ApiConfig) -> Result<Arc<ServerConfig>, ApiError> {
 
 /// Accepts connections, and attaches the client certificate to each request.
 #[derive(Clone)]
-pub(super) struct Door {
-    tls: Renewed<Arc<ServerConfig>>,
+pub(super) struct ApiAcceptor {
+    tls: Reloadable<Arc<ServerConfig>>,
     connections: ApiConnections,
 }
 
-impl Door {
-    pub(super) fn new(tls: Renewed<Arc<ServerConfig>>, connections: usize) -> Self {
-        Door { tls, connections: ApiConnections::new(connections) }
+impl ApiAcceptor {
+    pub(super) fn new(tls: Reloadable<Arc<ServerConfig>>, connections: usize) -> Self {
+        ApiAcceptor { tls, connections: ApiConnections::new(connections) }
     }
 }
 
-type Secured<S> = <RustlsAcceptor as Accept<Guarded<TcpStream>, S>>::Service;
+type TlsService<S> = <RustlsAcceptor as Accept<GuardedStream<TcpStream>, S>>::Service;
 
-impl<S: Send + 'static> Accept<TcpStream, S> for Door {
-    type Stream = TlsStream<Guarded<TcpStream>>;
-    type Service = AddExtension<AddExtension<Secured<S>, Shown>, Arc<Place>>;
+impl<S: Send + 'static> Accept<TcpStream, S> for ApiAcceptor {
+    type Stream = TlsStream<GuardedStream<TcpStream>>;
+    type Service = AddExtension<AddExtension<TlsService<S>, ClientCertificate>, Arc<Place>>;
     type Future = BoxFuture<'static, io::Result<(Self::Stream, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
@@ -87,7 +87,7 @@ impl<S: Send + 'static> Accept<TcpStream, S> for Door {
             let (stream, service) = tls.accept(place.guard(stream), service).await?;
             let certificates = stream.get_ref().1.peer_certificates();
             let leaf = certificates.and_then(<[_]>::first).map(|leaf| Arc::new(leaf.clone().into_owned()));
-            let service = Extension(Shown(leaf)).layer(service);
+            let service = Extension(ClientCertificate(leaf)).layer(service);
             Ok((stream, Extension(place).layer(service)))
         })
     }

@@ -315,7 +315,8 @@ pub struct CertifyStation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Certified {
+#[schema(as = Certified)]
+pub struct StationAnswer {
     pub station: StationId,
     pub lot: LotId,
     pub index: LogIndex,
@@ -376,7 +377,8 @@ pub struct OrderOperation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Ordered {
+#[schema(as = Ordered)]
+pub struct OrderAnswer {
     pub index: LogIndex,
     /// What the device is to obey, if the operation is of that kind. A request that comes again is not told it: the list of
     /// operations has it.
@@ -415,7 +417,8 @@ pub struct TransferLeader {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Transferring {
+#[schema(as = Transferring)]
+pub struct LeaderTransfer {
     pub from: NodeId,
     pub to: NodeId,
     /// Why the new leader may hand over before `hold_seconds` have passed.
@@ -425,7 +428,8 @@ pub struct Transferring {
 
 /// The work has begun; the status shows when it is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Triggered {
+#[schema(as = Triggered)]
+pub struct SnapshotAnswer {
     pub node: NodeId,
 }
 

@@ -29,7 +29,7 @@ pub(super) struct SharePlace {
 
 /// Why there is no place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Full {
+pub(super) enum NoPlace {
     /// All are taken.
     All,
     /// There are places, but the caller has used up its share of this many.
@@ -47,16 +47,20 @@ impl Shares {
         self.bounds.all - self.all.available_permits()
     }
 
-    pub fn enter(self: &Arc<Self>, caller: &str) -> Result<SharePlace, Full> {
+    pub fn enter(self: &Arc<Self>, caller: &str) -> Result<SharePlace, NoPlace> {
         let place = self.place_of(caller);
-        let all = self.all.clone().try_acquire_owned().map_err(|_| Full::All)?;
-        let own = self.share_of(caller).try_acquire_owned().map_err(|_| Full::Share(self.bounds.share))?;
+        let all = self.all.clone().try_acquire_owned().map_err(|_| NoPlace::All)?;
+        let own = self.share_of(caller).try_acquire_owned().map_err(|_| NoPlace::Share(self.bounds.share))?;
         Ok(place.holding(own, all))
     }
 
     /// As [`Shares::enter`], and waits a little for a place, in the order in which requests came: many short requests
     /// at once should not be refused.
-    pub async fn enter_within(self: &Arc<Self>, caller: &str, within: Duration) -> Result<SharePlace, Full> {
+    pub async fn enter_within(
+        self: &Arc<Self>,
+        caller: &str,
+        within: Duration,
+    ) -> Result<SharePlace, NoPlace> {
         let (place, own) = (self.place_of(caller), self.share_of(caller));
         let entering = async {
             let own = own.acquire_owned().await.ok()?;
@@ -64,8 +68,8 @@ impl Shares {
         };
         match timeout(within, entering).await {
             Ok(Some((own, all))) => Ok(place.holding(own, all)),
-            Ok(None) | Err(_) if self.all.available_permits() == 0 => Err(Full::All),
-            Ok(None) | Err(_) => Err(Full::Share(self.bounds.share)),
+            Ok(None) | Err(_) if self.all.available_permits() == 0 => Err(NoPlace::All),
+            Ok(None) | Err(_) => Err(NoPlace::Share(self.bounds.share)),
         }
     }
 
@@ -106,10 +110,10 @@ mod tests {
     fn a_greedy_caller_fills_its_share_and_leaves_the_rest_to_others() {
         let shares = Shares::of(8);
         let mut greedy: Vec<_> = (0..2).map(|_| shares.enter("greedy").ok()).collect();
-        assert_eq!(shares.enter("greedy").err(), Some(Full::Share(2)));
+        assert_eq!(shares.enter("greedy").err(), Some(NoPlace::Share(2)));
         let others: Vec<_> = (0..6).filter_map(|n| shares.enter(&format!("other-{n}")).ok()).collect();
         assert_eq!((others.len(), shares.taken()), (6, 8));
-        assert_eq!(shares.enter("one more").err(), Some(Full::All));
+        assert_eq!(shares.enter("one more").err(), Some(NoPlace::All));
         greedy.pop();
         assert!(shares.enter("one more").is_ok());
     }
@@ -119,7 +123,7 @@ mod tests {
         let shares = Shares::of(4);
         let first = shares.enter("kim").ok().unwrap();
         let within = Duration::from_millis(100);
-        assert_eq!(shares.enter_within("kim", within).await.err(), Some(Full::Share(1)));
+        assert_eq!(shares.enter_within("kim", within).await.err(), Some(NoPlace::Share(1)));
         let leaves = async {
             tokio::time::sleep(within / 2).await;
             drop(first);

@@ -2,15 +2,15 @@
 //! needs a new signature. Also the named groups of devices with which rollouts begin.
 
 use super::ApiState;
-use super::cursor::PageAsk;
-use super::extract::{Asked, Id, Write};
+use super::cursor::PageRequest;
+use super::extract::{Id, QueryParams, Write};
 use super::refusal::Refused;
 use super::shapes::{
     AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, Refusal, RefusalCode,
     SwitchUpdate, UpdateDevices, UpdateDone,
 };
 use super::updates::commit;
-use super::write::signed;
+use super::write::author_and_reason;
 use axum::Json;
 use axum::extract::State;
 use events::ids::{DeviceId, RolloutId, Slot};
@@ -38,10 +38,10 @@ const UNKNOWN_NAMED_MAX: usize = 5;
 pub(super) async fn devices(
     State(state): State<ApiState>,
     Id(rollout): Id<RolloutId>,
-    Asked(query): Asked<AskUpdateDevices>,
+    QueryParams(query): QueryParams<AskUpdateDevices>,
 ) -> Result<Json<UpdateDevices>, Refused> {
     let name = format!("devices of {rollout} {:?}", query.state);
-    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let mut from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
     let mut devices = Vec::new();
     loop {
@@ -75,7 +75,7 @@ pub(super) async fn retry(
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
 ) -> Result<Json<UpdateDone>, Refused> {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let attempt = find(&state, rollout)?.attempt.saturating_add(1);
     commit(&state, key, rollout, UpdateRetried { rollout, attempt, by, reason }.into()).await
 }
@@ -90,7 +90,7 @@ pub(super) async fn push(
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
 ) -> Result<Json<UpdateDone>, Refused> {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let view = find(&state, rollout)?;
     let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
     let phase = view.phase + 1;
@@ -118,10 +118,10 @@ fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {
         (status = "default", description = "Why not", body = Refusal)))]
 pub(super) async fn groups(
     State(state): State<ApiState>,
-    Asked(query): Asked<GroupQuery>,
+    QueryParams(query): QueryParams<GroupQuery>,
 ) -> Result<Json<DeviceGroups>, Refused> {
     let GroupQuery { group: wanted, devices, .. } = &query;
-    let ask = PageAsk::by_name(
+    let ask = PageRequest::by_name(
         &state,
         format!("groups {wanted:?} {devices:?}"),
         query.after.as_ref(),
@@ -158,10 +158,10 @@ pub(super) async fn change_group(
     Write { body, caller, key, .. }: Write<ChangeGroup>,
 ) -> Result<Json<Done>, Refused> {
     refuse_unless_all_know_plans(&state)?;
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (group, joined, left) = (names::key(&group), body.joined, body.left);
     refuse_too_many(&state, &group, &joined, &left)?;
-    if !super::missing::devices(&state, &joined).await.is_empty() {
+    if !super::unknown_items::devices(&state, &joined).await.is_empty() {
         return Err(name_unknown(&state, &joined, Refused::declined(Decline::UnknownDevice)));
     }
     let event = DeviceGroupChanged { group, joined: joined.clone(), left, by, reason };

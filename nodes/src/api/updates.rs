@@ -9,7 +9,7 @@ use super::shapes::{
     Base64, CreateUpdate, PlanUpdate, Refusal, RefusalCode, SwitchUpdate, UpdateDone, UpdateList,
 };
 use super::steering::{name_unknown, refuse_unless_all_know_plans, too_many};
-use super::write::{believed, done, propose_one, signed};
+use super::write::{author_and_reason, done, propose_one, trusted_key};
 use axum::Json;
 use axum::extract::State;
 use data_encoding::HEXLOWER;
@@ -67,7 +67,7 @@ pub(super) async fn create(
     let offer = SignedOffer::parse(&body.offer.0).map_err(|e| malformed("offer", &e))?;
     let offer = offer.verify(&[update_key]).map_err(|e| malformed("offer", &e))?;
     let way_back = other_version_of(&state, &offer).filter(|_| !body.same_artifact);
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
     // Members of an older version know rollouts without a plan.
     let mut chosen = Vec::new();
@@ -81,7 +81,7 @@ pub(super) async fn create(
         (Err(_), None) => UpdateCreated { offer: signed_offer, rules, by, reason }.into(),
         (Err(refused), Some(_)) => return Err(refused),
     };
-    if !super::missing::devices(&state, &chosen).await.is_empty() {
+    if !super::unknown_items::devices(&state, &chosen).await.is_empty() {
         return Err(name_unknown(&state, &chosen, Refused::declined(Decline::UnknownDevice)));
     }
     let done = commit(&state, key, offer.rollout, event).await;
@@ -160,7 +160,7 @@ fn at_most(field: &str, count: usize, most: usize) -> Result<(), Refused> {
 
 /// The update key that a request names, if the terminals pin it as far as this node was told.
 fn update_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    believed("update_key", given, &state.deps.config.update_keys, || {
+    trusted_key("update_key", given, &state.deps.config.update_keys, || {
         (
             "the update key is none of those that this node's configuration names: no terminal would take the offer",
             "sign it under a key that the terminals pin; once they pin this one, add it to `update_keys` of every node",
@@ -177,7 +177,7 @@ pub(super) async fn pause(
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdatePaused { rollout, by, reason }.into()).await
 }
 
@@ -190,7 +190,7 @@ pub(super) async fn resume(
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdateResumed { rollout, by, reason }.into()).await
 }
 
@@ -203,7 +203,7 @@ pub(super) async fn abort(
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
 ) -> Answer {
-    let (by, reason) = signed(&caller, body.by, body.reason)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdateAborted { rollout, by, reason }.into()).await
 }
 

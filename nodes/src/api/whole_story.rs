@@ -27,7 +27,7 @@ pub(super) async fn whole_story(
         return Err(Refused::not_found(id));
     }
     refuse_large_fold(&state)?;
-    with_history(&state.deps.history, place, move |log| tell(log, id, through)).await.map(Json)
+    with_history(&state.deps.history, place, move |log| fold_story(log, id, through)).await.map(Json)
 }
 
 /// A second fold takes as much memory as the first.
@@ -45,7 +45,7 @@ fn refuse_large_fold(state: &ApiState) -> Result<(), Refused> {
 }
 
 /// Blocks.
-fn tell(log: &History, device: DeviceId, through: LogIndex) -> Result<Story, Refused> {
+fn fold_story(log: &History, device: DeviceId, through: LogIndex) -> Result<Story, Refused> {
     let (mut fold, mut story) = (Projector::new(), WholeStory::of(device));
     log.read(through, |entry| {
         let index = entry.at.index;

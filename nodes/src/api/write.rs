@@ -123,7 +123,7 @@ pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
 
 /// Who did it and why, as the log keeps it. The authenticated caller's name comes first, so that the name in the
 /// request cannot hide it.
-pub(super) fn signed(
+pub(super) fn author_and_reason(
     caller: &Caller,
     by: Option<String>,
     reason: String,
@@ -131,7 +131,7 @@ pub(super) fn signed(
     Ok((author(caller, by)?, words("reason", reason)?))
 }
 
-/// As [`signed`], for writes that need no reason.
+/// As [`author_and_reason`], for writes that need no reason.
 pub(super) fn author(caller: &Caller, by: Option<String>) -> Result<String, Refused> {
     Ok(match by.map(|by| words("by", by)).transpose()? {
         Some(by) if by != caller.name => format!("{caller}, for {by}"),
@@ -157,7 +157,7 @@ pub(super) fn words(field: &'static str, text: String) -> Result<String, Refused
 
 /// The key that a request names in `field`, if it is one of those that the configuration lists; without a list any is.
 /// `declined` says what is wrong with another, and what to do.
-pub(super) fn believed(
+pub(super) fn trusted_key(
     field: &'static str,
     given: &Base64,
     listed: &[PublicKey],

@@ -10,9 +10,9 @@
 mod login;
 pub mod memory;
 pub mod nats;
-mod places;
 mod relay;
 mod sanitize;
+mod server_choice;
 pub mod subject;
 mod trust;
 mod unsubscribe;
@@ -20,7 +20,7 @@ mod unsubscribe;
 pub use async_nats::Subject;
 pub use memory::MemBus;
 pub use nats::{NatsBus, NatsOptions};
-pub use places::UsedServer;
+pub use server_choice::UsedServer;
 pub use trust::Trust;
 
 use bytes::Bytes;

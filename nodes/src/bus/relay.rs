@@ -8,8 +8,8 @@
 //!
 //! The relay adds no login: another program on this host gets no more from the server through it than without it.
 
-use super::places::{Places, UsedServer, refuses_login};
 use super::sanitize::{Sanitizer, Writers};
+use super::server_choice::{ServerChoice, UsedServer, refuses_login};
 use super::trust::Trust;
 use super::unsubscribe::{ClientStream, PendingUnsubscribes};
 use crate::dial::any_address;
@@ -60,7 +60,7 @@ struct Servers {
     /// Servers that a server of the cluster named. It names every address of its host, also unreachable ones, so
     /// these are tried only if no configured server answers, and all at once.
     discovered: Mutex<Vec<ServerAddr>>,
-    places: Places,
+    places: ServerChoice,
     trust: Trust,
     writers: Writers,
 }
@@ -85,7 +85,7 @@ impl Relay {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let (configured, discovered) = (Mutex::new(servers), Mutex::default());
-        let places = Places::new(far);
+        let places = ServerChoice::new(far);
         let used = places.used();
         let servers = Arc::new(Servers { configured, discovered, places, trust, writers });
         let accepting = tokio::spawn(accept(listener, servers)).abort_handle();
@@ -152,7 +152,7 @@ async fn relay(client: TcpStream, servers: Arc<Servers>, _place: OwnedSemaphoreP
 }
 
 /// A server that answered: its address, its connection, and its first bytes.
-type Reached = (ServerAddr, Box<dyn Stream>, BytesMut);
+type ServerConnection = (ServerAddr, Box<dyn Stream>, BytesMut);
 
 /// Connects and reads the server's greeting, which says unencrypted whether the server wants TLS.
 async fn greeted(address: SocketAddr) -> io::Result<(TcpStream, BytesMut)> {
@@ -272,7 +272,7 @@ async fn deliver(
 }
 
 impl Servers {
-    async fn reach(&self) -> Option<Reached> {
+    async fn reach(&self) -> Option<ServerConnection> {
         // Servers that refused this node lately are tried last.
         for has_refused in [false, true] {
             let near = self.configured.lock().clone();
@@ -301,7 +301,7 @@ impl Servers {
         }
     }
 
-    async fn dial(&self, server: ServerAddr) -> io::Result<Reached> {
+    async fn dial(&self, server: ServerAddr) -> io::Result<ServerConnection> {
         let dialled = timeout(DIAL_WITHIN, dial(&server, &self.trust)).await;
         let (stream, greeting) = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
         Ok((server, stream, greeting))

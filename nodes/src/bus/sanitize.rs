@@ -66,7 +66,7 @@ impl Writers {
 #[derive(Debug, Default)]
 pub struct Sanitizer {
     writers: Writers,
-    next: Next,
+    next: Expectation,
     /// Servers that the server named.
     discovered: Vec<String>,
     unsubscribes: Arc<PendingUnsubscribes>,
@@ -74,7 +74,7 @@ pub struct Sanitizer {
 
 /// What the next bytes are.
 #[derive(Debug, Default)]
-enum Next {
+enum Expectation {
     #[default]
     Line,
     /// Headers of a delivery.
@@ -115,7 +115,7 @@ impl Sanitizer {
     /// False if more bytes are needed.
     fn step(&mut self, from: &mut BytesMut, to: &mut BytesMut) -> io::Result<bool> {
         match &mut self.next {
-            Next::Line => {
+            Expectation::Line => {
                 let Some(end) = from.windows(2).position(|two| two == b"\r\n") else {
                     return if from.len() > LINE_BYTES_MAX {
                         Err(broken("a line without end"))
@@ -128,7 +128,7 @@ impl Sanitizer {
                 self.line(&line, to)?;
                 Ok(true)
             }
-            Next::Headers(delivery) => {
+            Expectation::Headers(delivery) => {
                 if from.len() < delivery.headers {
                     return Ok(false);
                 }
@@ -136,7 +136,7 @@ impl Sanitizer {
                 self.next = std::mem::take(delivery).begin(self.writers, self.writers.header(&headers), to);
                 Ok(true)
             }
-            Next::Skip(left, delivery) => {
+            Expectation::Skip(left, delivery) => {
                 let skipped = from.len().min(*left);
                 from.advance(skipped);
                 *left -= skipped;
@@ -146,7 +146,7 @@ impl Sanitizer {
                 self.next = std::mem::take(delivery).begin(self.writers, None, to);
                 Ok(true)
             }
-            Next::Payload { keep, leave_out } => {
+            Expectation::Payload { keep, leave_out } => {
                 let kept = from.len().min(*keep);
                 to.extend_from_slice(&from.split_to(kept));
                 *keep -= kept;
@@ -160,7 +160,7 @@ impl Sanitizer {
                     return Err(broken("a payload of another length than announced"));
                 }
                 to.extend_from_slice(b"\r\n");
-                self.next = Next::Line;
+                self.next = Expectation::Line;
                 Ok(true)
             }
         }
@@ -172,8 +172,8 @@ impl Sanitizer {
         } else if let Some(arguments) = line.strip_prefix(b"HMSG ") {
             let delivery = Delivery::parse(arguments, 2)?;
             self.next = match delivery.headers {
-                0..=HEADERS_BYTES_MAX => Next::Headers(delivery),
-                more => Next::Skip(more, delivery),
+                0..=HEADERS_BYTES_MAX => Expectation::Headers(delivery),
+                more => Expectation::Skip(more, delivery),
             };
         } else if let Some(info) = line.strip_prefix(b"INFO ") {
             to.extend_from_slice(b"INFO ");
@@ -227,7 +227,7 @@ impl Delivery {
     }
 
     /// Writes its line, and the headers that are kept; the payload follows.
-    fn begin(self, writers: Writers, headers: Option<Vec<u8>>, to: &mut BytesMut) -> Next {
+    fn begin(self, writers: Writers, headers: Option<Vec<u8>>, to: &mut BytesMut) -> Expectation {
         let keep = self.payload.min(writers.payload_bytes_max());
         to.extend_from_slice(if headers.is_some() { b"HMSG " } else { b"MSG " });
         to.extend_from_slice(&self.texts);
@@ -238,7 +238,7 @@ impl Delivery {
             }
             None => to.extend_from_slice(format!("{keep}\r\n").as_bytes()),
         }
-        Next::Payload { keep, leave_out: self.payload - keep }
+        Expectation::Payload { keep, leave_out: self.payload - keep }
     }
 }
 

@@ -4,7 +4,7 @@
 //! attacker in between could remove the server's demand for TLS and read the login.
 
 use crate::config::NatsConfig;
-use crate::renewed::Renewed;
+use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, provider, roots, roots_of_this_host};
 use std::io;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ pub enum Trust {
     /// Those of this host; loaded only for a server that wants TLS.
     System,
     /// The configured authority and no other; encryption is demanded.
-    Authority(Renewed<Arc<ClientConfig>>),
+    Authority(Reloadable<Arc<ClientConfig>>),
 }
 
 impl Trust {
     pub fn of(config: &NatsConfig) -> Result<Trust, TlsError> {
         let Some(file) = config.ca_file.clone() else { return Ok(Trust::System) };
-        let authority = Renewed::load([file.clone()], move || {
+        let authority = Reloadable::load([file.clone()], move || {
             client(roots(&file)?).map_err(|e| TlsError::Unfit { file: file.clone(), why: e.to_string() })
         });
         authority.map(Trust::Authority)

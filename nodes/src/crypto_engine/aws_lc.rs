@@ -19,8 +19,8 @@ const PREPARED_MAX: usize = 16;
 /// aws-lc's arithmetic. Signatures are randomized, not deterministic.
 #[derive(Default)]
 pub struct AwsLcEngine {
-    agreement: Prepared<PrivateKey>,
-    signing: Prepared<EcdsaKeyPair>,
+    agreement: KeyCache<PrivateKey>,
+    signing: KeyCache<EcdsaKeyPair>,
 }
 
 impl P384Engine for AwsLcEngine {
@@ -81,15 +81,15 @@ impl AwsLcEngine {
 }
 
 /// Keys in the library's form, by their public part. New ones replace the oldest.
-struct Prepared<K>(RwLock<Vec<(PublicKey, Arc<K>)>>);
+struct KeyCache<K>(RwLock<Vec<(PublicKey, Arc<K>)>>);
 
-impl<K> Default for Prepared<K> {
+impl<K> Default for KeyCache<K> {
     fn default() -> Self {
-        Prepared(RwLock::default())
+        KeyCache(RwLock::default())
     }
 }
 
-impl<K> Prepared<K> {
+impl<K> KeyCache<K> {
     fn get_or_prepare<E>(
         &self,
         public: &PublicKey,

@@ -4,7 +4,7 @@ use super::callout::{CalloutError, Grant, NONCE_BYTES, ServerBox};
 use super::counters::GateCounters;
 use super::judge::judge;
 use super::keys::GateKeys;
-use super::networks::{LetIn, NetworkKey};
+use super::networks::{NetworkKey, RecentLogins};
 use super::source_password::SourcePasswords;
 use crate::clock::Clock;
 use crate::entropy::Entropy;
@@ -41,7 +41,7 @@ pub struct Admission {
     pub counters: Arc<GateCounters>,
     pub trouble: RareLog,
     pub network_key: Arc<NetworkKey>,
-    pub let_in: Arc<LetIn>,
+    pub recent_logins: Arc<RecentLogins>,
     pub servers: Mutex<VecDeque<Arc<ServerBox>>>,
 }
 
@@ -74,7 +74,7 @@ impl Admission {
             Ok(visitor) => {
                 self.counters.admitted.inc();
                 if let (Some(device), Some(address)) = (visitor.device, request.address()) {
-                    self.let_in.note(device, self.network_key.digest(address));
+                    self.recent_logins.note(device, self.network_key.digest(address));
                 }
                 let until = now + GRANT_SECONDS * 3 / 4 + self.entropy.number() % (GRANT_SECONDS / 2);
                 let grant = Grant { name: &visitor.name, may: &visitor.may, now, until };

@@ -28,11 +28,11 @@ pub struct Request {
     /// Unix seconds by the server's clock.
     #[serde(default)]
     pub exp: i64,
-    nats: Asked,
+    nats: RequestClaims,
 }
 
 #[derive(Debug, Deserialize)]
-struct Asked {
+struct RequestClaims {
     server_id: Server,
     user_nkey: String,
     client_info: Client,

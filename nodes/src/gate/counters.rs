@@ -1,6 +1,6 @@
 //! Counters of the gate since the node started.
 
-use super::judge::Outside;
+use super::judge::LoginRefusal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +11,7 @@ pub struct GateCounters {
     pub(super) late: Counter,
     /// Connections of banned sources that were cut.
     pub(super) cut: Counter,
-    outside: [Counter; Outside::ALL.len()],
+    outside: [Counter; LoginRefusal::ALL.len()],
 }
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Counter {
 }
 
 impl GateCounters {
-    pub(super) fn refuse(&self, outside: Outside) {
+    pub(super) fn refuse(&self, outside: LoginRefusal) {
         self.outside[outside as usize].inc();
     }
 
@@ -37,7 +37,7 @@ impl GateCounters {
     pub fn by_name(&self) -> BTreeMap<String, u64> {
         let plain = [("gate_admitted", &self.admitted), ("gate_late", &self.late), ("gate_cut", &self.cut)];
         let plain = plain.into_iter().map(|(name, counter)| (name.to_owned(), counter.get()));
-        let outside = Outside::ALL.into_iter().zip(&self.outside);
+        let outside = LoginRefusal::ALL.into_iter().zip(&self.outside);
         let outside = outside.map(|(why, counter)| (format!("gate_refused_{}", why.as_str()), counter.get()));
         plain.chain(outside).collect()
     }

@@ -8,7 +8,7 @@
 //! A closed connection is made again within milliseconds. So every node closes them itself once it applied the ban: a
 //! node that had not applied it yet may have admitted the source again. The second request finds connections that a
 //! server was just admitting. A source with a static user on the servers can reconnect; nodes then refuse its
-//! messages (`ingress/banned`).
+//! messages (`ingress/ban_list`).
 
 use super::counters::GateCounters;
 use crate::entropy::Entropy;

@@ -20,7 +20,7 @@ pub struct Visitor {
 
 /// Why a login is refused. The client does not learn it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outside {
+pub enum LoginRefusal {
     /// The login is of no known kind.
     Nobody,
     /// The signature is not of this nonce, or the password is not one of this name.
@@ -30,16 +30,17 @@ pub enum Outside {
     Banned,
 }
 
-impl Outside {
-    pub const ALL: [Outside; 4] = [Outside::Nobody, Outside::Unproven, Outside::Unknown, Outside::Banned];
+impl LoginRefusal {
+    pub const ALL: [LoginRefusal; 4] =
+        [LoginRefusal::Nobody, LoginRefusal::Unproven, LoginRefusal::Unknown, LoginRefusal::Banned];
 
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
-            Outside::Nobody => "nobody",
-            Outside::Unproven => "unproven",
-            Outside::Unknown => "unknown",
-            Outside::Banned => "banned",
+            LoginRefusal::Nobody => "nobody",
+            LoginRefusal::Unproven => "unproven",
+            LoginRefusal::Unknown => "unknown",
+            LoginRefusal::Banned => "banned",
         }
     }
 }
@@ -53,35 +54,35 @@ pub fn judge(
     request: &Request,
     regions: &[RegionName],
     projector: &SharedProjector,
-) -> Result<Visitor, Outside> {
+) -> Result<Visitor, LoginRefusal> {
     let login = request.login();
     // Some client libraries cannot send a user beside a key. They send it as the connection's name.
     let named = if login.user.is_empty() { &login.name } else { &login.user };
     if !login.nkey.is_empty() {
-        let device = named.parse().map_err(|_| Outside::Nobody)?;
+        let device = named.parse().map_err(|_| LoginRefusal::Nobody)?;
         return terminal(device, proven_key(request)?, regions, projector);
     }
     if !login.pass.is_empty() {
-        let (source, may) = passwords.check(&login.user, &login.pass).ok_or(Outside::Unproven)?;
+        let (source, may) = passwords.check(&login.user, &login.pass).ok_or(LoginRefusal::Unproven)?;
         if projector.read(|fold| fold.is_banned(&source)) {
-            return Err(Outside::Banned);
+            return Err(LoginRefusal::Banned);
         }
         return Ok(Visitor { name: source.to_string(), may, device: None });
     }
-    keyless(named.parse().map_err(|_| Outside::Nobody)?, regions, projector)
+    keyless(named.parse().map_err(|_| LoginRefusal::Nobody)?, regions, projector)
 }
 
 /// The key that the login names, if its holder signed this connection's nonce.
-fn proven_key(request: &Request) -> Result<[u8; 32], Outside> {
+fn proven_key(request: &Request) -> Result<[u8; 32], LoginRefusal> {
     let login = request.login();
-    let key = parse_public(NkeyKind::User, &login.nkey).ok_or(Outside::Unproven)?;
+    let key = parse_public(NkeyKind::User, &login.nkey).ok_or(LoginRefusal::Unproven)?;
     // Client libraries write it with padding or without, in either alphabet.
     let signature = login.sig.trim_end_matches('=').replace('+', "-").replace('/', "_");
-    let signature = BASE64URL_NOPAD.decode(signature.as_bytes()).map_err(|_| Outside::Unproven)?;
-    let signature = signature.try_into().map_err(|_| Outside::Unproven)?;
+    let signature = BASE64URL_NOPAD.decode(signature.as_bytes()).map_err(|_| LoginRefusal::Unproven)?;
+    let signature = signature.try_into().map_err(|_| LoginRefusal::Unproven)?;
     let nonce = request.nonce();
     let is_proven = !nonce.is_empty() && proves(&key, nonce.as_bytes(), &signature);
-    is_proven.then_some(key).ok_or(Outside::Unproven)
+    is_proven.then_some(key).ok_or(LoginRefusal::Unproven)
 }
 
 fn terminal(
@@ -89,13 +90,13 @@ fn terminal(
     key: [u8; 32],
     regions: &[RegionName],
     projector: &SharedProjector,
-) -> Result<Visitor, Outside> {
+) -> Result<Visitor, LoginRefusal> {
     projector.read(|fold| {
         let record = fold.slot_of(&device).and_then(|slot| fold.device(slot));
         if record.is_none_or(|record| *record.nats_key() != key) {
-            return Err(Outside::Unknown);
+            return Err(LoginRefusal::Unknown);
         }
-        if fold.is_banned_at_gate(&device.to_string()) { Err(Outside::Banned) } else { Ok(()) }
+        if fold.is_banned_at_gate(&device.to_string()) { Err(LoginRefusal::Banned) } else { Ok(()) }
     })?;
     Ok(Visitor {
         name: device.to_string(),
@@ -105,12 +106,12 @@ fn terminal(
 }
 
 /// A terminal whose record does not open has no key.
-fn keyless(lot: LotId, regions: &[RegionName], projector: &SharedProjector) -> Result<Visitor, Outside> {
+fn keyless(lot: LotId, regions: &[RegionName], projector: &SharedProjector) -> Result<Visitor, LoginRefusal> {
     projector.read(|fold| {
         if fold.lot(&lot).is_none() {
-            return Err(Outside::Unknown);
+            return Err(LoginRefusal::Unknown);
         }
-        if fold.is_banned_at_gate(&lot.to_string()) { Err(Outside::Banned) } else { Ok(()) }
+        if fold.is_banned_at_gate(&lot.to_string()) { Err(LoginRefusal::Banned) } else { Ok(()) }
     })?;
     Ok(Visitor { name: lot.to_string(), may: Permissions::of_lot(lot, regions), device: None })
 }

@@ -14,7 +14,7 @@
 //! | `callout` | the server's request and the answer to it, as bytes |
 //! | `judge`, `permissions` | who is admitted, and what he may publish and subscribe to |
 //! | `source_password` | passwords that nodes check without a list |
-//! | `waiting` | the order in which logins are answered |
+//! | `login_queue` | the order in which logins are answered |
 //! | `admission` | the answer to one login |
 //! | `service` | answers while this node can commit |
 //! | `cutter` | cuts connections of banned sources |
@@ -29,11 +29,11 @@ mod counters;
 mod cutter;
 mod judge;
 mod keys;
+mod login_queue;
 mod networks;
 mod permissions;
 mod service;
 mod source_password;
-mod waiting;
 
 pub use callout::ACCOUNT;
 
@@ -56,7 +56,7 @@ use admission::Admission;
 use cutter::Cutter;
 use events::keyring::{GateSecret, Keyring};
 use events::limits::REGION_NAME_BYTES_MAX;
-use networks::{LetIn, NetworkKey};
+use networks::{NetworkKey, RecentLogins};
 use parking_lot::Mutex;
 use service::GateService;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ impl Drop for Gate {
 async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let GateDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
     let network_key = Arc::new(NetworkKey(keyring.gate_secret(GateSecret::Networks)));
-    let let_in = Arc::<LetIn>::default();
+    let recent_logins = Arc::<RecentLogins>::default();
     let name = format!("muster node {} ({}), gate", config.node, config.name);
     let options = NatsOptions { config: with_login(&config.nats, &keyring), name };
     // Watches the connection as long as it lives.
@@ -136,11 +136,11 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
         counters,
         trouble: RareLog::default(),
         network_key: network_key.clone(),
-        let_in: let_in.clone(),
+        recent_logins: recent_logins.clone(),
         servers: Mutex::default(),
     };
     let service = GateService { client: link.client(), admission: Arc::new(admission), serving };
-    let exchange = networks::exchange(link.client(), &network_key, &let_in, &networks);
+    let exchange = networks::exchange(link.client(), &network_key, &recent_logins, &networks);
     tokio::join!(service.run(), cutter.run(), exchange);
 }
 

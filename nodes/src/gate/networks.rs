@@ -128,12 +128,12 @@ impl Networks {
 
 /// Terminals that were admitted lately, until the other nodes know it.
 #[derive(Default)]
-pub(super) struct LetIn {
+pub(super) struct RecentLogins {
     waiting: Mutex<Vec<(DeviceId, Network)>>,
     news: Notify,
 }
 
-impl LetIn {
+impl RecentLogins {
     /// If the list is full, later ones are dropped; the next login reports again.
     pub fn note(&self, device: DeviceId, network: Network) {
         let mut waiting = self.waiting.lock();
@@ -152,17 +152,22 @@ impl LetIn {
 }
 
 /// Sends to all nodes who was admitted here, and receives it from all, itself included.
-pub(super) async fn exchange(client: Client, key: &NetworkKey, let_in: &LetIn, networks: &Networks) {
+pub(super) async fn exchange(
+    client: Client,
+    key: &NetworkKey,
+    recent_logins: &RecentLogins,
+    networks: &Networks,
+) {
     let Ok(mut told) = client.subscribe(NETWORKS).await else { return };
     let mut last_sent = Instant::now();
     loop {
         tokio::select! {
-            () = let_in.news.notified() => {
+            () = recent_logins.news.notified() => {
                 // During many logins one message holds many devices. The first after a silence does not wait, since
                 // the terminal resumes within milliseconds.
                 sleep_until(last_sent + GATHERS_FOR).await;
                 last_sent = Instant::now();
-                while let Some(message) = let_in.take(key) {
+                while let Some(message) = recent_logins.take(key) {
                     let _lost = client.publish(NETWORKS, message).await;
                 }
             }

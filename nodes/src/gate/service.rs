@@ -10,7 +10,7 @@
 //! up in front of it and reach it after it gave up.
 
 use super::admission::Admission;
-use super::waiting::Waiting;
+use super::login_queue::LoginQueue;
 use async_nats::{Client, Message, Subscriber};
 use bytes::Bytes;
 use events::ids::GATE;
@@ -49,7 +49,7 @@ impl GateService {
                 return;
             };
             let Admission { clock, counters, .. } = &*self.admission;
-            let waiting = Waiting::new(clock.clone(), counters.clone());
+            let waiting = LoginQueue::new(clock.clone(), counters.clone());
             let receiving = async {
                 receive(subscriber, &waiting, self.serving.clone()).await;
                 waiting.close();
@@ -58,7 +58,7 @@ impl GateService {
         }
     }
 
-    async fn answer_groups(&self, waiting: &Waiting<Message>) {
+    async fn answer_groups(&self, waiting: &LoginQueue<Message>) {
         // The server handles what it gets on one connection in order. So this node's message to itself comes back when
         // the answers before it were taken.
         let own = format!("_INBOX_{GATE}.{:016x}.taken", self.admission.entropy.number());
@@ -80,7 +80,11 @@ impl GateService {
 }
 
 /// Takes requests until this node left the group and got all that was delivered before.
-async fn receive(mut subscriber: Subscriber, waiting: &Waiting<Message>, mut serving: watch::Receiver<bool>) {
+async fn receive(
+    mut subscriber: Subscriber,
+    waiting: &LoginQueue<Message>,
+    mut serving: watch::Receiver<bool>,
+) {
     let mut leaving = false;
     loop {
         let stopped = async {

@@ -2,7 +2,7 @@
 //! newest snapshot before that part, or from the first entry.
 
 use super::{HistoryError, HistoryReader};
-use crate::feed::{Changed, Told};
+use crate::feed::{FeedContent, FeedEntry};
 use crate::raft::snapshot::{self, SnapshotStore};
 use crate::shared_projector::SharedProjector;
 use crate::storage::node_history::NodeHistory;
@@ -42,7 +42,7 @@ impl PastChanges {
         after: LogIndex,
         through: LogIndex,
         limit: usize,
-    ) -> Result<Vec<Arc<Changed>>, HistoryError> {
+    ) -> Result<Vec<Arc<FeedEntry>>, HistoryError> {
         let devices = self.projector.read(|fold| fold.counts().burned as usize);
         if devices > self.devices_max {
             return Err(HistoryError::TooManyDevices(devices));
@@ -67,7 +67,7 @@ impl PastChanges {
         after: LogIndex,
         through: LogIndex,
         limit: usize,
-    ) -> Result<Vec<Arc<Changed>>, HistoryError> {
+    ) -> Result<Vec<Arc<FeedEntry>>, HistoryError> {
         let (mut fold, next) = self.state_before(after);
         let (mut found, mut failed) = (Vec::new(), None);
         log.read(next, through, |entry| {
@@ -79,7 +79,10 @@ impl PastChanges {
             match applied {
                 Ok(Some(applied)) if index > after && !applied.changes.is_empty() => {
                     let (stamp, changes) = (applied.outcomes.stamp, applied.changes);
-                    found.push(Arc::new(Changed { index, told: Told::Changes { stamp, changes } }));
+                    found.push(Arc::new(FeedEntry {
+                        index,
+                        content: FeedContent::Changes { stamp, changes },
+                    }));
                 }
                 Ok(_) => {}
                 Err(error) => failed = Some(error),

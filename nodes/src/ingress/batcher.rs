@@ -41,7 +41,7 @@ pub trait Settle: Send + Sync + 'static {
     /// A message that waits for an event's outcome.
     type Event: Send + 'static;
 
-    fn settle(&self, decided: Decided<Self::Row, Self::Event>) -> BoxFuture<'_, ()>;
+    fn settle(&self, decided: BatchResult<Self::Row, Self::Event>) -> BoxFuture<'_, ()>;
 
     /// The span in which the batch of these messages is proposed.
     fn span(&self, rows: &[Self::Row], events: &[Self::Event]) -> Span {
@@ -52,7 +52,7 @@ pub trait Settle: Send + Sync + 'static {
 
 /// What became of a batch.
 #[derive(Debug)]
-pub struct Decided<R, E> {
+pub struct BatchResult<R, E> {
     pub result: Result<Outcomes, ProposeError>,
     /// In the order of the batch's rows.
     pub rows: Vec<R>,
@@ -210,9 +210,9 @@ mod tests {
     type Sent = (Vec<u8>, tokio::sync::oneshot::Sender<Result<Outcomes, ProposeError>>);
 
     /// A log that answers when the test tells it to.
-    struct Held(mpsc::UnboundedSender<Sent>);
+    struct ManualLog(mpsc::UnboundedSender<Sent>);
 
-    impl Propose for Held {
+    impl Propose for ManualLog {
         fn propose(&self, batch: Vec<u8>) -> BoxFuture<'_, Result<Outcomes, ProposeError>> {
             let (answer, answered) = tokio::sync::oneshot::channel();
             self.0.send((batch, answer)).unwrap();
@@ -220,21 +220,21 @@ mod tests {
         }
     }
 
-    struct Noted(mpsc::UnboundedSender<Decided<(), u32>>);
+    struct RecordedResults(mpsc::UnboundedSender<BatchResult<(), u32>>);
 
-    impl Settle for Noted {
+    impl Settle for RecordedResults {
         type Row = ();
         type Event = u32;
-        fn settle(&self, decided: Decided<(), u32>) -> BoxFuture<'_, ()> {
+        fn settle(&self, decided: BatchResult<(), u32>) -> BoxFuture<'_, ()> {
             self.0.send(decided).unwrap();
             async {}.boxed()
         }
     }
 
     struct Bench {
-        batcher: Batcher<Noted>,
+        batcher: Batcher<RecordedResults>,
         proposals: mpsc::UnboundedReceiver<Sent>,
-        decided: mpsc::UnboundedReceiver<Decided<(), u32>>,
+        decided: mpsc::UnboundedReceiver<BatchResult<(), u32>>,
         task: JoinHandle<()>,
     }
 
@@ -243,8 +243,9 @@ mod tests {
         let (settle, decided) = mpsc::unbounded_channel();
         let batcher = Batcher::new(QueueLimits::within_batch(100));
         let clock = Arc::new(crate::clock::SystemClock::new());
-        let log = LogAccess { propose: Arc::new(Held(propose)), clock, node: 7, boots: [96, 97, 98, 99] };
-        let task = batcher.run(log, Arc::new(Noted(settle)));
+        let log =
+            LogAccess { propose: Arc::new(ManualLog(propose)), clock, node: 7, boots: [96, 97, 98, 99] };
+        let task = batcher.run(log, Arc::new(RecordedResults(settle)));
         Bench { batcher, proposals, decided, task }
     }
 

@@ -1,20 +1,20 @@
 //! What every part of ingress uses: the fold, the keys, the clock, the queue to the log, and the counts of refusals.
 
 use super::Patience;
-use super::answered::Answered;
+use super::answer_cache::AnswerCache;
 use super::batcher::Batcher;
 use super::counters::{Counters, IngressCounters, IngressLevels};
 use super::failures::Failures;
+use super::in_progress::RequestsInProgress;
+use super::inbound_message::{InboundMessage, MessageRefusal};
 use super::pool::Pool;
 use super::queue::{Favour, MessageTag};
-use super::received::{Received, Refused};
-use super::recent::RecentDigests;
+use super::recent_digests::RecentDigests;
 use super::rejections::RejectionCounts;
 use super::resume::ResumeWaiter;
-use super::reused::ReusedCodes;
+use super::reused_codes::ReusedCodes;
 use super::settle::{Answers, EventWaiter};
 use super::tamper::TamperBook;
-use super::under_way::UnderWay;
 use crate::bus::Outgoing;
 use crate::clock::Clock;
 use crate::crypto_engine::P384Engine;
@@ -62,14 +62,14 @@ pub(super) struct IngressContext {
     /// Activations whose refusal was charged already.
     pub refused_transcripts: Mutex<RecentDigests>,
     /// The last answers that cost P-384 operations.
-    pub answered: Mutex<Answered>,
+    pub answered: Mutex<AnswerCache>,
     /// Activations by transcript, from the P-384 queue to the answer.
-    pub activations_under_way: UnderWay<[u8; 32], Received>,
+    pub activations_under_way: RequestsInProgress<[u8; 32], InboundMessage>,
     /// Resumes by slot, epoch and the client's nonce.
-    pub resumes_under_way: UnderWay<(Slot, Epoch, [u8; 16]), ResumeWaiter>,
+    pub resumes_under_way: RequestsInProgress<(Slot, Epoch, [u8; 16]), ResumeWaiter>,
     /// Heartbeats in progress as events, one for each epoch and sequence. Evidence of a clone is kept under sequence
     /// 0, one for each device, so that it is in the log before the next one is judged.
-    pub heartbeats_under_way: UnderWay<(Slot, Epoch, Sequence), ()>,
+    pub heartbeats_under_way: RequestsInProgress<(Slot, Epoch, Sequence), ()>,
     /// The latest tamper reports.
     pub tamper: Mutex<TamperBook>,
     /// Used in place of the secret of an unknown device or epoch, so that a refusal takes the same time.
@@ -115,9 +115,9 @@ impl IngressContext {
     }
 
     /// Counts a refusal, and returns the answer if the message can be answered.
-    pub fn refuse(&self, refused: Refused) -> Option<Outgoing> {
+    pub fn refuse(&self, refused: MessageRefusal) -> Option<Outgoing> {
         self.explain(&refused);
-        let Refused { reason, source, inbox, about: _ } = refused;
+        let MessageRefusal { reason, source, inbox, about: _ } = refused;
         match source {
             Some(source) => self.charge(source, reason, None),
             None => self.count_nameless(reason),
@@ -127,14 +127,14 @@ impl IngressContext {
 
     /// Refuses a message that this node cannot judge because it lacks a key. The sender may be honest, so no source
     /// is charged: a terminal that was off for long may still use a session key that was retired.
-    pub fn refuse_unjudged(&self, refused: Refused) -> Option<Outgoing> {
+    pub fn refuse_unjudged(&self, refused: MessageRefusal) -> Option<Outgoing> {
         self.explain(&refused);
         self.count_nameless(refused.reason);
         Some(Outgoing::to(refused.inbox?, refusal(refused.reason)))
     }
 
     /// Refuses a message of a banned source with a back-off, without counting it against anybody.
-    pub fn refuse_banned(&self, received: Received) -> Outgoing {
+    pub fn refuse_banned(&self, received: InboundMessage) -> Outgoing {
         let reason = RejectionReason::RateExceeded;
         self.counters.refuse(reason);
         Outgoing::to(received.inbox, refusal(reason))
@@ -146,9 +146,9 @@ impl IngressContext {
     }
 
     /// As [`IngressContext::refuse`], where the device's own tag or signature verified.
-    pub fn refuse_device(&self, refused: Refused, device: DeviceId) -> Option<Outgoing> {
+    pub fn refuse_device(&self, refused: MessageRefusal, device: DeviceId) -> Option<Outgoing> {
         self.explain(&refused);
-        let Refused { reason, source, inbox, about: _ } = refused;
+        let MessageRefusal { reason, source, inbox, about: _ } = refused;
         self.charge(source?, reason, Some(device));
         Some(Outgoing::to(inbox?, refusal(reason)))
     }
@@ -234,7 +234,7 @@ impl IngressContext {
     }
 
     /// Proposes the terminal's network before its request, if the network changed.
-    pub fn tell_connection(&self, slot: Slot, device: DeviceId, received: &Received) {
+    pub fn tell_connection(&self, slot: Slot, device: DeviceId, received: &InboundMessage) {
         let networks = self.networks.as_ref().filter(|_| received.terminal().is_some());
         let Some(network) = networks.and_then(|networks| networks.of(slot)) else { return };
         let is_known = |fold: &Projector| fold.device(slot).is_none_or(|device| *device.address() == network);

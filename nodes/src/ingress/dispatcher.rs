@@ -9,8 +9,8 @@
 //! its own boot number, so that the fold recognises repetitions; a proposal whose end is unknown is answered with
 //! nothing, never with a failure.
 
-use super::batcher::{Decided, Inner, LogAccess, Settle};
-use super::queue::Taken;
+use super::batcher::{BatchResult, Inner, LogAccess, Settle};
+use super::queue::TakenBatch;
 use crate::proposer::ProposeError;
 use events::batch::BatchId;
 use events::ids::NodeId;
@@ -52,7 +52,7 @@ impl Lane {
 }
 
 /// A lane whose proposal ended, and how long that took.
-type Freed = (Lane, Duration);
+type FreedLane = (Lane, Duration);
 
 /// What the batcher and each of its proposals share.
 struct Work<S: Settle> {
@@ -74,7 +74,7 @@ enum Due {
 pub(super) struct Dispatcher<S: Settle> {
     work: Arc<Work<S>>,
     idle: Vec<Lane>,
-    freed: (mpsc::UnboundedSender<Freed>, mpsc::UnboundedReceiver<Freed>),
+    freed: (mpsc::UnboundedSender<FreedLane>, mpsc::UnboundedReceiver<FreedLane>),
     under_way: JoinSet<()>,
     /// When the last batch was proposed.
     proposed_at: Option<Instant>,
@@ -124,7 +124,7 @@ impl<S: Settle> Dispatcher<S> {
         }
     }
 
-    fn take_back(&mut self, (lane, lasted): Freed) {
+    fn take_back(&mut self, (lane, lasted): FreedLane) {
         self.idle.push(lane);
         self.lasted = lasted;
     }
@@ -165,8 +165,8 @@ impl<S: Settle> Dispatcher<S> {
 }
 
 impl<S: Settle> Work<S> {
-    async fn decide(&self, taken: Taken<S::Row, S::Event>) -> Decided<S::Row, S::Event> {
-        let Taken { batch, contents, rows, events } = taken;
+    async fn decide(&self, taken: TakenBatch<S::Row, S::Event>) -> BatchResult<S::Row, S::Event> {
+        let TakenBatch { batch, contents, rows, events } = taken;
         let begun_millis = self.log.clock.monotonic_millis();
         let result = match batch.encode() {
             Ok(bytes) => {
@@ -177,6 +177,6 @@ impl<S: Settle> Work<S> {
             Err(error) => Err(ProposeError::Malformed { why: error.to_string() }),
         };
         let joined = self.inner.note_end(contents, begun_millis, &result);
-        Decided { result, rows, joined, events }
+        BatchResult { result, rows, joined, events }
     }
 }

@@ -6,7 +6,7 @@
 //! only if explanations are switched on.
 
 use super::context::IngressContext;
-use super::received::{About, Refused};
+use super::inbound_message::{MessageRefusal, RefusedMessage};
 use crate::bus::subject::{Sender, UpKind};
 use crate::bus::{Outgoing, Subject};
 use events::envelope::{Header, MessageKind, ReceivedActivation, ReceivedResume, Ticket};
@@ -19,18 +19,18 @@ use serde_json::json;
 const TARGET: &str = "muster::refused";
 
 /// The rule that decided, and what it found.
-struct Why(u8, String);
+struct Explanation(u8, String);
 
 impl IngressContext {
     /// Explains a refusal if explanations are switched on.
-    pub fn explain(&self, refused: &Refused) {
+    pub fn explain(&self, refused: &MessageRefusal) {
         let is_logged = tracing::enabled!(target: TARGET, tracing::Level::DEBUG);
         if !is_logged && !self.explains_refusals {
             return;
         }
-        let Some(About { kind, sender, payload }) = &refused.about else { return };
+        let Some(RefusedMessage { kind, sender, payload }) = &refused.about else { return };
         let reason = refused.reason;
-        let Why(rule, why) = self.why(*kind, sender, payload, reason);
+        let Explanation(rule, why) = self.why(*kind, sender, payload, reason);
         tracing::debug!(target: TARGET, ?kind, ?sender, %reason, rule, why);
         if let Some(inbox) = refused.inbox.clone().filter(|_| self.explains_refusals) {
             let subject = Subject::from(format!("{}.why", inbox.into_subject()));
@@ -39,8 +39,8 @@ impl IngressContext {
         }
     }
 
-    fn why(&self, kind: UpKind, sender: &Sender, payload: &[u8], reason: RejectionReason) -> Why {
-        let why = |rule, text: &str| Why(rule, text.to_owned());
+    fn why(&self, kind: UpKind, sender: &Sender, payload: &[u8], reason: RejectionReason) -> Explanation {
+        let why = |rule, text: &str| Explanation(rule, text.to_owned());
         match reason {
             RejectionReason::Malformed => malformed(kind, sender, payload),
             RejectionReason::TicketRefused => self.ticket(kind, payload),
@@ -64,28 +64,31 @@ impl IngressContext {
         }
     }
 
-    fn ticket(&self, kind: UpKind, payload: &[u8]) -> Why {
+    fn ticket(&self, kind: UpKind, payload: &[u8]) -> Explanation {
         let ticket: Option<Ticket> = match kind {
             UpKind::Activation => ReceivedActivation::parse(payload).ok().map(|parsed| *parsed.ticket()),
             UpKind::Resume => ReceivedResume::parse(payload).ok().map(|parsed| parsed.head().ticket),
             _ => None,
         };
-        let Some(ticket) = ticket else { return Why(1, "the message has no ticket".to_owned()) };
+        let Some(ticket) = ticket else { return Explanation(1, "the message has no ticket".to_owned()) };
         let (generation, stamp) = self.projector.read(|fold| (fold.generation(), fold.stamp()));
         let refused = ticket.verify(&self.keyring.ticket_key, generation, stamp).err();
-        Why(
+        Explanation(
             1,
             refused.map_or_else(|| "the ticket was too old a moment ago".to_owned(), |why| why.to_string()),
         )
     }
 
-    fn not_authentic(&self, kind: UpKind, sender: &Sender, payload: &[u8]) -> Why {
+    fn not_authentic(&self, kind: UpKind, sender: &Sender, payload: &[u8]) -> Explanation {
         let Sender::Device(device) = sender else {
-            return Why(25, "the MAC is not of this lot's tamper key, or the lot is unknown".to_owned());
+            return Explanation(
+                25,
+                "the MAC is not of this lot's tamper key, or the lot is unknown".to_owned(),
+            );
         };
         let is_known = self.projector.read(|fold| fold.slot_of(device).is_some());
         if !is_known {
-            return Why(16, format!("{device} is unknown: no manifest with it was imported"));
+            return Explanation(16, format!("{device} is unknown: no manifest with it was imported"));
         }
         match kind {
             UpKind::Activation => self.activation(device, payload),
@@ -93,19 +96,19 @@ impl IngressContext {
         }
     }
 
-    fn activation(&self, device: &DeviceId, payload: &[u8]) -> Why {
+    fn activation(&self, device: &DeviceId, payload: &[u8]) -> Explanation {
         let wrapped = self.projector.read(|fold| Some(fold.device(fold.slot_of(device)?)?.pre_shared_key()));
         let secret =
             wrapped.map(|wrapped| self.unwrap_secret(Purpose::PreSharedKey, device.as_bytes(), 0, &wrapped));
         let Some(Ok(secret)) = secret else {
-            return Why(19, "this node has no key for the device's secret".to_owned());
+            return Explanation(19, "this node has no key for the device's secret".to_owned());
         };
         let (generation, stamp) = self.projector.read(|fold| (fold.generation(), fold.stamp()));
         let ticketed = ReceivedActivation::parse(payload)
             .and_then(|parsed| parsed.check_ticket(&self.keyring.ticket_key, generation, stamp));
         match ticketed.and_then(|ticketed| ticketed.check_mac(&secret).map(drop)) {
-            Err(_) => Why(15, "the MAC under the gate key is wrong".to_owned()),
-            Ok(()) => Why(
+            Err(_) => Explanation(15, "the MAC under the gate key is wrong".to_owned()),
+            Ok(()) => Explanation(
                 17,
                 "the MAC is right; the signature, the seal, or the comparison of record and hardware with the manifest failed"
                     .to_owned(),
@@ -113,11 +116,11 @@ impl IngressContext {
         }
     }
 
-    fn epoch(&self, device: &DeviceId, payload: &[u8]) -> Why {
+    fn epoch(&self, device: &DeviceId, payload: &[u8]) -> Explanation {
         let header =
             [MessageKind::Heartbeat, MessageKind::Resume].map(|kind| Header::parse(payload, kind).ok());
         let Some(header) = header.into_iter().flatten().next() else {
-            return Why(17, "no header".to_owned());
+            return Explanation(17, "no header".to_owned());
         };
         let (epoch, kept) = self.projector.read(|fold| {
             let view = fold.slot_of(device).and_then(|slot| fold.device(slot));
@@ -125,13 +128,13 @@ impl IngressContext {
             (header.epoch, kept)
         });
         match kept.contains(&epoch) {
-            true => Why(17, format!("the tag is wrong under the key of epoch {epoch}")),
-            false => Why(5, format!("epoch {epoch} is not kept; kept are {kept:?}")),
+            true => Explanation(17, format!("the tag is wrong under the key of epoch {epoch}")),
+            false => Explanation(5, format!("epoch {epoch} is not kept; kept are {kept:?}")),
         }
     }
 }
 
-fn malformed(kind: UpKind, sender: &Sender, payload: &[u8]) -> Why {
+fn malformed(kind: UpKind, sender: &Sender, payload: &[u8]) -> Explanation {
     let expected = match kind {
         UpKind::Hello => MessageKind::Hello,
         UpKind::Activation => MessageKind::Activation,
@@ -141,12 +144,14 @@ fn malformed(kind: UpKind, sender: &Sender, payload: &[u8]) -> Why {
         UpKind::Update => MessageKind::Update,
     };
     match (Header::parse(payload, expected), sender) {
-        (Err(_), _) => Why(17, format!("the first 40 bytes are no header of kind {}", expected as u8)),
+        (Err(_), _) => {
+            Explanation(17, format!("the first 40 bytes are no header of kind {}", expected as u8))
+        }
         (Ok(header), Sender::Device(device)) if header.device != *device => {
-            Why(13, format!("the header names {}, the subject {device}", header.device))
+            Explanation(13, format!("the header names {}, the subject {device}", header.device))
         }
         (Ok(_), _) => {
-            Why(17, format!("{} bytes are no {} of this version", payload.len(), expected.as_str()))
+            Explanation(17, format!("{} bytes are no {} of this version", payload.len(), expected.as_str()))
         }
     }
 }

@@ -4,7 +4,7 @@
 //! tickets of honest terminals expire in the queue.
 
 use super::buckets::{Buckets, Rate};
-use super::received::Received;
+use super::inbound_message::InboundMessage;
 use parking_lot::Mutex;
 
 /// A gateway whose terminals all lost their sessions at once stays far below this limit.
@@ -19,12 +19,12 @@ impl Failures {
     }
 
     /// Counts one more message of this source that was decrypted in vain.
-    pub fn note(&self, received: &Received, now: u64) {
+    pub fn note(&self, received: &InboundMessage, now: u64) {
         self.0.lock().take(received.source().into(), now);
     }
 
     /// Whether there were so many of this source that its messages are not decrypted any more.
-    pub fn are_too_many(&self, received: &Received, now: u64) -> bool {
+    pub fn are_too_many(&self, received: &InboundMessage, now: u64) -> bool {
         !self.0.lock().has_token(received.source(), now)
     }
 }

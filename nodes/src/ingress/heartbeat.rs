@@ -14,14 +14,14 @@ mod decision;
 
 use super::buckets::{PairBuckets, Rate, SlotBuckets};
 use super::context::{IngressContext, NoKey};
-use super::opened::Opened;
-use super::parked::Until;
-use super::queue::{Queue, RateCharge, Refused as NoPlace, RowPlace};
-use super::received::Received;
-use super::sessions::{Found, Session, Sessions};
+use super::in_progress::JoinResult;
+use super::inbound_message::InboundMessage;
+use super::parking::WaitCondition;
+use super::queue::{NoPlace, Queue, RateCharge, RowPlace};
+use super::sessions::{CachedSession, Session, Sessions};
 use super::settle::EventWaiter;
-use super::under_way::Joined;
-use super::{Admitted, Patience};
+use super::verified_heartbeat::VerifiedHeartbeat;
+use super::{AdmissionOutput, Patience};
 use crate::egress::Sealer;
 use decision::{Decision, Place, decide};
 use events::batch::EncodedEvent;
@@ -41,9 +41,9 @@ const RETRIES: Rate = Rate { burst: 16, every_millis: 500 };
 pub(super) struct Heartbeats {
     context: Arc<IngressContext>,
     sessions: Sessions,
-    beats: Beats,
+    beats: HeartbeatBudget,
     /// For other terminals that use a device's identity. They must not use up the device's own budget.
-    beats_beside: Beats,
+    beats_beside: HeartbeatBudget,
     retries: PairBuckets,
     sealer: Sealer,
     /// The key for heartbeats without a session, so that they cost the same.
@@ -52,15 +52,15 @@ pub(super) struct Heartbeats {
 
 /// Limits of what devices may add to the log.
 #[derive(Default)]
-struct Beats {
+struct HeartbeatBudget {
     heartbeats: SlotBuckets,
     /// Bodies from spools.
     spooled: SlotBuckets,
 }
 
 /// A heartbeat whose header is read.
-struct Headed {
-    received: Received,
+struct ParsedHeartbeat {
+    received: InboundMessage,
     header: Header,
     session: Option<Arc<Session>>,
     /// A tag was verified under this key before.
@@ -68,14 +68,14 @@ struct Headed {
 }
 
 /// The result of opening. Neither variant is boxed, so that a forged heartbeat costs no allocation.
-enum Opening {
-    Opened(Opened),
-    Unopened(Unopened),
+enum OpenResult {
+    Opened(VerifiedHeartbeat),
+    Unopened(FailedHeartbeat),
 }
 
 /// A heartbeat that does not open.
-struct Unopened {
-    received: Received,
+struct FailedHeartbeat {
+    received: InboundMessage,
     reason: RejectionReason,
     /// The last log index that its sender claims to have seen.
     seen: LogIndex,
@@ -90,8 +90,8 @@ impl Heartbeats {
         Heartbeats {
             sealer: Sealer::new(Arc::clone(&context.entropy)),
             sessions: Sessions::new(sessions_max),
-            beats: Beats::default(),
-            beats_beside: Beats::default(),
+            beats: HeartbeatBudget::default(),
+            beats_beside: HeartbeatBudget::default(),
             retries: PairBuckets::new(RETRIES, &*context.entropy),
             decoy: decoy.session_keys(nobody, 0, Suite::Aes256Gcm),
             context,
@@ -99,23 +99,24 @@ impl Heartbeats {
     }
 
     /// Admits all of `burst`, which is empty then. `expired` says that its messages have waited long enough.
-    pub fn admit(&mut self, burst: &mut Vec<Received>, expired: bool, admitted: &mut Admitted) {
-        let (mut headed, now) = (Vec::<Headed>::with_capacity(burst.len()), self.context.now_millis());
+    pub fn admit(&mut self, burst: &mut Vec<InboundMessage>, expired: bool, admitted: &mut AdmissionOutput) {
+        let (mut headed, now) =
+            (Vec::<ParsedHeartbeat>::with_capacity(burst.len()), self.context.now_millis());
         for received in burst.drain(..) {
             let header = Header::parse(&received.payload, MessageKind::Heartbeat).ok();
             // The subject's device equals the header's (protocol.md rule 13).
             match header.filter(|header| Some(header.device) == received.device()) {
                 Some(header) => {
                     let (session, proven) = match self.sessions.find(header.device, header.epoch) {
-                        Some(Found::Proven(session)) => (Some(session), true),
-                        Some(Found::Unproven(session)) => (Some(session), false),
+                        Some(CachedSession::Proven(session)) => (Some(session), true),
+                        Some(CachedSession::Unproven(session)) => (Some(session), false),
                         None => (None, false),
                     };
                     if !proven && self.context.failures.are_too_many(&received, now) {
                         self.refuse(received, RejectionReason::RateExceeded, admitted);
                         continue;
                     }
-                    headed.push(Headed { received, header, session, proven });
+                    headed.push(ParsedHeartbeat { received, header, session, proven });
                 }
                 None => self.refuse(received, RejectionReason::Malformed, admitted),
             }
@@ -124,8 +125,8 @@ impl Heartbeats {
         let mut opened = Vec::with_capacity(headed.len());
         for headed in headed {
             match self.open(headed) {
-                Opening::Opened(heartbeat) => opened.push(heartbeat),
-                Opening::Unopened(unopened) => self.fail(unopened, expired, admitted),
+                OpenResult::Opened(heartbeat) => opened.push(heartbeat),
+                OpenResult::Unopened(unopened) => self.fail(unopened, expired, admitted),
             }
         }
         if !opened.is_empty() {
@@ -134,13 +135,14 @@ impl Heartbeats {
     }
 
     /// Makes the sessions that are not kept, from what the fold knows. What is not known costs as much (rule 16).
-    fn find_sessions(&mut self, headed: &mut [Headed]) {
-        let mut unproven: Vec<&mut Headed> = headed.iter_mut().filter(|headed| !headed.proven).collect();
+    fn find_sessions(&mut self, headed: &mut [ParsedHeartbeat]) {
+        let mut unproven: Vec<&mut ParsedHeartbeat> =
+            headed.iter_mut().filter(|headed| !headed.proven).collect();
         if unproven.is_empty() {
             return;
         }
         let found: Vec<Option<(Slot, Suite, Wrapped)>> = self.context.projector.read(|fold| {
-            let find = |headed: &&mut Headed| wrapped_session(fold, &headed.header);
+            let find = |headed: &&mut ParsedHeartbeat| wrapped_session(fold, &headed.header);
             unproven.iter().map(find).collect()
         });
         for (headed, found) in unproven.iter_mut().zip(found) {
@@ -174,8 +176,8 @@ impl Heartbeats {
     }
 
     /// Opens under the session's key, which is a decoy's for an unknown device.
-    fn open(&mut self, headed: Headed) -> Opening {
-        let Headed { received, header, session, proven: _ } = headed;
+    fn open(&mut self, headed: ParsedHeartbeat) -> OpenResult {
+        let ParsedHeartbeat { received, header, session, proven: _ } = headed;
         let span = received.trace.as_ref().map(|trace| trace.admission());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let keys = session.as_ref().map_or(&self.decoy, |session| &session.keys);
@@ -183,17 +185,17 @@ impl Heartbeats {
         let reason = match (keys.open_heartbeat(&received.payload), session) {
             (Ok(opened), Some(session)) if session.exists => {
                 self.sessions.prove(&session);
-                return Opening::Opened(Opened::new(session, opened, received));
+                return OpenResult::Opened(VerifiedHeartbeat::new(session, opened, received));
             }
             (Ok(_), Some(_) | None) => RejectionReason::NotAuthentic,
             (Err(error), _) => error.reason(),
         };
-        Opening::Unopened(Unopened { received, reason, seen: header.seen, judged })
+        OpenResult::Unopened(FailedHeartbeat { received, reason, seen: header.seen, judged })
     }
 
     /// A failure counts only if it is judged at or past what the sender has seen (protocol.md rule 9).
-    fn fail(&self, unopened: Unopened, expired: bool, admitted: &mut Admitted) {
-        let Unopened { received, reason, seen, judged } = unopened;
+    fn fail(&self, unopened: FailedHeartbeat, expired: bool, admitted: &mut AdmissionOutput) {
+        let FailedHeartbeat { received, reason, seen, judged } = unopened;
         if !judged {
             return admitted.answers.extend(self.context.refuse_unjudged(received.refused(reason)));
         }
@@ -209,7 +211,7 @@ impl Heartbeats {
                 if self.context.projector.read(|fold| fold.generation()) > 1 {
                     self.context.look_ahead();
                 }
-                return admitted.waiting.push((received, Until::Applied(seen)));
+                return admitted.waiting.push((received, WaitCondition::Applied(seen)));
             }
             Patience::CaughtUp => reason,
             Patience::Over => RejectionReason::Unavailable,
@@ -218,11 +220,11 @@ impl Heartbeats {
         self.refuse(received, reason, admitted);
     }
 
-    fn refuse(&self, received: Received, reason: RejectionReason, admitted: &mut Admitted) {
+    fn refuse(&self, received: InboundMessage, reason: RejectionReason, admitted: &mut AdmissionOutput) {
         admitted.answers.extend(self.context.refuse(received.refused(reason)));
     }
 
-    fn decide(&mut self, opened: Vec<Opened>, expired: bool, admitted: &mut Admitted) {
+    fn decide(&mut self, opened: Vec<VerifiedHeartbeat>, expired: bool, admitted: &mut AdmissionOutput) {
         let context = Arc::clone(&self.context);
         let (applied, decisions) = context.projector.read(|fold| {
             let applied = fold.applied();
@@ -242,7 +244,7 @@ impl Heartbeats {
                 Decision::Replay { own } => self.refuse_replay(heartbeat, own, now, admitted),
                 Decision::Wait => {
                     context.look_ahead();
-                    let until = Until::Applied(heartbeat.heard.seen);
+                    let until = WaitCondition::Applied(heartbeat.heard.seen);
                     admitted.waiting.push((heartbeat.received, until));
                 }
                 Decision::Unavailable => {
@@ -262,11 +264,11 @@ impl Heartbeats {
 
     fn place(
         &mut self,
-        queue: &mut Queue<Opened, EventWaiter>,
-        mut heartbeat: Opened,
+        queue: &mut Queue<VerifiedHeartbeat, EventWaiter>,
+        mut heartbeat: VerifiedHeartbeat,
         Place { routine, evidence, beside, favour, rate }: Place,
         now: u64,
-        admitted: &mut Admitted,
+        admitted: &mut AdmissionOutput,
     ) {
         let slot = heartbeat.session.slot;
         let bodies = u32::try_from(heartbeat.spooled.len()).unwrap_or(u32::MAX);
@@ -278,13 +280,13 @@ impl Heartbeats {
             true => {
                 let charge = RateCharge {
                     new: || self.beats.take(slot, bodies, rate, now),
-                    again: |again: &Opened| self.retries.take(slot, again.received.source(), now),
+                    again: |again: &VerifiedHeartbeat| self.retries.take(slot, again.received.source(), now),
                 };
                 match queue.row(heartbeat.row(), favour, charge, heartbeat) {
                     RowPlace::Placed => return self.context.counters.heartbeats_routine.add(1),
                     RowPlace::Joined => return self.context.counters.retries.add(1),
                     RowPlace::Settling(index, heartbeat) => {
-                        return admitted.waiting.push((heartbeat.received, Until::Applied(index)));
+                        return admitted.waiting.push((heartbeat.received, WaitCondition::Applied(index)));
                     }
                     RowPlace::TooOften(heartbeat) => {
                         // Anybody may repeat these bytes: the source is charged, not the device.
@@ -313,9 +315,9 @@ impl Heartbeats {
         let (epoch, sequence) = (heartbeat.heard.epoch, heartbeat.heard.sequence);
         let key = if contradicts { (slot, 0, 0) } else { (slot, epoch, sequence) };
         match self.context.heartbeats_under_way.join(key, ()) {
-            Joined::First(first, ()) => heartbeat.under_way = Some(first),
+            JoinResult::First(first, ()) => heartbeat.under_way = Some(first),
             // Equal bytes were handled above, so the holder of the key sent two different contents.
-            Joined::Companion | Joined::Full(()) => return self.too_fast(heartbeat, admitted),
+            JoinResult::Companion | JoinResult::Full(()) => return self.too_fast(heartbeat, admitted),
         }
         // Checked last, so that a refused heartbeat costs no token. The holder of a key can produce contradictions
         // without end, so each one costs a token.
@@ -333,7 +335,7 @@ impl Heartbeats {
     }
 
     /// The tag verified, so the device itself is too fast (protocol.md rule 15): counted, not logged.
-    fn too_fast(&self, heartbeat: Opened, admitted: &mut Admitted) {
+    fn too_fast(&self, heartbeat: VerifiedHeartbeat, admitted: &mut AdmissionOutput) {
         let device = heartbeat.session.device;
         let refused = heartbeat.received.refused(RejectionReason::RateExceeded);
         admitted.answers.extend(self.context.refuse_device(refused, device));
@@ -341,7 +343,13 @@ impl Heartbeats {
 
     /// What was answered before is a replay. A few of them through the device's own source are normal: they were
     /// delayed while the device asked another node. Nobody is charged for those.
-    fn refuse_replay(&mut self, heartbeat: Opened, own: bool, now: u64, admitted: &mut Admitted) {
+    fn refuse_replay(
+        &mut self,
+        heartbeat: VerifiedHeartbeat,
+        own: bool,
+        now: u64,
+        admitted: &mut AdmissionOutput,
+    ) {
         let (slot, received) = (heartbeat.session.slot, heartbeat.received);
         let is_late = own && self.retries.take(slot, received.source(), now);
         let refused = received.refused(RejectionReason::Replayed);
@@ -353,11 +361,11 @@ impl Heartbeats {
     /// As [`Heartbeats::refuse_replay`], but as long as the source has answers left, the sender is told to resume.
     fn answer_outdated(
         &mut self,
-        heartbeat: Opened,
+        heartbeat: VerifiedHeartbeat,
         verdict: &VerdictBody,
         own: bool,
         now: u64,
-        admitted: &mut Admitted,
+        admitted: &mut AdmissionOutput,
     ) {
         if !self.retries.take(heartbeat.session.slot, heartbeat.received.source(), now) {
             return self.refuse(heartbeat.received, RejectionReason::Replayed, admitted);
@@ -369,7 +377,13 @@ impl Heartbeats {
         admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict));
     }
 
-    fn answer_again(&mut self, heartbeat: Opened, verdict: &VerdictBody, now: u64, admitted: &mut Admitted) {
+    fn answer_again(
+        &mut self,
+        heartbeat: VerifiedHeartbeat,
+        verdict: &VerdictBody,
+        now: u64,
+        admitted: &mut AdmissionOutput,
+    ) {
         if !self.retries.take(heartbeat.session.slot, heartbeat.received.source(), now) {
             // Anybody may repeat these bytes: the source is charged, not the device.
             return self.refuse(heartbeat.received, RejectionReason::RateExceeded, admitted);
@@ -380,7 +394,7 @@ impl Heartbeats {
     }
 }
 
-impl Beats {
+impl HeartbeatBudget {
     /// Takes a device's tokens for one heartbeat with so many spooled bodies. A terminal that returns may bring a
     /// full spool at once, and then twice as many bodies as it was told to make. This bounds what it can add to the
     /// log. A heartbeat that is refused for its spool still costs a token, so that retries at full speed do not help.

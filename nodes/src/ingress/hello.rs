@@ -1,7 +1,7 @@
 //! Hello: answered with a ticket, stateless and unlogged (protocol.md rule 1).
 
 use super::context::IngressContext;
-use super::received::Received;
+use super::inbound_message::InboundMessage;
 use crate::bus::Outgoing;
 use bytes::Bytes;
 use events::envelope::Ticket;
@@ -24,7 +24,7 @@ impl Hellos {
         Hellos { context, last: None }
     }
 
-    pub fn admit(&mut self, received: Received) -> Option<Outgoing> {
+    pub fn admit(&mut self, received: InboundMessage) -> Option<Outgoing> {
         let header = parse_hello(&received.payload).ok();
         if header.is_none_or(|header| Some(header.device) != received.device()) {
             return self.context.refuse(received.refused(RejectionReason::Malformed));

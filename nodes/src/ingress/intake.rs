@@ -2,18 +2,18 @@
 //! it needs no locks of its own.
 
 use super::activation::Activations;
-use super::banned::Banned;
+use super::ban_list::BanList;
 use super::buckets::{PairBuckets, Rate};
 use super::context::IngressContext;
 use super::heartbeat::Heartbeats;
 use super::hello::Hellos;
+use super::inbound_message::InboundMessage;
 use super::membership::Membership;
-use super::parked::{Leaving, ParkingLot, Progress, Until};
-use super::received::Received;
+use super::parking::{ParkingExit, ParkingLot, Progress, WaitCondition};
 use super::resume::Resumes;
 use super::tamper::TamperReports;
 use super::update::Updates;
-use super::{Admitted, IngressLimits};
+use super::{AdmissionOutput, IngressLimits};
 use crate::bus::subject::UpKind;
 use crate::bus::{Bus, BusHealth, Message};
 use events::ids::LogIndex;
@@ -45,7 +45,7 @@ pub(super) struct Intake {
     tamper_reports: TamperReports,
     updates: Updates,
     traces: PairBuckets,
-    banned: Banned,
+    banned: BanList,
     gate: bool,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Signals {
     pub stop: watch::Receiver<bool>,
 }
 
-enum News {
+enum Wakeup {
     Messages,
     /// A parked message may continue.
     Parked,
@@ -87,7 +87,7 @@ impl Intake {
             tamper_reports: TamperReports::new(Arc::clone(&context)),
             updates: Updates::new(Arc::clone(&context)),
             traces: PairBuckets::new(TRACES, &*context.entropy),
-            banned: Banned::default(),
+            banned: BanList::default(),
             gate: limits.gate,
             context,
         }
@@ -100,10 +100,10 @@ impl Intake {
             let joined = self.reconcile().await;
             self.tell_membership();
             match self.news(&mut messages, joined).await {
-                News::Messages => self.admit(&mut messages).await,
-                News::Parked => self.go_on().await,
-                News::Membership => {}
-                News::Stop => break,
+                Wakeup::Messages => self.admit(&mut messages).await,
+                Wakeup::Parked => self.go_on().await,
+                Wakeup::Membership => {}
+                Wakeup::Stop => break,
             }
         }
         self.drain(messages).await;
@@ -136,19 +136,19 @@ impl Intake {
         self.joined.send_if_modified(|told| std::mem::replace(told, is_member) != is_member);
     }
 
-    async fn news(&mut self, messages: &mut Vec<Message>, joined: bool) -> News {
+    async fn news(&mut self, messages: &mut Vec<Message>, joined: bool) -> Wakeup {
         let Signals { serving, health, applied, stop } = &mut self.signals;
         let due = due_in_millis(&self.parked, &self.context).map(Duration::from_millis);
         tokio::select! {
             biased;
-            _ = stop.wait_for(|stop| *stop) => News::Stop,
-            Ok(()) = serving.changed() => News::Membership,
-            Ok(()) = health.changed() => News::Membership,
-            () = sleep(REJOIN_AFTER), if !joined => News::Membership,
-            () = sleep(due.unwrap_or_default()), if due.is_some() => News::Parked,
-            Ok(()) = applied.changed(), if due.is_some() => News::Parked,
-            () = self.context.batcher.knows_more(), if due.is_some() => News::Parked,
-            () = self.membership.next_burst(messages) => News::Messages,
+            _ = stop.wait_for(|stop| *stop) => Wakeup::Stop,
+            Ok(()) = serving.changed() => Wakeup::Membership,
+            Ok(()) = health.changed() => Wakeup::Membership,
+            () = sleep(REJOIN_AFTER), if !joined => Wakeup::Membership,
+            () = sleep(due.unwrap_or_default()), if due.is_some() => Wakeup::Parked,
+            Ok(()) = applied.changed(), if due.is_some() => Wakeup::Parked,
+            () = self.context.batcher.knows_more(), if due.is_some() => Wakeup::Parked,
+            () = self.membership.next_burst(messages) => Wakeup::Messages,
         }
     }
 
@@ -161,12 +161,12 @@ impl Intake {
     pub async fn admit(&mut self, messages: &mut Vec<Message>) {
         self.context.counters.received.add(messages.len());
         let now = self.context.now_millis();
-        let mut admitted = Admitted::default();
+        let mut admitted = AdmissionOutput::default();
         let mut received = Vec::with_capacity(messages.len());
         self.banned.look(&self.context.projector);
         for message in messages.drain(..) {
             let traced = |source: &str| self.traces.take(0, source, now);
-            match Received::read(message, now, self.gate, traced) {
+            match InboundMessage::read(message, now, self.gate, traced) {
                 Ok(message) if self.banned.has(&message) => {
                     admitted.answers.push(self.context.refuse_banned(message));
                 }
@@ -180,15 +180,20 @@ impl Intake {
 
     /// Admits parked messages: this node caught up, or they waited long enough.
     pub async fn go_on(&mut self) {
-        let progress = AppliedHere { context: &self.context, applied: self.context.applied() };
-        let Leaving { ready, expired } = self.parked.leave(&progress, self.context.now_millis());
-        let mut admitted = Admitted::default();
+        let progress = LocalProgress { context: &self.context, applied: self.context.applied() };
+        let ParkingExit { ready, expired } = self.parked.leave(&progress, self.context.now_millis());
+        let mut admitted = AdmissionOutput::default();
         self.admit_received(ready, false, &mut admitted);
         self.admit_received(expired, true, &mut admitted);
         self.finish(admitted).await;
     }
 
-    fn admit_received(&mut self, messages: Vec<Received>, expired: bool, admitted: &mut Admitted) {
+    fn admit_received(
+        &mut self,
+        messages: Vec<InboundMessage>,
+        expired: bool,
+        admitted: &mut AdmissionOutput,
+    ) {
         let mut heartbeats = Vec::with_capacity(messages.len());
         for received in messages {
             match received.kind {
@@ -205,8 +210,8 @@ impl Intake {
         }
     }
 
-    async fn finish(&mut self, admitted: Admitted) {
-        let Admitted { mut answers, waiting } = admitted;
+    async fn finish(&mut self, admitted: AdmissionOutput) {
+        let AdmissionOutput { mut answers, waiting } = admitted;
         for (received, until) in waiting {
             match self.parked.park(received, until) {
                 None => self.context.counters.parked.add(1),
@@ -233,7 +238,8 @@ impl Intake {
             tracing::warn!("the bus did not end the subscriptions in time");
         }
         let parked = self.parked.take_all();
-        let refuse = |received: Received| self.context.refuse(received.refused(RejectionReason::Unavailable));
+        let refuse =
+            |received: InboundMessage| self.context.refuse(received.refused(RejectionReason::Unavailable));
         self.context.outbox.send(parked.into_iter().filter_map(refuse).collect()).await;
     }
 }
@@ -244,19 +250,19 @@ fn due_in_millis(parked: &ParkingLot, context: &IngressContext) -> Option<u64> {
 }
 
 /// The refusal for a message that would have to wait when all places are taken.
-fn without_place(until: Until) -> RejectionReason {
+fn without_place(until: WaitCondition) -> RejectionReason {
     match until {
-        Until::Applied(_) => RejectionReason::Unavailable,
-        Until::CaughtUp => RejectionReason::NotAuthentic,
+        WaitCondition::Applied(_) => RejectionReason::Unavailable,
+        WaitCondition::CaughtUp => RejectionReason::NotAuthentic,
     }
 }
 
-struct AppliedHere<'a> {
+struct LocalProgress<'a> {
     context: &'a IngressContext,
     applied: LogIndex,
 }
 
-impl Progress for AppliedHere<'_> {
+impl Progress for LocalProgress<'_> {
     fn applied(&self) -> LogIndex {
         self.applied
     }

@@ -13,12 +13,12 @@
 //! | file | its one thing |
 //! |---|---|
 //! | `intake`, `membership` | the loop that takes bursts from the queue group, and leaves it when it must |
-//! | `received` | subject, inbox and size, checked before anything is read |
+//! | `inbound_message` | subject, inbox and size, checked before anything is read |
 //! | `hello`, `activation/`, `resume`, `heartbeat`, `tamper`, `update` | one kind of message each |
-//! | `sessions`, `opened` | session keys that are ready, heartbeats that are opened |
-//! | `buckets`, `update_budget`, `parked`, `pool` | who speaks too fast, who waits for this node, where P-384 runs |
+//! | `sessions`, `verified_heartbeat` | session keys that are ready, heartbeats that are opened |
+//! | `buckets`, `update_budget`, `parking`, `pool` | who speaks too fast, who waits for this node, where P-384 runs |
 //! | `rejections`, `window` | what an attack leaves in the log |
-//! | `under_way`, `answered` | work in progress and finished answers, so that repeated requests cost no second operation |
+//! | `in_progress`, `answer_cache` | work in progress and finished answers, so that repeated requests cost no second operation |
 //! | `queue`, `batcher`, `settle` | natural batching, and answers from outcomes |
 //! | `context`, `counters`, `trace` | what all of them share |
 //! | `stepped` | the same without tasks and threads, for simulation |
@@ -26,8 +26,8 @@
 //! Invariant: no bytes from outside make a node panic, grow its log beyond summaries, or its memory beyond bounds.
 
 mod activation;
-mod answered;
-mod banned;
+mod answer_cache;
+mod ban_list;
 pub mod batcher;
 pub mod buckets;
 mod context;
@@ -38,28 +38,28 @@ mod failures;
 mod grant;
 mod heartbeat;
 mod hello;
+mod in_progress;
+mod inbound_message;
 mod intake;
 mod membership;
-mod opened;
-mod parked;
+mod parking;
 mod pool;
 mod queue;
-mod received;
-mod recent;
+mod recent_digests;
 mod rejections;
 mod resume;
-mod reused;
+mod reused_codes;
 mod sessions;
 mod settle;
 pub mod stepped;
 mod tamper;
 #[doc(hidden)]
 pub mod testing;
-mod told;
 mod trace;
-mod under_way;
 mod update;
 mod update_budget;
+mod verdict_notice;
+mod verified_heartbeat;
 mod window;
 
 pub use batcher::Propose;
@@ -75,20 +75,21 @@ use crate::egress::Outbox;
 use crate::entropy::Entropy;
 use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
-use answered::Answered;
+use answer_cache::AnswerCache;
 use batcher::{Batcher, LogAccess};
 use context::IngressContext;
 use counters::Counters;
 use events::ids::NodeId;
 use events::keyring::Keyring;
 use events::limits::REJECTION_WINDOW_MILLIS;
+use in_progress::RequestsInProgress;
+use inbound_message::InboundMessage;
 use intake::{Intake, Signals};
-use parked::Until;
+use parking::WaitCondition;
 use parking_lot::Mutex;
 use pool::Pool;
 use queue::QueueLimits;
-use received::Received;
-use recent::RecentDigests;
+use recent_digests::RecentDigests;
 use rejections::RejectionCounts;
 use settle::Answers;
 use std::sync::Arc;
@@ -98,7 +99,6 @@ use tamper::TamperBook;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use under_way::UnderWay;
 
 /// Refused activations that this node remembers, so that each counts as one guess.
 const TRANSCRIPTS_KEPT: usize = 8_192;
@@ -189,9 +189,9 @@ pub struct IngressHandle {
 
 /// The results of admission besides the batch.
 #[derive(Default)]
-struct Admitted {
+struct AdmissionOutput {
     answers: Vec<Outgoing>,
-    waiting: Vec<(Received, Until)>,
+    waiting: Vec<(InboundMessage, WaitCondition)>,
 }
 
 /// Whether a message that this node cannot judge yet must keep waiting (protocol.md rule 9).
@@ -304,10 +304,10 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         networks,
         reused: Mutex::default(),
         rejections: Mutex::new(RejectionCounts::new(clock.now())),
-        answered: Mutex::new(Answered::new()),
-        activations_under_way: UnderWay::new(),
-        resumes_under_way: UnderWay::new(),
-        heartbeats_under_way: UnderWay::new(),
+        answered: Mutex::new(AnswerCache::new()),
+        activations_under_way: RequestsInProgress::new(),
+        resumes_under_way: RequestsInProgress::new(),
+        heartbeats_under_way: RequestsInProgress::new(),
         tamper: Mutex::new(TamperBook::new()),
         refused_transcripts: Mutex::new(RecentDigests::new(TRANSCRIPTS_KEPT)),
         clock,

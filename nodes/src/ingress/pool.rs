@@ -33,14 +33,14 @@ pub struct Pool {
 }
 
 struct Shared {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<JobQueues>,
     changed: Condvar,
     waiting_max: usize,
     started: AtomicU64,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct JobQueues {
     answers: Line,
     opens: Line,
     running: usize,
@@ -59,7 +59,7 @@ impl Line {
     }
 }
 
-impl Waiting {
+impl JobQueues {
     fn line(&mut self, work: Work) -> &mut Line {
         match work {
             Work::Answer => &mut self.answers,

@@ -78,7 +78,7 @@ pub struct RateCharge<N, A> {
 
 /// A batch that is being proposed, with the messages that wait for its outcomes.
 #[derive(Debug)]
-pub struct Taken<R, E> {
+pub struct TakenBatch<R, E> {
     pub batch: Batch,
     pub contents: Contents,
     pub rows: Vec<R>,
@@ -95,16 +95,16 @@ pub struct Contents {
 
 pub struct Queue<R, E> {
     limits: QueueLimits,
-    filling: Filling<R, E>,
+    filling: OpenBatch<R, E>,
     /// Number of the next batch.
     number: u64,
-    under_way: HashMap<(Slot, Sequence), UnderWay>,
+    under_way: HashMap<(Slot, Sequence), RowInProgress>,
     tags: HashSet<MessageTag>,
     joined: Vec<(u64, u32, R)>,
-    settled: VecDeque<Settled>,
+    settled: VecDeque<CommittedBatch>,
 }
 
-struct Filling<R, E> {
+struct OpenBatch<R, E> {
     batch: Batch,
     tags: Vec<MessageTag>,
     events_bytes: usize,
@@ -113,7 +113,7 @@ struct Filling<R, E> {
 }
 
 #[derive(Clone, Copy)]
-struct UnderWay {
+struct RowInProgress {
     digest: u32,
     epoch_low: u16,
     batch: u64,
@@ -124,7 +124,7 @@ struct UnderWay {
     index: LogIndex,
 }
 
-struct Settled {
+struct CommittedBatch {
     index: LogIndex,
     contents: Contents,
 }
@@ -134,7 +134,7 @@ impl<R, E> Queue<R, E> {
     pub fn new(limits: QueueLimits) -> Self {
         Queue {
             limits,
-            filling: Filling::new(),
+            filling: OpenBatch::new(),
             number: 1,
             under_way: HashMap::new(),
             tags: HashSet::new(),
@@ -176,8 +176,14 @@ impl<R, E> Queue<R, E> {
             return RowPlace::TooFast(waiter);
         }
         let (batch, at) = (self.number, self.filling.rows.len() as u32);
-        let first =
-            UnderWay { digest: row.digest, epoch_low: row.epoch_low, batch, row: at, joined: 0, index: 0 };
+        let first = RowInProgress {
+            digest: row.digest,
+            epoch_low: row.epoch_low,
+            batch,
+            row: at,
+            joined: 0,
+            index: 0,
+        };
         self.under_way.insert((row.slot, row.sequence), first);
         self.filling.batch.heartbeats.push(row);
         self.filling.rows.push(waiter);
@@ -215,10 +221,10 @@ impl<R, E> Queue<R, E> {
         favour: Favour,
         tag: Option<MessageTag>,
         waiter: E,
-    ) -> Result<(), Refused<E>> {
+    ) -> Result<(), NoPlace<E>> {
         match EncodedEvent::of(event) {
             Ok(event) => self.encoded(event, favour, tag, waiter),
-            Err(why) => Err(Refused::Malformed(waiter, why)),
+            Err(why) => Err(NoPlace::Malformed(waiter, why)),
         }
     }
 
@@ -231,7 +237,7 @@ impl<R, E> Queue<R, E> {
         event: &Event,
         tag: Option<MessageTag>,
         waiter: E,
-    ) -> Result<(), Refused<E>> {
+    ) -> Result<(), NoPlace<E>> {
         let is_new = tag.is_none_or(|tag| !self.tags.contains(&tag));
         if let Some(first) = first.filter(|_| is_new) {
             let _lost = self.event(first, Favour::Common, None, nobody);
@@ -246,12 +252,12 @@ impl<R, E> Queue<R, E> {
         favour: Favour,
         tag: Option<MessageTag>,
         waiter: E,
-    ) -> Result<(), Refused<E>> {
+    ) -> Result<(), NoPlace<E>> {
         if tag.is_some_and(|tag| self.tags.contains(&tag)) {
-            return Err(Refused::UnderWay(waiter));
+            return Err(NoPlace::UnderWay(waiter));
         }
         if !self.has_place(event.bytes.len(), favour) {
-            return Err(Refused::Full(waiter));
+            return Err(NoPlace::Full(waiter));
         }
         self.filling.events_bytes += event.bytes.len() + EVENT_OVERHEAD_BYTES;
         self.filling.batch.events.push(event);
@@ -262,13 +268,13 @@ impl<R, E> Queue<R, E> {
     }
 
     /// Takes the batch that filled and begins the next.
-    pub fn take(&mut self, id: BatchId) -> Taken<R, E> {
-        let filled = std::mem::replace(&mut self.filling, Filling::new());
+    pub fn take(&mut self, id: BatchId) -> TakenBatch<R, E> {
+        let filled = std::mem::replace(&mut self.filling, OpenBatch::new());
         let columns = &filled.batch.heartbeats;
         let heartbeats = columns.slot.iter().copied().zip(columns.sequence.iter().copied()).collect();
         let contents = Contents { number: self.number, heartbeats, tags: filled.tags };
         self.number += 1;
-        Taken { batch: Batch { id, ..filled.batch }, contents, rows: filled.rows, events: filled.events }
+        TakenBatch { batch: Batch { id, ..filled.batch }, contents, rows: filled.rows, events: filled.events }
     }
 
     /// Records that a batch was committed at `index`, and returns the repetitions that joined its rows. Its messages
@@ -280,7 +286,7 @@ impl<R, E> Queue<R, E> {
             }
         }
         let joined = self.joined_of(contents.number);
-        self.settled.push_back(Settled { index, contents });
+        self.settled.push_back(CommittedBatch { index, contents });
         joined
     }
 
@@ -335,17 +341,17 @@ impl<R, E> Queue<R, E> {
     }
 }
 
-impl<R, E> Filling<R, E> {
+impl<R, E> OpenBatch<R, E> {
     fn new() -> Self {
         let unnamed = BatchId { node: 0, boot: 0, counter: 0 };
         let batch = Batch::new(unnamed);
-        Filling { batch, tags: Vec::new(), events_bytes: 0, rows: Vec::new(), events: Vec::new() }
+        OpenBatch { batch, tags: Vec::new(), events_bytes: 0, rows: Vec::new(), events: Vec::new() }
     }
 }
 
 /// Why an event was not added.
 #[derive(Debug)]
-pub enum Refused<E> {
+pub enum NoPlace<E> {
     Full(E),
     UnderWay(E),
     Malformed(E, EventError),

@@ -12,17 +12,17 @@
 //! same time and get the same answer (rules 9 and 16).
 
 use super::activation::ATTEMPTS_MAX;
-use super::answered::Said;
+use super::answer_cache::AnswerBasis;
 use super::buckets::{Buckets, PairBuckets, Rate};
 use super::context::{IngressContext, NoKey, SUITES_ALLOWED};
 use super::grant::grant_body;
-use super::parked::Until;
+use super::in_progress::{FirstRequest, JoinResult};
+use super::inbound_message::InboundMessage;
+use super::parking::WaitCondition;
 use super::pool::Work;
-use super::queue::Refused as NoPlace;
-use super::received::Received;
+use super::queue::NoPlace;
 use super::settle::{EventWaiter, Moment};
-use super::under_way::{First, Joined};
-use super::{Admitted, Patience};
+use super::{AdmissionOutput, Patience};
 use crate::bus::Outgoing;
 use bytes::Bytes;
 use events::envelope::resume::{ReceivedResume, VerifiedResume};
@@ -69,11 +69,11 @@ enum Failure {
 }
 
 /// The first of equal resumes: device, epoch, the client's nonce.
-type FirstOfItsKind = First<(Slot, Epoch, [u8; 16]), ResumeWaiter>;
+type FirstResume = FirstRequest<(Slot, Epoch, [u8; 16]), ResumeWaiter>;
 
 /// A verified resume that waits to be committed.
 pub(super) struct ResumeWaiter {
-    received: Received,
+    received: InboundMessage,
     verified: VerifiedResume,
     /// Of the epoch that is resumed from.
     secret: ResumptionSecret,
@@ -81,7 +81,7 @@ pub(super) struct ResumeWaiter {
     suite: Suite,
     attempts: u32,
     /// The repetitions that arrived meanwhile, if this is the first.
-    first: Option<FirstOfItsKind>,
+    first: Option<FirstResume>,
 }
 
 impl Resumes {
@@ -94,7 +94,7 @@ impl Resumes {
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
-    pub fn admit(&mut self, received: Received, expired: bool, admitted: &mut Admitted) {
+    pub fn admit(&mut self, received: InboundMessage, expired: bool, admitted: &mut AdmissionOutput) {
         let span = received.trace.as_ref().map(|trace| trace.admission());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let Some((device, from_epoch)) = named(&received) else {
@@ -117,7 +117,7 @@ impl Resumes {
 
     fn open(
         &self,
-        received: &Received,
+        received: &InboundMessage,
         device: DeviceId,
         from_epoch: Epoch,
         view: &View,
@@ -141,11 +141,11 @@ impl Resumes {
 
     fn pass(
         &mut self,
-        received: Received,
+        received: InboundMessage,
         verified: VerifiedResume,
         secret: ResumptionSecret,
         slot: Slot,
-        admitted: &mut Admitted,
+        admitted: &mut AdmissionOutput,
     ) {
         let device = verified.head.device;
         let key = (slot, verified.head.from_epoch, verified.head.client_nonce);
@@ -157,9 +157,9 @@ impl Resumes {
             return self.refuse(waiter.received, RejectionReason::RateExceeded, admitted);
         }
         let mut waiter = match self.context.resumes_under_way.join(key, waiter) {
-            Joined::First(first, waiter) => ResumeWaiter { first: Some(first), ..waiter },
-            Joined::Companion => return,
-            Joined::Full(waiter) => {
+            JoinResult::First(first, waiter) => ResumeWaiter { first: Some(first), ..waiter },
+            JoinResult::Companion => return,
+            JoinResult::Full(waiter) => {
                 return self.refuse(waiter.received, RejectionReason::RateExceeded, admitted);
             }
         };
@@ -194,7 +194,9 @@ impl Resumes {
         }
         let answered = self.context.answered.lock().find(&waiter.received.payload);
         match answered {
-            Some((Said::Granted(epoch), sealed)) if epoch == grant.epoch && grant.license.is_some() => {
+            Some((AnswerBasis::Granted(epoch), sealed))
+                if epoch == grant.epoch && grant.license.is_some() =>
+            {
                 self.context.counters.resumes.add(1);
                 vec![Outgoing::to(waiter.received.inbox, sealed)]
             }
@@ -215,9 +217,15 @@ impl Resumes {
 
     /// Refuses a message that is not authentic as far as this node knows. It may not know the epoch yet (protocol.md
     /// rule 9).
-    fn fail(&self, received: Received, applied: LogIndex, expired: bool, admitted: &mut Admitted) {
+    fn fail(
+        &self,
+        received: InboundMessage,
+        applied: LogIndex,
+        expired: bool,
+        admitted: &mut AdmissionOutput,
+    ) {
         let reason = match self.context.patience(received.arrived_millis, applied, expired) {
-            Patience::Waits => return admitted.waiting.push((received, Until::CaughtUp)),
+            Patience::Waits => return admitted.waiting.push((received, WaitCondition::CaughtUp)),
             // The sender knows entries that this node has not applied, so this node cannot judge it.
             Patience::Over if ticket_applied(&received).is_some_and(|ticket| ticket > applied) => {
                 RejectionReason::Unavailable
@@ -228,18 +236,18 @@ impl Resumes {
         self.refuse(received, reason, admitted);
     }
 
-    fn refuse(&self, received: Received, reason: RejectionReason, admitted: &mut Admitted) {
+    fn refuse(&self, received: InboundMessage, reason: RejectionReason, admitted: &mut AdmissionOutput) {
         admitted.answers.extend(self.context.refuse(received.refused(reason)));
     }
 }
 
 /// The applied index of the resume's ticket.
-fn ticket_applied(received: &Received) -> Option<LogIndex> {
+fn ticket_applied(received: &InboundMessage) -> Option<LogIndex> {
     Some(ReceivedResume::parse(&received.payload).ok()?.head().ticket.applied)
 }
 
 /// Device and epoch, if header and subject name the same device (protocol.md rule 13).
-fn named(received: &Received) -> Option<(DeviceId, Epoch)> {
+fn named(received: &InboundMessage) -> Option<(DeviceId, Epoch)> {
     let parsed = ReceivedResume::parse(&received.payload).ok()?;
     let head = parsed.head();
     (Some(head.device) == received.device()).then_some((head.device, head.from_epoch))
@@ -256,7 +264,7 @@ impl View {
 }
 
 impl ResumeWaiter {
-    pub fn received(&self) -> &Received {
+    pub fn received(&self) -> &InboundMessage {
         &self.received
     }
 
@@ -362,7 +370,7 @@ impl ResumeWaiter {
     }
 
     fn companions(&mut self) -> Vec<ResumeWaiter> {
-        self.first.take().map(First::companions).unwrap_or_default()
+        self.first.take().map(FirstRequest::companions).unwrap_or_default()
     }
 
     /// Refuses all waiting messages, unsealed.
@@ -387,7 +395,7 @@ impl ResumeWaiter {
     }
 
     /// Seals the answer to the request.
-    fn seal(mut self, context: &IngressContext, index: LogIndex, answer: &Answer) -> (Received, Bytes) {
+    fn seal(mut self, context: &IngressContext, index: LogIndex, answer: &Answer) -> (InboundMessage, Bytes) {
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let head = &self.verified.head;
@@ -426,7 +434,7 @@ fn answer(
         let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref()));
         for waiter in waiters {
             let (request, sealed) = waiter.seal(&context, grant.granted, &answer);
-            context.answered.lock().keep(&request.payload, Said::Granted(grant.epoch), sealed.clone());
+            context.answered.lock().keep(&request.payload, AnswerBasis::Granted(grant.epoch), sealed.clone());
             context.outbox.send_blocking(Outgoing::to(request.inbox, sealed));
         }
     });

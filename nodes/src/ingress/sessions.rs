@@ -27,26 +27,26 @@ pub struct Session {
 }
 
 /// A session that is kept.
-pub enum Found {
+pub enum CachedSession {
     Proven(Arc<Session>),
     Unproven(Arc<Session>),
 }
 
 pub struct Sessions {
-    proven: TwoAges,
-    unproven: TwoAges,
+    proven: TwoGenerations,
+    unproven: TwoGenerations,
 }
 
 impl Sessions {
     #[must_use]
     pub fn new(proven_max: usize) -> Self {
-        Sessions { proven: TwoAges::new(proven_max), unproven: TwoAges::new(UNPROVEN_MAX) }
+        Sessions { proven: TwoGenerations::new(proven_max), unproven: TwoGenerations::new(UNPROVEN_MAX) }
     }
 
-    pub fn find(&mut self, device: DeviceId, epoch: Epoch) -> Option<Found> {
+    pub fn find(&mut self, device: DeviceId, epoch: Epoch) -> Option<CachedSession> {
         let key = (device, epoch);
-        let proven = self.proven.find(key).map(Found::Proven);
-        proven.or_else(|| self.unproven.find(key).map(Found::Unproven))
+        let proven = self.proven.find(key).map(CachedSession::Proven);
+        proven.or_else(|| self.unproven.find(key).map(CachedSession::Unproven))
     }
 
     /// Keeps a session without a verified heartbeat.
@@ -66,15 +66,15 @@ type Key = (DeviceId, Epoch);
 
 /// A cache of two generations: when the young one is full, the old one is dropped and the young one takes its place.
 /// What is used moves into the young one.
-struct TwoAges {
+struct TwoGenerations {
     young_max: usize,
     young: HashMap<Key, Arc<Session>>,
     old: HashMap<Key, Arc<Session>>,
 }
 
-impl TwoAges {
+impl TwoGenerations {
     fn new(young_max: usize) -> Self {
-        TwoAges { young_max: young_max.max(1), young: HashMap::new(), old: HashMap::new() }
+        TwoGenerations { young_max: young_max.max(1), young: HashMap::new(), old: HashMap::new() }
     }
 
     fn is_young(&self, key: Key) -> bool {

@@ -7,14 +7,14 @@
 //! ```
 
 use super::activation::ActivationWaiter;
-use super::batcher::{Decided, Settle};
+use super::batcher::{BatchResult, Settle};
 use super::context::IngressContext;
-use super::opened::Opened;
-use super::queue::{Favour, Refused as NoPlace};
-use super::received::Received;
+use super::in_progress::JoinResult;
+use super::inbound_message::InboundMessage;
+use super::queue::{Favour, NoPlace};
 use super::resume::ResumeWaiter;
 use super::tamper::ACKNOWLEDGEMENT;
-use super::under_way::Joined;
+use super::verified_heartbeat::VerifiedHeartbeat;
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use crate::egress::verdict::verdict;
@@ -36,10 +36,10 @@ const BURST_MAX: usize = 512;
 
 /// What waits for an event's outcome.
 pub(super) enum EventWaiter {
-    Heartbeat(Box<Opened>),
+    Heartbeat(Box<VerifiedHeartbeat>),
     Activation(Box<ActivationWaiter>),
     Resume(Box<ResumeWaiter>),
-    Tamper(Box<Received>),
+    Tamper(Box<InboundMessage>),
     /// Nothing: this node proposed it by itself.
     Nobody,
     /// A summary of refusals. If it was certainly not proposed, its counts are added to the next one.
@@ -58,12 +58,12 @@ pub(super) struct Answers {
 }
 
 impl Settle for Answers {
-    type Row = Opened;
+    type Row = VerifiedHeartbeat;
     type Event = EventWaiter;
 
-    fn settle(&self, decided: Decided<Opened, EventWaiter>) -> BoxFuture<'_, ()> {
+    fn settle(&self, decided: BatchResult<VerifiedHeartbeat, EventWaiter>) -> BoxFuture<'_, ()> {
         async move {
-            let Decided { result, rows, joined, events } = decided;
+            let BatchResult { result, rows, joined, events } = decided;
             match result {
                 Ok(outcomes) => self.committed(outcomes, rows, joined, events).await,
                 Err(error) => {
@@ -77,7 +77,7 @@ impl Settle for Answers {
     }
 
     /// A batch carries many messages; its proposal is part of the first trace among them.
-    fn span(&self, rows: &[Opened], events: &[EventWaiter]) -> Span {
+    fn span(&self, rows: &[VerifiedHeartbeat], events: &[EventWaiter]) -> Span {
         let received =
             rows.iter().map(|row| &row.received).chain(events.iter().filter_map(EventWaiter::received));
         let mut proposals = received.filter_map(|received| received.trace.as_ref()?.proposal());
@@ -89,8 +89,8 @@ impl Answers {
     async fn committed(
         &self,
         outcomes: Outcomes,
-        mut rows: Vec<Opened>,
-        joined: Vec<(u32, Opened)>,
+        mut rows: Vec<VerifiedHeartbeat>,
+        joined: Vec<(u32, VerifiedHeartbeat)>,
         events: Vec<EventWaiter>,
     ) {
         for (at, again) in joined {
@@ -102,7 +102,7 @@ impl Answers {
         let as_events = events.iter().filter_map(EventWaiter::heartbeat);
         let slots = rows.iter().chain(as_events).map(|heartbeat| heartbeat.session.slot);
         let with_held_license = self.context.projector.read(|fold| fold.with_held_license(slots));
-        let mut sealing = Sealing::new(&self.context, moment, with_held_license);
+        let mut sealing = AnswerPass::new(&self.context, moment, with_held_license);
         for (row, outcome) in rows.into_iter().zip(outcomes.heartbeats.iter()) {
             sealing.heartbeat(row, outcome);
             sealing.hand_on(BURST_MAX).await;
@@ -134,21 +134,21 @@ impl Answers {
 }
 
 /// One pass over the waiters of a batch.
-struct Sealing<'a> {
+struct AnswerPass<'a> {
     context: &'a Arc<IngressContext>,
     moment: Moment,
     now_millis: u64,
     sealer: Sealer,
     burst: Vec<Outgoing>,
-    again: Vec<Opened>,
+    again: Vec<VerifiedHeartbeat>,
     /// Devices of the batch whose license automation suspended.
     with_held_license: BTreeSet<Slot>,
 }
 
-impl<'a> Sealing<'a> {
+impl<'a> AnswerPass<'a> {
     fn new(context: &'a Arc<IngressContext>, moment: Moment, with_held_license: BTreeSet<Slot>) -> Self {
         let sealer = Sealer::new(Arc::clone(&context.entropy));
-        Sealing {
+        AnswerPass {
             context,
             moment,
             now_millis: context.now_millis(),
@@ -159,7 +159,7 @@ impl<'a> Sealing<'a> {
         }
     }
 
-    fn heartbeat(&mut self, mut heartbeat: Opened, outcome: &HeartbeatOutcome) {
+    fn heartbeat(&mut self, mut heartbeat: VerifiedHeartbeat, outcome: &HeartbeatOutcome) {
         if outcome.status == HeartbeatStatus::Again {
             // Together with its repetitions, it is proposed once.
             return self.again.push(heartbeat);
@@ -221,9 +221,9 @@ impl<'a> Sealing<'a> {
         for mut heartbeat in std::mem::take(&mut self.again) {
             let key = (heartbeat.session.slot, heartbeat.heard.epoch, heartbeat.heard.sequence);
             match self.context.heartbeats_under_way.join(key, ()) {
-                Joined::First(first, ()) => heartbeat.under_way = Some(first),
+                JoinResult::First(first, ()) => heartbeat.under_way = Some(first),
                 // Another content of the same sequence is in progress, so the sender must ask again.
-                Joined::Companion | Joined::Full(()) => continue,
+                JoinResult::Companion | JoinResult::Full(()) => continue,
             }
             let (event, tag) = (heartbeat.event(), heartbeat.tag());
             let waiter = EventWaiter::Heartbeat(Box::new(heartbeat));
@@ -239,7 +239,7 @@ impl<'a> Sealing<'a> {
         }
     }
 
-    fn refuse(&mut self, received: Received, reason: RejectionReason) {
+    fn refuse(&mut self, received: InboundMessage, reason: RejectionReason) {
         self.burst.extend(self.context.refuse(received.refused(reason)));
     }
 
@@ -272,14 +272,14 @@ impl EventWaiter {
         context.refuse(received.refused(reason)).into_iter().collect()
     }
 
-    fn heartbeat(&self) -> Option<&Opened> {
+    fn heartbeat(&self) -> Option<&VerifiedHeartbeat> {
         match self {
             EventWaiter::Heartbeat(waiter) => Some(waiter),
             _ => None,
         }
     }
 
-    fn received(&self) -> Option<&Received> {
+    fn received(&self) -> Option<&InboundMessage> {
         match self {
             EventWaiter::Heartbeat(waiter) => Some(&waiter.received),
             EventWaiter::Activation(waiter) => Some(waiter.received()),

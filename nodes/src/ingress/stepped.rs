@@ -6,13 +6,13 @@
 //!                └─▶ run_p384 ─▶ queue, answers
 //! ```
 
-use super::batcher::{Decided, Settle};
+use super::batcher::{BatchResult, Settle};
 use super::dispatcher::LANES;
 use super::intake::{Intake, Signals};
-use super::opened::Opened;
 use super::pool::Pool;
 use super::queue::Contents;
 use super::settle::{Answers, EventWaiter};
+use super::verified_heartbeat::VerifiedHeartbeat;
 use super::{IngressCounters, IngressParts, make_context, window};
 use crate::bus::{Bus, MemBus, Message, Outgoing};
 use crate::egress::Outbox;
@@ -45,7 +45,7 @@ pub struct BatchUnderWay {
     pub bytes: Vec<u8>,
     begun_millis: u64,
     contents: Contents,
-    rows: Vec<Opened>,
+    rows: Vec<VerifiedHeartbeat>,
     events: Vec<EventWaiter>,
     lane: Lane,
 }
@@ -135,7 +135,7 @@ impl SteppedIngress {
         let BatchUnderWay { begun_millis, contents, rows, events, lane, .. } = batch;
         let joined = self.answers.context.batcher.inner().note_end(contents, begun_millis, &result);
         self.idle.push(lane);
-        let settled = self.answers.settle(Decided { result, rows, joined, events }).now_or_never();
+        let settled = self.answers.settle(BatchResult { result, rows, joined, events }).now_or_never();
         debug_assert!(settled.is_some(), "the outbox has room: it is emptied after each step");
         self.fetch();
     }

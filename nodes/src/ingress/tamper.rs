@@ -2,11 +2,11 @@
 //! terminal of the lot knows. So reports are limited per source and per record, and count against no device
 //! (protocol.md rule 25).
 
-use super::Admitted;
+use super::AdmissionOutput;
 use super::buckets::{Buckets, Rate};
 use super::context::{IngressContext, NoKey};
-use super::queue::{Favour, Refused as NoPlace};
-use super::received::Received;
+use super::inbound_message::InboundMessage;
+use super::queue::{Favour, NoPlace};
 use super::settle::EventWaiter;
 use crate::bus::Outgoing;
 use crate::bus::subject::Sender;
@@ -65,8 +65,8 @@ impl TamperReports {
         TamperReports { context }
     }
 
-    pub fn admit(&mut self, received: Received, admitted: &mut Admitted) {
-        let refuse = |received: Received, reason| self.context.refuse(received.refused(reason));
+    pub fn admit(&mut self, received: InboundMessage, admitted: &mut AdmissionOutput) {
+        let refuse = |received: InboundMessage, reason| self.context.refuse(received.refused(reason));
         // A device with a key reports about itself, so the lot is its own.
         let lot = match received.sender {
             Sender::Lot(lot) => Some(lot),
@@ -97,7 +97,7 @@ impl TamperReports {
     }
 
     /// None if it is not authentic. An unknown lot takes the same time and gets the same answer as a bad mac.
-    fn verify(&self, received: &Received, lot: LotId) -> Result<Option<TamperReport>, NoKey> {
+    fn verify(&self, received: &InboundMessage, lot: LotId) -> Result<Option<TamperReport>, NoKey> {
         let wrapped =
             self.context.projector.read(|fold| fold.lot(&lot).map(|known| known.tamper_key.clone()));
         let key: Result<TamperKey, NoKey> = match &wrapped {
@@ -108,7 +108,7 @@ impl TamperReports {
         Ok(report.filter(|_| wrapped.is_some()))
     }
 
-    fn propose(&self, received: Received, report: &TamperReport, admitted: &mut Admitted) {
+    fn propose(&self, received: InboundMessage, report: &TamperReport, admitted: &mut AdmissionOutput) {
         let event = Event::from(TamperReported {
             lot: report.lot,
             record: report.record,
@@ -131,6 +131,6 @@ impl TamperReports {
     }
 }
 
-fn acknowledge(received: Received) -> Outgoing {
+fn acknowledge(received: InboundMessage) -> Outgoing {
     Outgoing::to(received.inbox, Bytes::from_static(ACKNOWLEDGEMENT))
 }

@@ -6,7 +6,7 @@
 
 use super::context::{IngressContext, NoKey};
 use super::heartbeat::wrapped_session;
-use super::received::Received;
+use super::inbound_message::InboundMessage;
 use super::update_budget::UpdateBudget;
 use crate::bus::Outgoing;
 use crate::bus::subject::Sender;
@@ -35,7 +35,7 @@ impl Updates {
         Updates { context, budget: UpdateBudget::new() }
     }
 
-    pub fn admit(&mut self, received: Received) -> Option<Outgoing> {
+    pub fn admit(&mut self, received: InboundMessage) -> Option<Outgoing> {
         if message_kind(&received.payload) == Ok(MessageKind::UpdateReport) {
             return self.hear(received);
         }
@@ -55,7 +55,7 @@ impl Updates {
 
     /// Handles a report. An unknown device or epoch takes the same time and gets the same answer as a bad tag
     /// (protocol.md rule 16).
-    fn hear(&mut self, received: Received) -> Option<Outgoing> {
+    fn hear(&mut self, received: InboundMessage) -> Option<Outgoing> {
         let header = Header::parse(&received.payload, MessageKind::UpdateReport).ok();
         let Some(header) = header.filter(|header| received.device() == Some(header.device)) else {
             return self.context.refuse(received.refused(RejectionReason::Malformed));
@@ -107,7 +107,7 @@ impl Updates {
 }
 
 /// Whether the subject's sender is the device that the request names, or its lot for a terminal without a key.
-fn speaks(asked: &UpdateRequest, received: &Received) -> bool {
+fn speaks(asked: &UpdateRequest, received: &InboundMessage) -> bool {
     match received.sender {
         Sender::Device(device) => asked.device == Some(device),
         Sender::Lot(lot) => asked.device.is_none() && asked.lot == lot,

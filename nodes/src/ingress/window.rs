@@ -1,7 +1,7 @@
 //! Summarises refusals in regular windows, so that an attack leaves one bounded event per window in the log.
 
 use super::context::IngressContext;
-use super::queue::{Favour, Refused as NoPlace};
+use super::queue::{Favour, NoPlace};
 use super::settle::EventWaiter;
 use events::vocabulary::Event;
 use events::vocabulary::rejection::RejectionReason;

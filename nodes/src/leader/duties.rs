@@ -11,7 +11,7 @@ use super::founding::founding_events;
 use super::rewrap::{self, Rewrapper};
 use crate::proposer::Proposer;
 use crate::raft::leadership::LeadershipWatch;
-use crate::shared_projector::{Caused, SharedProjector};
+use crate::shared_projector::{EntryEffect, SharedProjector};
 use events::ids::{ClusterId, LogIndex, Slot};
 use events::limits::BATCH_EVENTS_MAX;
 use events::vocabulary::{ClusterCreated, Event, OperationOrdered, SourceBanned, Tick};
@@ -156,12 +156,13 @@ impl Duties {
         }
     }
 
-    fn wanted(&self, caused: Result<Caused, broadcast::error::RecvError>) -> Vec<Event> {
+    fn wanted(&self, caused: Result<EntryEffect, broadcast::error::RecvError>) -> Vec<Event> {
         match caused {
-            Ok(Caused { effect: Effect::Want(wanted), .. }) => vec![order_of(wanted)],
-            Ok(Caused { effect: Effect::WantBan(wanted), .. }) => vec![ban_of(wanted)],
-            Ok(Caused {
-                effect: Effect::Dispatch { .. } | Effect::Notice(_) | Effect::Compare(_), ..
+            Ok(EntryEffect { effect: Effect::Want(wanted), .. }) => vec![order_of(wanted)],
+            Ok(EntryEffect { effect: Effect::WantBan(wanted), .. }) => vec![ban_of(wanted)],
+            Ok(EntryEffect {
+                effect: Effect::Dispatch { .. } | Effect::Notice(_) | Effect::Compare(_),
+                ..
             }) => Vec::new(),
             // Some effects were missed, so the fold is asked for all wanted operations.
             Err(_) => self.projector.read(all_wanted),

@@ -32,9 +32,9 @@ pub(super) fn place_of(region: &str, order: &[RegionName]) -> usize {
 
 /// Until when a person wants this member to lead.
 #[derive(Clone, Debug, Default)]
-pub struct Held(Arc<Mutex<Option<Instant>>>);
+pub struct LeadershipHold(Arc<Mutex<Option<Instant>>>);
 
-impl Held {
+impl LeadershipHold {
     pub fn hold(&self, within: Duration) {
         *self.0.lock() = Instant::now().checked_add(within);
     }
@@ -52,7 +52,7 @@ pub struct LeaderHome {
     pub region: RegionName,
     /// The best first; without any, the leader may be anywhere.
     pub order: Vec<RegionName>,
-    pub held: Held,
+    pub held: LeadershipHold,
     pub transport: Arc<dyn PeerTransport>,
 }
 

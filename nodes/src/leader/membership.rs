@@ -28,7 +28,7 @@ const STEP_WITHIN: Duration = Duration::from_secs(10);
 /// A learner becomes a voter once it is at most this many entries behind, which a busy log grows within seconds.
 const BEHIND_MAX: LogIndex = 500;
 
-type Decided = BTreeMap<NodeId, Option<MemberPlace>>;
+type MemberDecisions = BTreeMap<NodeId, Option<MemberPlace>>;
 
 pub struct MembershipKeeper {
     pub raft: MusterRaft,
@@ -39,7 +39,7 @@ pub struct MembershipKeeper {
 
 /// Raft's membership, and the members that could form another one.
 #[derive(Clone, Debug, Default)]
-struct Now {
+struct MembershipState {
     own: NodeId,
     voters: BTreeSet<NodeId>,
     learners: BTreeSet<NodeId>,
@@ -62,7 +62,7 @@ enum Step {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Next {
+enum NextStep {
     Nothing,
     Do(Step),
     /// This member is to be removed, but the others are no majority without it.
@@ -75,7 +75,7 @@ impl MembershipKeeper {
         let waits = RareLog::default();
         while self.reports.changed().await.is_ok() {
             let reports = self.reports.borrow_and_update().clone();
-            let decided: Decided = self
+            let decided: MemberDecisions = self
                 .projector
                 .read(|fold| fold.members().map(|(node, place)| (node, place.cloned())).collect());
             let metrics = self.raft.metrics().borrow_watched().clone();
@@ -85,9 +85,9 @@ impl MembershipKeeper {
                 continue;
             }
             match next(&decided, &now(&metrics, &reports)) {
-                Next::Nothing => {}
-                Next::Do(step) => self.take(step, &reports).await,
-                Next::NotWithout(node) => {
+                NextStep::Nothing => {}
+                NextStep::Do(step) => self.take(step, &reports).await,
+                NextStep::NotWithout(node) => {
                     if let Some(more) = waits.may_speak() {
                         tracing::warn!(
                             node,
@@ -129,14 +129,14 @@ impl MembershipKeeper {
     }
 }
 
-fn now(metrics: &RaftMetrics<TypeConfig>, reports: &PeerReports) -> Now {
+fn now(metrics: &RaftMetrics<TypeConfig>, reports: &PeerReports) -> MembershipState {
     let membership = metrics.membership_config.membership();
     let answers = reports.iter().filter(|(_, report)| report.reachable).map(|(node, _)| *node);
     let last = metrics.last_log_index.unwrap_or(0);
     let replication = metrics.replication.iter().flatten();
     let has_the_log = replication
         .filter(|(_, matched)| matched.as_ref().is_some_and(|matched| matched.index + BEHIND_MAX >= last));
-    Now {
+    MembershipState {
         own: metrics.id,
         voters: membership.voter_ids().collect(),
         learners: membership.learner_ids().collect(),
@@ -147,14 +147,14 @@ fn now(metrics: &RaftMetrics<TypeConfig>, reports: &PeerReports) -> Now {
 }
 
 /// New members are added before others are removed, so that the cluster is never smaller than needed.
-fn next(decided: &Decided, now: &Now) -> Next {
+fn next(decided: &MemberDecisions, now: &MembershipState) -> NextStep {
     if now.is_joint {
-        return Next::Do(Step::Flatten);
+        return NextStep::Do(Step::Flatten);
     }
     let wanted = || decided.iter().filter_map(|(node, place)| place.as_ref().map(|place| (*node, place)));
     let is_new = |node: &NodeId| !now.voters.contains(node) && !now.learners.contains(node);
     if let Some((node, place)) = wanted().find(|(node, _)| is_new(node)) {
-        return Next::Do(Step::Teach(node, place.clone()));
+        return NextStep::Do(Step::Teach(node, place.clone()));
     }
     let coming: Vec<NodeId> = wanted()
         .filter(|(node, place)| place.votes && !now.voters.contains(node))
@@ -163,27 +163,27 @@ fn next(decided: &Decided, now: &Now) -> Next {
     let with = |node: NodeId| now.voters.iter().copied().chain([node]).collect();
     let ready = |node: &&NodeId| now.caught_up.contains(node) && now.carry(&with(**node));
     if let Some(node) = coming.iter().find(ready) {
-        return Next::Do(Step::Promote(*node));
+        return NextStep::Do(Step::Promote(*node));
     }
-    let mut next = Next::Nothing;
+    let mut next = NextStep::Nothing;
     for node in decided.iter().filter(|(_, place)| place.is_none()).map(|(node, _)| *node) {
         if now.learners.contains(&node) {
-            return Next::Do(Step::RemoveLearner(node));
+            return NextStep::Do(Step::RemoveLearner(node));
         }
         // A working member stays until its successor has the log, however long that takes.
         if !now.voters.contains(&node) || (now.alive.contains(&node) && !coming.is_empty()) {
             continue;
         }
         if !now.carry(&now.voters.iter().copied().filter(|voter| *voter != node).collect()) {
-            next = Next::NotWithout(node);
+            next = NextStep::NotWithout(node);
             continue;
         }
-        return Next::Do(if node == now.own { Step::HandOver } else { Step::RemoveVoter(node) });
+        return NextStep::Do(if node == now.own { Step::HandOver } else { Step::RemoveVoter(node) });
     }
     next
 }
 
-impl Now {
+impl MembershipState {
     /// Whether a majority of these answers and has the log. A member that is far behind acknowledges nothing new for
     /// a while, and a change that has begun cannot be undone.
     fn carry(&self, voters: &BTreeSet<NodeId>) -> bool {
@@ -201,58 +201,66 @@ mod tests {
         Some(MemberPlace { name: "n".into(), region, address: "n:1".into(), votes })
     }
 
-    fn three(alive: &[NodeId]) -> Now {
+    fn three(alive: &[NodeId]) -> MembershipState {
         let alive: BTreeSet<NodeId> = alive.iter().copied().collect();
         let caught_up = alive.iter().copied().filter(|node| *node <= 3).collect();
-        Now { own: 1, voters: [1, 2, 3].into(), alive, caught_up, ..Now::default() }
+        MembershipState { own: 1, voters: [1, 2, 3].into(), alive, caught_up, ..MembershipState::default() }
     }
 
     #[test]
     fn a_lost_member_is_replaced_in_steps_that_each_keep_a_majority() {
-        let decided = Decided::from([(2, None), (4, place(true))]);
+        let decided = MemberDecisions::from([(2, None), (4, place(true))]);
         let mut now = three(&[1, 3]);
-        assert_eq!(next(&decided, &now), Next::Do(Step::Teach(4, place(true).unwrap())));
+        assert_eq!(next(&decided, &now), NextStep::Do(Step::Teach(4, place(true).unwrap())));
         now.learners.insert(4);
-        assert_eq!(next(&decided, &now), Next::Do(Step::RemoveVoter(2)), "who is gone waits for nobody");
-        let now = Now { voters: [1, 3].into(), alive: [1, 3, 4].into(), ..now };
-        assert_eq!(next(&decided, &now), Next::Nothing, "it has no log yet");
-        let now = Now { caught_up: [1, 3, 4].into(), ..now };
-        assert_eq!(next(&decided, &now), Next::Do(Step::Promote(4)));
-        let now = Now { voters: [1, 3, 4].into(), learners: BTreeSet::new(), ..now };
-        assert_eq!(next(&decided, &now), Next::Nothing);
+        assert_eq!(next(&decided, &now), NextStep::Do(Step::RemoveVoter(2)), "who is gone waits for nobody");
+        let now = MembershipState { voters: [1, 3].into(), alive: [1, 3, 4].into(), ..now };
+        assert_eq!(next(&decided, &now), NextStep::Nothing, "it has no log yet");
+        let now = MembershipState { caught_up: [1, 3, 4].into(), ..now };
+        assert_eq!(next(&decided, &now), NextStep::Do(Step::Promote(4)));
+        let now = MembershipState { voters: [1, 3, 4].into(), learners: BTreeSet::new(), ..now };
+        assert_eq!(next(&decided, &now), NextStep::Nothing);
     }
 
     #[test]
     fn a_working_member_is_removed_only_once_its_successor_has_the_log() {
-        let decided = Decided::from([(2, None), (4, place(true))]);
-        let now = Now { learners: [4].into(), ..three(&[1, 2, 3]) };
-        assert_eq!(next(&decided, &now), Next::Nothing);
-        let now = Now { learners: BTreeSet::new(), voters: [1, 2, 3, 4].into(), ..now };
-        assert_eq!(next(&decided, &now), Next::Do(Step::RemoveVoter(2)));
+        let decided = MemberDecisions::from([(2, None), (4, place(true))]);
+        let now = MembershipState { learners: [4].into(), ..three(&[1, 2, 3]) };
+        assert_eq!(next(&decided, &now), NextStep::Nothing);
+        let now = MembershipState { learners: BTreeSet::new(), voters: [1, 2, 3, 4].into(), ..now };
+        assert_eq!(next(&decided, &now), NextStep::Do(Step::RemoveVoter(2)));
     }
 
     #[test]
     fn no_member_is_removed_if_the_others_are_no_majority_without_it() {
-        let removed = Decided::from([(2, None)]);
-        assert_eq!(next(&removed, &three(&[1, 2])), Next::NotWithout(2));
-        let behind = Now { caught_up: [1, 2].into(), ..three(&[1, 2, 3]) };
-        assert_eq!(next(&removed, &behind), Next::NotWithout(2), "3 has just come back and has no log yet");
-        let alone = Now { voters: [2].into(), own: 2, ..three(&[2]) };
-        assert_eq!(next(&removed, &alone), Next::NotWithout(2));
+        let removed = MemberDecisions::from([(2, None)]);
+        assert_eq!(next(&removed, &three(&[1, 2])), NextStep::NotWithout(2));
+        let behind = MembershipState { caught_up: [1, 2].into(), ..three(&[1, 2, 3]) };
+        assert_eq!(
+            next(&removed, &behind),
+            NextStep::NotWithout(2),
+            "3 has just come back and has no log yet"
+        );
+        let alone = MembershipState { voters: [2].into(), own: 2, ..three(&[2]) };
+        assert_eq!(next(&removed, &alone), NextStep::NotWithout(2));
     }
 
     #[test]
     fn a_leader_that_is_to_be_removed_hands_over_first() {
-        assert_eq!(next(&Decided::from([(1, None)]), &three(&[1, 2, 3])), Next::Do(Step::HandOver));
+        assert_eq!(
+            next(&MemberDecisions::from([(1, None)]), &three(&[1, 2, 3])),
+            NextStep::Do(Step::HandOver)
+        );
     }
 
     #[test]
     fn a_learner_never_votes_and_a_change_half_done_is_completed_first() {
-        let decided = Decided::from([(4, place(false))]);
-        let now = Now { learners: [4].into(), caught_up: [1, 2, 3, 4].into(), ..three(&[1, 2, 3, 4]) };
-        assert_eq!(next(&decided, &now), Next::Nothing);
-        assert_eq!(next(&Decided::from([(4, None)]), &now), Next::Do(Step::RemoveLearner(4)));
-        let now = Now { is_joint: true, ..now };
-        assert_eq!(next(&decided, &now), Next::Do(Step::Flatten));
+        let decided = MemberDecisions::from([(4, place(false))]);
+        let now =
+            MembershipState { learners: [4].into(), caught_up: [1, 2, 3, 4].into(), ..three(&[1, 2, 3, 4]) };
+        assert_eq!(next(&decided, &now), NextStep::Nothing);
+        assert_eq!(next(&MemberDecisions::from([(4, None)]), &now), NextStep::Do(Step::RemoveLearner(4)));
+        let now = MembershipState { is_joint: true, ..now };
+        assert_eq!(next(&decided, &now), NextStep::Do(Step::Flatten));
     }
 }

@@ -34,7 +34,7 @@ pub struct Rewrapper {
 }
 
 /// The secrets to wrap again, and the slot to continue with; none at the end.
-struct Found {
+struct StaleSecrets {
     devices: Vec<(DeviceId, Wrapped)>,
     lots: Vec<(LotId, Wrapped)>,
     next: Option<Slot>,
@@ -43,7 +43,7 @@ struct Found {
 impl Rewrapper {
     /// One step from `slot` on; where the next one begins.
     pub async fn step(&self, slot: Slot) -> Result<Option<Slot>, ProposeError> {
-        let Found { devices, lots, next } = self.find(slot);
+        let StaleSecrets { devices, lots, next } = self.find(slot);
         let event = SecretsRewrapped {
             devices: devices.into_iter().filter_map(|(device, old)| self.device(device, &old)).collect(),
             lots: lots.into_iter().filter_map(|(lot, old)| self.lot(lot, &old)).collect(),
@@ -56,9 +56,9 @@ impl Rewrapper {
         Ok(next)
     }
 
-    fn find(&self, slot: Slot) -> Found {
+    fn find(&self, slot: Slot) -> StaleSecrets {
         let Some(newest) = self.keyring.device_keys.first().map(|key| key.id) else {
-            return Found { devices: Vec::new(), lots: Vec::new(), next: None };
+            return StaleSecrets { devices: Vec::new(), lots: Vec::new(), next: None };
         };
         self.projector.read(|fold| {
             let mut devices = Vec::new();
@@ -77,7 +77,7 @@ impl Rewrapper {
                 .filter_map(|view| fold.lot(&view.lot).map(|lot| (view.lot, lot)));
             let stale = of_first_step.filter(|(_, lot)| lot.tamper_key.key != newest);
             let lots = stale.map(|(id, lot)| (id, lot.tamper_key.clone())).collect();
-            Found { devices, lots, next: fold.device(next).map(|_| next) }
+            StaleSecrets { devices, lots, next: fold.device(next).map(|_| next) }
         })
     }
 

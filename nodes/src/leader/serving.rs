@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// How often a node that does not serve checks whether it may.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-pub struct Serving {
+pub struct ServingMonitor {
     pub raft: MusterRaft,
     pub leadership: LeadershipWatch,
     pub clock_guard: Arc<ClockGuard>,
@@ -31,7 +31,7 @@ pub struct Serving {
     pub quorum_within: Duration,
 }
 
-impl Serving {
+impl ServingMonitor {
     /// Publishes each change, until raft or the reports end.
     pub async fn run(mut self, publish: watch::Sender<bool>) {
         let (metrics, mut lag) = (self.raft.metrics(), Lag::default());

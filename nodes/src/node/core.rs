@@ -19,12 +19,12 @@ use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::duties::Duties;
-use crate::leader::home::{Held, LeaderHome};
+use crate::leader::home::{LeaderHome, LeadershipHold};
 use crate::leader::membership::MembershipKeeper;
 use crate::leader::report_monitor::ReportMonitor;
 use crate::leader::rewrap::Rewrapper;
 use crate::leader::room::LeaderRoom;
-use crate::leader::serving::Serving;
+use crate::leader::serving::ServingMonitor;
 use crate::leader::succession::{LeaderHeard, Succession};
 use crate::leader::transfer;
 use crate::peers::watch::{PeerReports, PeerWatch};
@@ -98,7 +98,7 @@ pub struct Core {
     disk_space: watch::Sender<DiskSpace>,
     disk: Arc<dyn Disk>,
     roster: Arc<Roster>,
-    held: Held,
+    held: LeadershipHold,
     heard: LeaderHeard,
 }
 
@@ -127,7 +127,7 @@ impl Core {
             roster: self.roster.clone(),
         };
         tasks.spawn(self.must_not_end("membership", keeper.run()));
-        let serving = Serving {
+        let serving = ServingMonitor {
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             clock_guard: self.clock_guard.clone(),

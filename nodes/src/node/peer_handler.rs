@@ -2,7 +2,7 @@
 
 use crate::clock::Clock;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
-use crate::leader::home::Held;
+use crate::leader::home::LeadershipHold;
 use crate::leader::succession::LeaderHeard;
 use crate::leader::transfer;
 use crate::peers::message::{
@@ -39,7 +39,7 @@ use tracing::Instrument;
 
 /// Answers peers for one node.
 pub struct PeerHandler {
-    pub held: Held,
+    pub held: LeadershipHold,
     pub heard: LeaderHeard,
     pub raft: MusterRaft,
     pub proposer: Proposer,

@@ -7,7 +7,7 @@ use super::line::Line;
 use super::message::{PeerReply, PeerRequest};
 use super::{PeerAddress, PeerError, PeerTransport, Reply, chain};
 use crate::dial::any_address;
-use crate::renewed::Renewed;
+use crate::reloadable::Reloadable;
 use events::ids::{ClusterId, NodeId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -63,21 +63,21 @@ impl Lane {
 pub struct TonicTransport {
     cluster: ClusterId,
     own: NodeId,
-    tls: Renewed<Arc<rustls::ClientConfig>>,
+    tls: Reloadable<Arc<rustls::ClientConfig>>,
     connect_within: Duration,
-    lines: Mutex<BTreeMap<(PeerAddress, Lane), Opening>>,
+    lines: Mutex<BTreeMap<(PeerAddress, Lane), PendingLine>>,
 }
 
 /// A line that is open or being opened, shared by all callers. Opening continues after the caller gave up, since a
 /// call may have less time than a handshake over a long distance takes.
-type Opening = Shared<BoxFuture<'static, Result<Arc<Line>, PeerError>>>;
+type PendingLine = Shared<BoxFuture<'static, Result<Arc<Line>, PeerError>>>;
 
 impl TonicTransport {
     #[must_use]
     pub fn new(
         cluster: ClusterId,
         own: NodeId,
-        tls: Renewed<Arc<rustls::ClientConfig>>,
+        tls: Reloadable<Arc<rustls::ClientConfig>>,
         connect_within: Duration,
     ) -> Self {
         TonicTransport { cluster, own, tls, connect_within, lines: Mutex::default() }
@@ -98,7 +98,7 @@ impl TonicTransport {
     }
 
     /// The line that is open, or a new one if there is none or it broke.
-    fn line(&self, to: &PeerAddress, lane: Lane) -> Opening {
+    fn line(&self, to: &PeerAddress, lane: Lane) -> PendingLine {
         let mut lines = self.lines.lock();
         let known = lines.get(&(to.clone(), lane)).filter(|opening| match opening.peek() {
             None => true,
@@ -112,7 +112,7 @@ impl TonicTransport {
         opening
     }
 
-    fn open(&self, to: PeerAddress) -> Opening {
+    fn open(&self, to: PeerAddress) -> PendingLine {
         let node = to.node;
         let head = LineHead { cluster: self.cluster, from: self.own, to: node };
         let opening = open_line(to, head, self.tls.current().into(), self.connect_within);

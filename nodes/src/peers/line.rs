@@ -26,11 +26,11 @@ const UNWRITTEN_MAX: usize = 64;
 pub(super) struct Line {
     node: NodeId,
     calls: mpsc::Sender<Bytes>,
-    waiting: Arc<Mutex<Waiting>>,
+    waiting: Arc<Mutex<PendingCalls>>,
 }
 
 /// The calls that wait for answers, or why the line broke.
-struct Waiting {
+struct PendingCalls {
     next: u64,
     answers: HashMap<u64, oneshot::Sender<Answer>>,
     broken: Option<String>,
@@ -40,7 +40,7 @@ impl Line {
     /// A new line, and the stream of its calls, which is connected afterwards.
     pub fn new(node: NodeId) -> (Self, impl Stream<Item = Bytes> + Send + 'static) {
         let (calls, unwritten) = mpsc::channel(UNWRITTEN_MAX);
-        let waiting = Waiting { next: 0, answers: HashMap::new(), broken: None };
+        let waiting = PendingCalls { next: 0, answers: HashMap::new(), broken: None };
         (Line { node, calls, waiting: Arc::new(Mutex::new(waiting)) }, ReceiverStream::new(unwritten))
     }
 
@@ -80,7 +80,7 @@ impl Line {
         let malformed = |why: String| PeerError::Malformed { node, why };
         let call = encode_call(request).map_err(|e| malformed(e.to_string()))?;
         let (number, answered) = self.wait_for_answer()?;
-        let _gives_up = GiveUp { waiting: &self.waiting, number };
+        let _gives_up = CallGuard { waiting: &self.waiting, number };
         if self.calls.send(number_call(call, number)).await.is_err() {
             return Err(self.broken());
         }
@@ -115,12 +115,12 @@ fn ended(status: &Status) -> String {
 }
 
 /// Removes the call from the waiting ones, however it ended, since its answer may still arrive.
-struct GiveUp<'a> {
-    waiting: &'a Mutex<Waiting>,
+struct CallGuard<'a> {
+    waiting: &'a Mutex<PendingCalls>,
     number: u64,
 }
 
-impl Drop for GiveUp<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         self.waiting.lock().answers.remove(&self.number);
     }

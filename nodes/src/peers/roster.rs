@@ -36,7 +36,7 @@ pub struct Member {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Known {
+struct KnownMembers {
     /// Ascending by id.
     members: Vec<Member>,
     /// Removed for good.
@@ -45,7 +45,7 @@ struct Known {
 
 pub struct Roster {
     own: NodeId,
-    known: RwLock<Known>,
+    known: RwLock<KnownMembers>,
     disk: Arc<dyn Disk>,
     file: PathBuf,
 }
@@ -55,12 +55,12 @@ impl Roster {
     #[must_use]
     pub fn open(config: &NodeConfig, disk: Arc<dyn Disk>) -> Self {
         let file = config.data_directory.join(MEMBERS_FILE);
-        let kept = json_file::read::<Known>(&*disk, &file).unwrap_or_else(|error| {
+        let kept = json_file::read::<KnownMembers>(&*disk, &file).unwrap_or_else(|error| {
             tracing::warn!(%error, "the members are those of the configuration until the log says who they are");
             None
         });
         let configured = || config.members.iter().map(as_configured).collect();
-        let known = kept.unwrap_or_else(|| Known { members: configured(), gone: BTreeSet::new() });
+        let known = kept.unwrap_or_else(|| KnownMembers { members: configured(), gone: BTreeSet::new() });
         Roster { own: config.node, known: RwLock::new(known), disk, file }
     }
 
@@ -78,7 +78,7 @@ impl Roster {
                 votes: voters.contains(id),
             })
             .collect();
-        let known = Known { members, gone };
+        let known = KnownMembers { members, gone };
         if known.members.is_empty() || *self.known.read() == known {
             return;
         }

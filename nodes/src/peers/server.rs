@@ -8,7 +8,7 @@ use super::identity::{LineHead, ProvenPeer, prove};
 use super::message::{PeerRequest, decode};
 use super::{PeerReply, PeerService, Roster, identity::IdentityError};
 use crate::rare_log::RareLog;
-use crate::renewed::Renewed;
+use crate::reloadable::Reloadable;
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use futures::StreamExt;
@@ -45,7 +45,7 @@ const UNDER_WAY_MAX: usize = 64;
 
 /// This node's identity, with which callers are checked.
 #[derive(Clone)]
-struct Gate {
+struct PeerCheck {
     cluster: ClusterId,
     own: NodeId,
     roster: Arc<Roster>,
@@ -63,14 +63,14 @@ impl PeerServer {
     /// Serves `service` on `listener` to the other members of `cluster`.
     pub fn start(
         listener: TcpListener,
-        tls: Renewed<Arc<rustls::ServerConfig>>,
+        tls: Reloadable<Arc<rustls::ServerConfig>>,
         (cluster, own): (ClusterId, NodeId),
         roster: Arc<Roster>,
         counters: Arc<PeerCounters>,
         service: Arc<dyn PeerService>,
     ) -> Self {
         let (stop, stopping) = watch::channel(false);
-        let gate = Gate { cluster, own, roster, counters, strangers: Arc::default() };
+        let gate = PeerCheck { cluster, own, roster, counters, strangers: Arc::default() };
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
         tokio::spawn(accept(listener, tls, gate.clone(), proven, stopping.clone()));
         let endpoint = Endpoint { gate, service, stopping: stopping.clone() };
@@ -101,8 +101,8 @@ impl PeerServer {
 
 async fn accept(
     listener: TcpListener,
-    tls: Renewed<Arc<rustls::ServerConfig>>,
-    gate: Gate,
+    tls: Reloadable<Arc<rustls::ServerConfig>>,
+    gate: PeerCheck,
     proven: mpsc::Sender<Result<ProvenStream, io::Error>>,
     mut stopping: watch::Receiver<bool>,
 ) {
@@ -159,7 +159,7 @@ async fn shake_hands(
     stream: TcpStream,
     from: SocketAddr,
     acceptor: &TlsAcceptor,
-    gate: &Gate,
+    gate: &PeerCheck,
 ) -> Option<ProvenStream> {
     let _ = stream.set_nodelay(true);
     let shaken = tokio::time::timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await;
@@ -232,7 +232,7 @@ impl AsyncWrite for ProvenStream {
 /// The one gRPC method.
 #[derive(Clone)]
 struct Endpoint {
-    gate: Gate,
+    gate: PeerCheck,
     service: Arc<dyn PeerService>,
     stopping: watch::Receiver<bool>,
 }
@@ -270,7 +270,7 @@ impl Service<http::Request<Body>> for Endpoint {
             let refusal = Status::unimplemented("the peers' wire has one method, Line").into_http();
             return Box::pin(std::future::ready(Ok(refusal)));
         }
-        let line = Answering { peer, endpoint: self.clone() };
+        let line = LineServer { peer, endpoint: self.clone() };
         Box::pin(async move {
             let mut grpc = Grpc::new(BytesCodec)
                 .max_decoding_message_size(FRAME_BYTES_MAX)
@@ -282,12 +282,12 @@ impl Service<http::Request<Body>> for Endpoint {
 
 /// The server's end of one line. All its calls are answered within the task that writes the answers, so that none
 /// moves between threads.
-struct Answering {
+struct LineServer {
     peer: ProvenPeer,
     endpoint: Endpoint,
 }
 
-impl StreamingService<Bytes> for Answering {
+impl StreamingService<Bytes> for LineServer {
     type Response = Bytes;
     type ResponseStream = BoxStream<'static, Result<Bytes, Status>>;
     type Future = Ready<Result<tonic::Response<Self::ResponseStream>, Status>>;

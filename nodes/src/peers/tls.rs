@@ -1,7 +1,7 @@
 //! Mutual TLS 1.3 with the cluster's own authority; no other authority is trusted.
 
 use crate::config::PeersConfig;
-use crate::renewed::Renewed;
+use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ServerConfig};
@@ -10,8 +10,8 @@ use std::sync::Arc;
 /// Both ends of the peers' TLS.
 #[derive(Clone)]
 pub struct PeerTls {
-    pub server: Renewed<Arc<ServerConfig>>,
-    pub client: Renewed<Arc<ClientConfig>>,
+    pub server: Reloadable<Arc<ServerConfig>>,
+    pub client: Reloadable<Arc<ClientConfig>>,
 }
 
 const ALPN_H2: &[u8] = b"h2";
@@ -21,8 +21,8 @@ impl PeerTls {
         let files = [config.authority.clone(), config.certificate.clone(), config.key.clone()];
         let (of_server, of_client) = (config.clone(), config.clone());
         Ok(PeerTls {
-            server: Renewed::load(files.clone(), move || server(&of_server))?,
-            client: Renewed::load(files, move || client(&of_client))?,
+            server: Reloadable::load(files.clone(), move || server(&of_server))?,
+            client: Reloadable::load(files, move || client(&of_client))?,
         })
     }
 }

@@ -9,7 +9,7 @@ mod sampler;
 #[cfg(test)]
 mod tests;
 pub mod trace;
-pub mod traced;
+pub mod traced_batches;
 
 use crate::config::{LogFormat, TelemetryConfig};
 use crate::tls::{roots, roots_of_this_host};
@@ -18,7 +18,7 @@ use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
-use sampler::RatioOfWishes;
+use sampler::RatioSampler;
 use std::io::IsTerminal;
 use std::time::Duration;
 use tonic::transport::ClientTlsConfig;
@@ -148,7 +148,7 @@ fn exporter(
         .with_attribute(KeyValue::new("service.instance.id", node.to_owned()))
         .build();
     Ok(SdkTracerProvider::builder()
-        .with_sampler(RatioOfWishes::new(config.trace_ratio))
+        .with_sampler(RatioSampler::new(config.trace_ratio))
         .with_batch_exporter(exporter)
         .with_resource(resource)
         .build())

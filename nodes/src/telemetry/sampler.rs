@@ -6,15 +6,15 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::{Sampler, SamplingResult, ShouldSample};
 
 #[derive(Clone, Debug)]
-pub(super) struct RatioOfWishes(f64);
+pub(super) struct RatioSampler(f64);
 
-impl RatioOfWishes {
+impl RatioSampler {
     pub fn new(ratio: f64) -> Self {
-        RatioOfWishes(ratio)
+        RatioSampler(ratio)
     }
 }
 
-impl ShouldSample for RatioOfWishes {
+impl ShouldSample for RatioSampler {
     fn should_sample(
         &self,
         parent: Option<&Context>,
@@ -46,7 +46,7 @@ mod tests {
 
     /// How many of a thousand traces with such a parent are exported.
     fn told(ratio: f64, parent: Option<(TraceFlags, bool)>) -> usize {
-        let sampler = RatioOfWishes::new(ratio);
+        let sampler = RatioSampler::new(ratio);
         let is_told = |n: &u128| {
             let trace = TraceId::from((n + 1) * (u128::MAX / 1_001));
             let parent = parent.map(|(flags, remote)| {

@@ -4,7 +4,7 @@ use super::counters::count;
 use super::event::{CloudEvent, EventKind};
 use super::outbox::{Destination, Outbox};
 use crate::config::WebhookConfig;
-use crate::feed::{Changed, Told};
+use crate::feed::{FeedContent, FeedEntry};
 use crate::history::PastChanges;
 use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex};
@@ -65,7 +65,11 @@ impl DeliveryWorker {
             };
             match received {
                 // The gap is reported like any other, and so is a restore.
-                Ok(changed) if matches!(changed.told, Told::Replaced | Told::Restored(_)) => return true,
+                Ok(changed)
+                    if matches!(changed.content, FeedContent::Replaced | FeedContent::Restored(_)) =>
+                {
+                    return true;
+                }
                 Ok(changed) if changed.index > outbox.read() => self.tell(outbox, &changed).await,
                 Ok(_) => {}
                 Err(RecvError::Lagged(_)) => return true,
@@ -117,8 +121,8 @@ impl DeliveryWorker {
     }
 
     /// Delivers what one entry changed. Changes of leadership are not kept, so they cannot be delivered in order.
-    async fn tell(&self, outbox: &mut Outbox, changed: &Changed) {
-        let Told::Changes { stamp, changes } = &changed.told else { return };
+    async fn tell(&self, outbox: &mut Outbox, changed: &FeedEntry) {
+        let FeedContent::Changes { stamp, changes } = &changed.content else { return };
         for (ordinal, change) in changes.iter().enumerate() {
             if self.hook.wants(EventKind::of(change)) {
                 let place = (self.generation(), changed.index, ordinal);

@@ -13,6 +13,7 @@
 //! same id however often and by whichever node it is sent.
 
 mod counters;
+mod cursor_exchange;
 mod cursors;
 mod delivery_worker;
 pub mod event;
@@ -20,7 +21,6 @@ mod outbox;
 mod receiver;
 mod receivers_digest;
 mod retry_after;
-mod sharing;
 #[cfg(test)]
 mod tests;
 
@@ -37,10 +37,10 @@ use crate::history::PastChanges;
 use crate::peers::{PeerTransport, Roster};
 use crate::raft::leadership::LeadershipWatch;
 use crate::shared_projector::SharedProjector;
+use cursor_exchange::CursorExchange;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
 use outbox::Destination;
-use sharing::Sharing;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -63,7 +63,7 @@ pub struct Webhooks {
     leadership: LeadershipWatch,
     projector: SharedProjector,
     cursors: Arc<Cursors>,
-    sharing: Sharing,
+    sharing: CursorExchange,
     workers: Vec<DeliveryWorker>,
 }
 
@@ -89,7 +89,7 @@ impl Webhooks {
             })
         });
         let workers = workers.collect::<Result<_, ReceiverError>>()?;
-        let sharing = Sharing { cursors: cursors.clone(), transport, roster };
+        let sharing = CursorExchange { cursors: cursors.clone(), transport, roster };
         Ok(Webhooks { leadership, projector, cursors, sharing, workers })
     }
 

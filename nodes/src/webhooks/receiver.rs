@@ -3,7 +3,7 @@
 use super::retry_after::retry_after;
 use crate::config::SigningSecret;
 use crate::config::WebhookConfig;
-use crate::renewed::Renewed;
+use crate::reloadable::Reloadable;
 use crate::text_file::read_pem;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
@@ -40,7 +40,7 @@ pub struct ReceiverError {
 }
 
 pub struct Receiver {
-    http: Renewed<reqwest::Client>,
+    http: Reloadable<reqwest::Client>,
     url: String,
     secret: SigningSecret,
 }
@@ -48,7 +48,7 @@ pub struct Receiver {
 impl Receiver {
     pub fn open(hook: &WebhookConfig) -> Result<Self, ReceiverError> {
         let own = hook.clone();
-        let http = Renewed::load(hook.ca_file.clone(), move || Receiver::client(&own))?;
+        let http = Reloadable::load(hook.ca_file.clone(), move || Receiver::client(&own))?;
         Ok(Receiver { http, url: hook.url.expose().to_owned(), secret: hook.secret.clone() })
     }
 

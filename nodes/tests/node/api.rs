@@ -7,8 +7,8 @@ use events::license::code::ActivationCode;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
 use nodes::api::shapes::{
-    CodePage, DevicePage, Done, ImportReport, IssueCodes, LotPage, Ordered, PlainCode, Refusal, RefusalCode,
-    Role, Status, Story,
+    CodePage, DevicePage, Done, ImportReport, IssueCodes, LotPage, OrderAnswer, PlainCode, Refusal,
+    RefusalCode, Role, Status, Story,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use projector::view::BreakerView;
@@ -116,7 +116,7 @@ async fn a_person_restricts_a_device_and_the_answer_names_the_order() {
     let page: DevicePage = served.get("/v1/devices").await;
     let path = format!("/v1/devices/{}/operations", page.devices[0].device);
     let order = json!({ "kind": "restrict", "by": "eve", "reason": "stolen" });
-    let ordered: Ordered = served.done(&path, &order).await;
+    let ordered: OrderAnswer = served.done(&path, &order).await;
     assert!(ordered.index > 0);
     let page: DevicePage = served.get("/v1/devices?legitimacy=restricted").await;
     assert_eq!(page.devices.len(), 1);

@@ -6,7 +6,7 @@ use crate::support::served::{Served, TOKEN, served, token_of};
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use nodes::api::shapes::{
-    AnsweredHeld, CaseDetail, CasePage, DecidedCases, DeviceDetail, Done, FlagDetail, HeldPage, Policies,
+    CaseDetail, CasePage, DecidedCases, DeviceDetail, Done, FlagDetail, HeldPage, HeldStepsAnswer, Policies,
     PolicyReport, RefusalCode, Status, Story,
 };
 use nodes::config::AccessRole;
@@ -156,17 +156,17 @@ async fn a_step_that_the_breaker_holds_is_listed_and_released_or_dropped_by_its_
     let answer = json!({ "flags": [step.flag, step.flag], "by": "kim", "reason": "sold on a market" });
     let mut of_another = answer.clone();
     of_another["policy"] = "tamper".into();
-    let refused: AnsweredHeld = served.done("/v1/operations/held/release", &of_another).await;
+    let refused: HeldStepsAnswer = served.done("/v1/operations/held/release", &of_another).await;
     assert_eq!(
         (refused.done.len(), refused.refused[0].flag),
         (0, step.flag),
         "its step is of another policy"
     );
-    let released: AnsweredHeld = served.done("/v1/operations/held/release", &answer).await;
+    let released: HeldStepsAnswer = served.done("/v1/operations/held/release", &answer).await;
     assert_eq!((released.done.as_slice(), released.refused.as_slice()), (&[step.flag][..], &[][..]));
     assert_eq!(case_of(&served, device).await.case.step, Some(OperationKind::Restrict));
     for way in ["release", "drop"] {
-        let late: AnsweredHeld = served.done(&format!("/v1/operations/held/{way}"), &answer).await;
+        let late: HeldStepsAnswer = served.done(&format!("/v1/operations/held/{way}"), &answer).await;
         assert!(late.done.is_empty() && late.refused[0].why.contains("no breaker holds"), "{way}: {late:?}");
     }
     let detail: FlagDetail = served.get(&format!("/v1/flags/{}", step.flag)).await;
@@ -181,7 +181,7 @@ async fn a_dropped_step_is_not_taken_and_its_finding_counts_as_wrong_until_someb
     let device = convicted(&served, "{ restrict = \"24h\" }").await;
     let flag = served.get::<HeldPage>("/v1/operations/held").await.steps[0].flag;
     let answer = json!({ "flags": [flag], "by": "kim", "reason": "a demonstration" });
-    let dropped: AnsweredHeld = served.done("/v1/operations/held/drop", &answer).await;
+    let dropped: HeldStepsAnswer = served.done("/v1/operations/held/drop", &answer).await;
     assert_eq!((dropped.done.as_slice(), dropped.refused.as_slice()), (&[flag][..], &[][..]));
     assert_eq!(served.get::<HeldPage>("/v1/operations/held").await.count, 0);
     let detail: DeviceDetail = served.get(&format!("/v1/devices/{device}")).await;

@@ -6,11 +6,11 @@ use axum::http::StatusCode;
 use events::log::checkpoint::Checkpoint;
 use events::log::leaf::Item;
 use events::log::proof_file::{ProofFile, ProvenClaim};
-use nodes::api::shapes::{CheckpointShown, CheckpointVerdict, CheckpointsShown, ProofShown, RefusalCode};
+use nodes::api::shapes::{CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode};
 use serde_json::{Value, json};
 
 async fn check(served: &Served, query: &str, older: Option<&Checkpoint>) -> ProvenClaim {
-    let shown: ProofShown = served.get(&format!("/v1/proofs?{query}")).await;
+    let shown: ProofAnswer = served.get(&format!("/v1/proofs?{query}")).await;
     let key = served.members.keyring().checkpoint_key.public();
     ProofFile::parse(&shown.proof).unwrap().check(&key, older).unwrap()
 }
@@ -22,7 +22,7 @@ async fn a_checkpoint_is_signed_on_demand_and_proofs_against_it_hold_with_the_pu
     let proposer = served.members.core(1).proposer();
     let index = proposer.propose_events(&[lot_created(1), lot_created(2)]).await.unwrap().index;
 
-    let first: CheckpointShown = served.done("/v1/checkpoints", &json!({})).await;
+    let first: CheckpointAnswer = served.done("/v1/checkpoints", &json!({})).await;
     let older = Checkpoint::open(&first.note, &key).unwrap();
     assert!(older.size > index && first.index >= older.size);
     let ProvenClaim::Entry { index: shown, batch, .. } =
@@ -36,12 +36,12 @@ async fn a_checkpoint_is_signed_on_demand_and_proofs_against_it_hold_with_the_pu
     assert_eq!(*event, lot_created(2));
 
     proposer.propose_events(&[lot_created(3)]).await.unwrap();
-    let second: CheckpointShown = served.done("/v1/checkpoints", &json!({})).await;
+    let second: CheckpointAnswer = served.done("/v1/checkpoints", &json!({})).await;
     let grown = check(&served, &format!("since={}", older.size), Some(&older)).await;
     let ProvenClaim::Growth { since, head } = grown else { panic!("{grown:?}") };
     assert_eq!((since, head.size), (first.size, second.size));
 
-    let kept: CheckpointsShown = served.get("/v1/checkpoints").await;
+    let kept: CheckpointList = served.get("/v1/checkpoints").await;
     assert_eq!(kept.verdict, CheckpointVerdict::Equal);
     assert!(kept.tree.unwrap().size > second.size);
     assert_eq!(kept.checkpoints, [second, first], "the latest first");
@@ -58,7 +58,7 @@ async fn what_cannot_be_proven_is_refused_with_a_code() {
     let code = |code: RefusalCode| serde_json::to_value(code).unwrap().as_str().unwrap().to_owned();
     let not_found = (StatusCode::NOT_FOUND, code(RefusalCode::NotFound));
     assert_eq!(asked("?index=1").await, not_found, "there is no checkpoint yet");
-    let _: CheckpointShown = served.done("/v1/checkpoints", &json!({})).await;
+    let _: CheckpointAnswer = served.done("/v1/checkpoints", &json!({})).await;
     for query in ["?index=9999999", "?index=0&item=0", "?since=9999999"] {
         assert_eq!(asked(query).await, not_found, "{query}");
     }

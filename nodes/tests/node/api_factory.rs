@@ -7,7 +7,7 @@ use events::license::code::ActivationCode;
 use events::license::token::plan_fits;
 use events::vocabulary::license::Plan;
 use nodes::api::shapes::{
-    Base64, Certified, CertifyStation, CreateLot, Done, ImportReport, LotPage, Refusal, RefusalCode,
+    Base64, CertifyStation, CreateLot, Done, ImportReport, LotPage, Refusal, RefusalCode, StationAnswer,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use reqwest::StatusCode;
@@ -64,9 +64,9 @@ async fn a_station_is_registered_for_a_lot_that_is_known_and_what_it_signs_after
     let unknown_lot = served.refused("/v1/stations", &factory.station()).await;
     assert!(is_declined(&unknown_lot) && unknown_lot.1.what_to_do.contains("lot"), "{unknown_lot:?}");
     let _: Done = served.done("/v1/lots", &factory.lot()).await;
-    let certified: Certified = served.done("/v1/stations", &factory.station()).await;
+    let certified: StationAnswer = served.done("/v1/stations", &factory.station()).await;
     assert!(!certified.duplicate);
-    let again: Certified = served.done("/v1/stations", &factory.station()).await;
+    let again: StationAnswer = served.done("/v1/stations", &factory.station()).await;
     assert!(again.duplicate && again.station == certified.station);
     let foreign = CertifyStation { factory_key: other.lot().factory_key, ..factory.station() };
     let refused = served.refused("/v1/stations", &foreign).await;

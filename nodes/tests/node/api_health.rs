@@ -7,7 +7,7 @@ use crate::support::members::{config, lot_created, timers};
 use crate::support::served::{Served, TOKEN, certify, client, served, served_among};
 use events::vocabulary::Event;
 use nodes::api::EarlyHealth;
-use nodes::api::shapes::{KeyUse, Live, Ready, Refusal, RefusalCode, Status, WhyNotCode};
+use nodes::api::shapes::{KeyUse, Liveness, NotReadyCode, Readiness, Refusal, RefusalCode, Status};
 use nodes::bus::BusHealth;
 use openraft::async_runtime::watch::WatchReceiver;
 use reqwest::StatusCode;
@@ -23,18 +23,18 @@ async fn a_leader_with_nats_is_ready_and_without_nats_it_reports_that() {
         (response.status(), response.text().await.unwrap())
     };
     let (status, body) = ask("/health/ready").await;
-    let ready: Ready = serde_json::from_str(&body).unwrap();
+    let ready: Readiness = serde_json::from_str(&body).unwrap();
     assert_eq!((status, ready.ready, ready.leader), (StatusCode::OK, true, Some(1)), "{body}");
 
     served.bus.send_replace(BusHealth::Disconnected);
     let (status, body) = ask("/health/ready").await;
-    let ready: Ready = serde_json::from_str(&body).unwrap();
+    let ready: Readiness = serde_json::from_str(&body).unwrap();
     assert_eq!((status, ready.ready), (StatusCode::SERVICE_UNAVAILABLE, false));
-    assert_eq!(ready.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [WhyNotCode::NoBus]);
+    assert_eq!(ready.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [NotReadyCode::NoBus]);
     let (status, body) = ask("/health/live").await;
-    assert_eq!((status, serde_json::from_str::<Live>(&body).unwrap().live), (StatusCode::OK, true));
+    assert_eq!((status, serde_json::from_str::<Liveness>(&body).unwrap().live), (StatusCode::OK, true));
     let (status, body) = ask("/health/api").await;
-    let ready: Ready = serde_json::from_str(&body).unwrap();
+    let ready: Readiness = serde_json::from_str(&body).unwrap();
     assert_eq!((status, ready.ready), (StatusCode::OK, true), "operators are served all the same");
 }
 
@@ -45,7 +45,7 @@ async fn a_node_that_is_not_in_the_queue_group_is_not_ready_although_it_serves_o
     in_time("serving", serving.wait_for(|serving| *serving)).await.unwrap();
     served.joined.send_replace(false);
     let judged = ready(&served).await;
-    assert_eq!(judged.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [WhyNotCode::NotJoined]);
+    assert_eq!(judged.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [NotReadyCode::NotJoined]);
     let api = served.http.get(format!("{}/health/api", served.url)).send().await.unwrap();
     assert_eq!(api.status(), StatusCode::OK);
     let metrics = served.http.get(format!("{}/metrics", served.url)).bearer_auth(TOKEN).send().await.unwrap();
@@ -53,7 +53,7 @@ async fn a_node_that_is_not_in_the_queue_group_is_not_ready_although_it_serves_o
     // Without NATS it cannot join: that says it all.
     served.bus.send_replace(BusHealth::Disconnected);
     let judged = ready(&served).await;
-    assert_eq!(judged.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [WhyNotCode::NoBus]);
+    assert_eq!(judged.why_not.iter().map(|why| why.code).collect::<Vec<_>>(), [NotReadyCode::NoBus]);
     served.bus.send_replace(BusHealth::Connected);
     served.joined.send_replace(true);
     assert!(ready(&served).await.ready);
@@ -70,7 +70,7 @@ async fn a_node_without_a_connection_to_the_others_is_live_and_not_ready() {
     in_time("not serving", serving.wait_for(|serving| !*serving)).await.unwrap();
     let judged = ready(&served).await;
     let codes: Vec<_> = judged.why_not.iter().map(|why| why.code).collect();
-    assert!(codes == [WhyNotCode::NoQuorum] || codes == [WhyNotCode::NoLeader], "{codes:?}");
+    assert!(codes == [NotReadyCode::NoQuorum] || codes == [NotReadyCode::NoLeader], "{codes:?}");
     assert!(judged.why_not.iter().all(|why| !why.what_to_do.is_empty()));
     let api = served.http.get(format!("{}/health/api", served.url)).send().await.unwrap();
     assert_eq!(api.status(), StatusCode::SERVICE_UNAVAILABLE, "nothing can be committed here");
@@ -106,7 +106,7 @@ async fn a_node_that_is_behind_its_leader_reports_by_how_much() {
     in_time("a report", applied_elsewhere).await.map(drop).unwrap();
     let judged = ready(&served).await;
     let codes: Vec<_> = judged.why_not.iter().map(|why| why.code).collect();
-    assert_eq!(codes, [WhyNotCode::Lagging]);
+    assert_eq!(codes, [NotReadyCode::Lagging]);
     assert!(judged.lag_entries >= 8, "{judged:?}");
 
     served.members.board.heal();
@@ -128,10 +128,10 @@ async fn before_its_log_is_open_a_node_is_live_and_not_ready() {
     // A client of its own each time: one that keeps connections may use the one that is just being closed.
     let ask = async |path: &str| client(&authority, None).get(format!("{url}{path}")).send().await.unwrap();
     let live = ask("/health/live").await;
-    assert_eq!((live.status(), live.json::<Live>().await.unwrap().live), (StatusCode::OK, true));
+    assert_eq!((live.status(), live.json::<Liveness>().await.unwrap().live), (StatusCode::OK, true));
     let ready = ask("/health/ready").await;
     assert_eq!(ready.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(ready.json::<Ready>().await.unwrap().why_not[0].code, WhyNotCode::Starting);
+    assert_eq!(ready.json::<Readiness>().await.unwrap().why_not[0].code, NotReadyCode::Starting);
     assert_eq!(ask("/health/api").await.status(), StatusCode::SERVICE_UNAVAILABLE);
     let other = ask("/v1/status").await;
     assert_eq!(other.json::<Refusal>().await.unwrap().code, RefusalCode::Unavailable);
@@ -149,14 +149,14 @@ async fn a_node_that_is_about_to_stop_sends_work_elsewhere_while_it_still_answer
     assert!(ready(&served).await.ready);
     served.server.drain();
     let codes: Vec<_> = ready(&served).await.why_not.iter().map(|why| why.code).collect();
-    assert_eq!(codes, [WhyNotCode::Draining]);
+    assert_eq!(codes, [NotReadyCode::Draining]);
     let live = served.http.get(format!("{}/health/live", served.url)).send().await.unwrap();
     assert_eq!(live.status(), StatusCode::OK);
 }
 
-async fn ready(served: &Served) -> Ready {
+async fn ready(served: &Served) -> Readiness {
     let response = served.http.get(format!("{}/health/ready", served.url)).send().await.unwrap();
-    let (status, ready) = (response.status(), response.json::<Ready>().await.unwrap());
+    let (status, ready) = (response.status(), response.json::<Readiness>().await.unwrap());
     let expected = if ready.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     assert_eq!(status, expected);
     ready

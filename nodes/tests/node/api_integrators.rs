@@ -7,8 +7,8 @@ use events::ids::NodeId;
 use events::license::code::ActivationCode;
 use futures::future::{BoxFuture, ready};
 use nodes::api::shapes::{
-    CodeFate, CodeFound, CodesDone, Done, FlagPage, LicensePage, LotPage, OperationPage, RefusalCode,
-    Transferring,
+    CodeFate, CodeFound, CodesDone, Done, FlagPage, LeaderTransfer, LicensePage, LotPage, OperationPage,
+    RefusalCode,
 };
 use nodes::config::AccessRole;
 use nodes::entropy::{EntropyRng, OsEntropy};
@@ -206,8 +206,8 @@ async fn an_issue_beyond_a_bound_is_refused_with_the_field_and_one_at_the_bound_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_asked_to_lead_stays() {
     let served = served().await;
-    let moved: Transferring = served.done("/v1/leader/transfer", &json!({ "to": 1 })).await;
-    assert_eq!(moved, Transferring { from: 1, to: 1, warning: None });
+    let moved: LeaderTransfer = served.done("/v1/leader/transfer", &json!({ "to": 1 })).await;
+    assert_eq!(moved, LeaderTransfer { from: 1, to: 1, warning: None });
 }
 
 /// A member of a version that does not know the request to hold the leadership.
@@ -230,7 +230,7 @@ async fn a_transfer_to_a_leader_that_was_not_told_for_how_long_is_answered_with_
     let to = [2, 3].into_iter().find(|node| *node != leader).unwrap();
     served.members.board.plug_in(to, Arc::new(NeverHolds(served.members.core(to).receiver())));
     let asked = json!({ "to": to, "hold_seconds": 60 });
-    let moved: Transferring = served.done("/v1/leader/transfer", &asked).await;
+    let moved: LeaderTransfer = served.done("/v1/leader/transfer", &asked).await;
     assert_eq!((moved.from, moved.to), (leader, to));
     assert!(moved.warning.unwrap().contains(&format!("node {to} was not told how long to lead")));
 }

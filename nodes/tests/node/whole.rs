@@ -5,7 +5,7 @@ use crate::support::members::{config, give_birth, lot_created, timers};
 use crate::support::{CLUSTER, PATIENCE, in_time};
 use events::ids::{ClusterId, NodeId};
 use events::keyring::Keyring;
-use nodes::api::shapes::Transferring;
+use nodes::api::shapes::LeaderTransfer;
 use nodes::bus::MemBus;
 use nodes::clock::SystemClock;
 use nodes::config::NodeConfig;
@@ -269,7 +269,7 @@ async fn an_operator_asks_any_node_to_move_the_leadership() {
     let url = format!("https://localhost:{}/v1/leader/transfer", asked.api_address().port());
     let answer =
         http.post(url).bearer_auth(crate::support::served::TOKEN).json(&serde_json::json!({})).send();
-    let moving: Transferring = in_time("an answer", answer).await.unwrap().json().await.unwrap();
+    let moving: LeaderTransfer = in_time("an answer", answer).await.unwrap().json().await.unwrap();
     assert_eq!(moving.from, leader);
     let wait = asked.core().raft().wait(Some(PATIENCE));
     wait.current_leader(moving.to, "the heir leads").await.unwrap();

@@ -14,7 +14,7 @@ use control::cluster::{
 use control::exit::{USAGE, coded};
 use control::times::this_year;
 use events::ids::RegionName;
-use nodes::api::shapes::{Done, Restored};
+use nodes::api::shapes::{DeclareRestore, Done};
 use nodes::entropy::OsEntropy;
 use serde::Serialize;
 use std::net::Ipv6Addr;
@@ -174,7 +174,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::Init(arguments) => run_init(global, &arguments),
         ClusterCommand::Extend(arguments) => run_extend(global, &arguments),
         ClusterCommand::Restored => {
-            let done: Done = global.api()?.post("/v1/restored", &Restored {}).await?;
+            let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
             global.format().print(&done, |done| format!("a new generation began at log index {}", done.index))
         }
         ClusterCommand::Certify(arguments) => run_certify(global, &arguments),

@@ -8,7 +8,7 @@ use control::api::Api;
 use control::exit::{NOT_HELD, answered};
 use control::output::{Format, Table};
 use events::ids::DeviceId;
-use nodes::api::shapes::{Found, FoundBy, FoundLicense, SearchAnswer};
+use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
 use std::collections::BTreeSet;
 
 /// Find a device, a license or a source by what a customer reads out.
@@ -63,7 +63,7 @@ fn human(answer: &SearchAnswer) -> String {
     }
 }
 
-fn table(found: &[Found]) -> String {
+fn table(found: &[SearchResult]) -> String {
     let mut table =
         Table::with_head(&["found by", "device", "stands", "label", "license", "reference", "source"]);
     for found in found {
@@ -84,7 +84,7 @@ fn table(found: &[Found]) -> String {
 }
 
 /// How the words matched.
-pub(crate) fn in_words(found: &Found) -> &'static str {
+pub(crate) fn in_words(found: &SearchResult) -> &'static str {
     match found.by {
         FoundBy::DeviceId => "id",
         FoundBy::Label => "label",

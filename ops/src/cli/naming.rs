@@ -9,7 +9,9 @@ use control::views::counted::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
-use nodes::api::shapes::{Done, LabelUnits, Labelled, NamedInPart, PlainCode, ReferToCodes, ReferToLicense};
+use nodes::api::shapes::{
+    DeviceLabel, Done, LabelUnits, PartialNaming, PlainCode, ReferToCodes, ReferToLicense,
+};
 use projector::Decline;
 use provisioning::codes::UniqueCodeReader;
 use provisioning::table::{self, Row};
@@ -79,7 +81,7 @@ impl Named {
         &mut self,
         (lines, unknown): (&[(usize, T)], Decline),
         sending: &mut Sending,
-        send: impl AsyncFn(Vec<T>) -> Result<NamedInPart>,
+        send: impl AsyncFn(Vec<T>) -> Result<PartialNaming>,
     ) -> Result<()> {
         let mut parts = vec![lines];
         while let Some(part) = parts.pop() {
@@ -137,7 +139,7 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
     let Some(list) = &arguments.list else {
         let device =
             arguments.device.ok_or_else(|| coded(USAGE, "give a device and its label, or --list"))?;
-        let body = LabelUnits { labels: vec![Labelled { device, label: arguments.label }], by: None };
+        let body = LabelUnits { labels: vec![DeviceLabel { device, label: arguments.label }], by: None };
         let done: Done = global.api()?.post("/v1/labels", &body).await?;
         return Named { named: 1, index: done.index, ..Named::default() }.tell(global, "unit");
     };
@@ -165,7 +167,7 @@ fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
 }
 
 /// Labels with their lines.
-fn read_labels(list: &Path) -> Result<Vec<(usize, Labelled)>> {
+fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
     let wrong = |line: usize, why: String| coded(USAGE, format!("{}, line {line}: {why}", list.display()));
     let rows = read_rows(list, &["device", "label"])?;
     let mut seen = BTreeSet::new();
@@ -178,7 +180,7 @@ fn read_labels(list: &Path) -> Result<Vec<(usize, Labelled)>> {
             return Err(wrong(row.line, format!("{device} appears twice")));
         }
         let label = Some(row.one_line(1)).filter(|label| !label.is_empty());
-        Ok((row.line, Labelled { device, label }))
+        Ok((row.line, DeviceLabel { device, label }))
     });
     let labels: Vec<_> = labels.collect::<Result<_>>()?;
     match labels.is_empty() {

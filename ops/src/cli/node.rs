@@ -4,7 +4,7 @@ use super::Global;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use control::exit::{DISK_FAILED, LOG_DAMAGED, NOT_HELD, UNREACHABLE, USAGE, answered, coded};
-use nodes::api::shapes::Ready;
+use nodes::api::shapes::Readiness;
 use nodes::config::{NodeConfig, TokenDigest};
 use nodes::entropy::{Entropy, OsEntropy};
 use nodes::node::NodeError;
@@ -130,7 +130,7 @@ fn human_sound(said: &Sound) -> String {
 struct Health {
     healthy: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    ready: Option<Ready>,
+    ready: Option<Readiness>,
 }
 
 /// The kinds of health checks.
@@ -153,7 +153,7 @@ async fn health(global: &Global, config: &NodeConfig, asked: Asked) -> Result<()
     let (healthy, body) = asked.map_err(|error| {
         coded(UNREACHABLE, format!("the node at {} does not answer: {error:#}", config.api.listen))
     })?;
-    let ready: Option<Ready> = if tells_why { serde_json::from_slice(&body).ok() } else { None };
+    let ready: Option<Readiness> = if tells_why { serde_json::from_slice(&body).ok() } else { None };
     // A supervisor asks for the exit code, which counts also if the words cannot be written.
     let _ = global.format().print(&Health { healthy, ready }, |said| {
         let why: Vec<String> = said.ready.iter().flat_map(|ready| &ready.why_not).map(why_not).collect();
@@ -165,7 +165,7 @@ async fn health(global: &Global, config: &NodeConfig, asked: Asked) -> Result<()
     if healthy { Ok(()) } else { Err(answered(NOT_HELD, format!("the node is not {is}"))) }
 }
 
-fn why_not(why: &nodes::api::shapes::WhyNot) -> String {
+fn why_not(why: &nodes::api::shapes::NotReadyReason) -> String {
     format!("  {}: {}; {}", control::output::name_of(&why.code), why.message, why.what_to_do)
 }
 
@@ -264,8 +264,8 @@ mod tests {
 
     #[test]
     fn why_a_node_is_not_ready_is_said_by_the_documented_name() {
-        let why = nodes::api::shapes::WhyNot {
-            code: nodes::api::shapes::WhyNotCode::NoRoom,
+        let why = nodes::api::shapes::NotReadyReason {
+            code: nodes::api::shapes::NotReadyCode::NoRoom,
             message: "the disk is nearly full".to_owned(),
             what_to_do: "make room".to_owned(),
         };

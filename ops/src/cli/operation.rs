@@ -11,7 +11,7 @@ use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use held::{AnswerHeldArguments, HeldArguments};
-use nodes::api::shapes::{AnswerAsk, CaseDetail, Done, OperationPage, SetBreaker};
+use nodes::api::shapes::{CaseDetail, Done, OperationPage, SetBreaker, StepDecision};
 use projector::view::OperationView;
 
 #[derive(Subcommand)]
@@ -108,7 +108,7 @@ async fn set_breaker(global: &Global, how: &str, said: SayArguments, tells: &str
 async fn answer_ask(global: &Global, how: &str, answer: AnswerArguments) -> Result<()> {
     let AnswerArguments { case, said: SayArguments { by, reason } } = answer;
     let api = global.api()?;
-    let done: Done = api.post(&format!("/v1/cases/{case}/{how}"), &AnswerAsk { by, reason }).await?;
+    let done: Done = api.post(&format!("/v1/cases/{case}/{how}"), &StepDecision { by, reason }).await?;
     let CaseDetail { case: now, .. } = api.get(&format!("/v1/cases/{case}")).await?;
     global.format().print(&done, |done| {
         let when = match done.duplicate {

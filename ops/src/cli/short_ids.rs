@@ -15,7 +15,7 @@ use control::exit::in_words;
 use control::listing::pages;
 use control::output::say;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
-use nodes::api::shapes::{CodePage, FlagPage, Found, FoundBy, LotPage, SearchAnswer, UpdateList};
+use nodes::api::shapes::{CodePage, FlagPage, FoundBy, LotPage, SearchAnswer, SearchResult, UpdateList};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -116,7 +116,7 @@ fn has_names(prefix: &str) -> bool {
 }
 
 async fn search(api: &Api, prefix: &str, beginning: Option<&str>, name: Option<&str>) -> Result<Candidates> {
-    let id_of = |found: &Found| match prefix {
+    let id_of = |found: &SearchResult| match prefix {
         DeviceId::PREFIX => Some(found.device.as_ref()?.device.to_string()),
         _ => Some(found.license.as_ref()?.license?.to_string()),
     };

@@ -14,7 +14,7 @@ use events::identity::otp::SealError;
 use events::ids::{DeviceId, LotId, RecordDigest, StationId};
 use events::time::Timestamp;
 use events::vocabulary::shared::ComponentKind;
-use nodes::api::shapes::{Base64, Certified, CertifyStation, Done, Reason};
+use nodes::api::shapes::{Base64, CertifyStation, Done, Reason, StationAnswer};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_cluster_public, load_factory_key, load_factory_public};
 use provisioning::lot::{FIRMWARE_FILE, Lot, load_certificate, load_firmware};
@@ -180,7 +180,7 @@ struct CertifiedFor {
     quota: u32,
     until: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
-    registered: Option<Certified>,
+    registered: Option<StationAnswer>,
 }
 
 async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
@@ -242,7 +242,7 @@ pub(crate) async fn register(
     api: &Api,
     station: &CertifiedStation,
     factory: &PublicKey,
-) -> Result<Certified> {
+) -> Result<StationAnswer> {
     let request = CertifyStation {
         certificate: Base64(station.certificate().encode().to_vec()),
         factory_key: Base64(factory.as_bytes().to_vec()),

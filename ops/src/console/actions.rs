@@ -15,8 +15,8 @@ use control::views::cases::undecided_items;
 use control::views::scenarios::in_force;
 use events::ids::{DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use nodes::api::shapes::{
-    AnsweredHeld, Done, DropHeld, LabelUnits, Labelled, LicenseDone, Ordered, ReferToLicense, RefusedHeld,
-    ReleaseHeld, SearchAnswer, UpdateDone,
+    DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, LicenseDone, OrderAnswer, ReferToLicense,
+    RefusedStep, ReleaseHeld, SearchAnswer, UpdateDone,
 };
 use projector::view::RolloutView;
 use projector::{CaseStanding, CaseView};
@@ -81,7 +81,7 @@ async fn order(console: &Console, form: &Form) -> Result<String> {
     if let Some(factors) = factors {
         body["factors"] = json!(factors);
     }
-    let done: Ordered = console.api.post(&format!("/v1/devices/{device}/operations"), &body).await?;
+    let done: OrderAnswer = console.api.post(&format!("/v1/devices/{device}/operations"), &body).await?;
     Ok(match done.directive {
         Some(_) => format!("The order is stored: {kind}. The device obeys with its next heartbeat."),
         None if kind == "challenge" => "The device is asked for proof with its next heartbeat.".to_owned(),
@@ -91,7 +91,7 @@ async fn order(console: &Console, form: &Form) -> Result<String> {
 
 async fn label(console: &Console, form: &Form) -> Result<String> {
     let label = Some(form.get("label")).filter(|label| !label.is_empty()).map(ToOwned::to_owned);
-    let labels = vec![Labelled { device: device(form)?, label }];
+    let labels = vec![DeviceLabel { device: device(form)?, label }];
     let _: Done =
         console.api.post("/v1/labels", &LabelUnits { labels, by: Some(console.by.clone()) }).await?;
     Ok("The label is saved.".to_owned())
@@ -246,7 +246,7 @@ async fn held(console: &Console, form: &Form) -> Result<String> {
     let flags = form.all("flag").map(str::parse).collect::<Result<Vec<FlagId>, _>>()?;
     ensure!(!flags.is_empty(), "select at least one step");
     let (by, reason) = (console.by.clone(), form.get("reason").to_owned());
-    let (answered, said): (AnsweredHeld, _) = match form.get("do") {
+    let (answered, said): (HeldStepsAnswer, _) = match form.get("do") {
         "release" => {
             let request = ReleaseHeld { flags, policy: None, by, reason };
             (console.api.post("/v1/operations/held/release", &request).await?, "released")
@@ -257,8 +257,8 @@ async fn held(console: &Console, form: &Form) -> Result<String> {
         }
         _ => bail!("choose one of the buttons"),
     };
-    let AnsweredHeld { done, refused, .. } = answered;
-    let why: Vec<_> = refused.iter().map(|RefusedHeld { flag, why }| format!("{flag}: {why}")).collect();
+    let HeldStepsAnswer { done, refused, .. } = answered;
+    let why: Vec<_> = refused.iter().map(|RefusedStep { flag, why }| format!("{flag}: {why}")).collect();
     ensure!(why.is_empty(), "{} {said}, {} refused: {}", done.len(), why.len(), why.join("; "));
     Ok(format!("{} {said}.", done.len()))
 }

@@ -10,7 +10,7 @@ use events::envelope::{SuiteSet, VerdictBody};
 use events::ids::DeviceId;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::FlagKind;
-use nodes::shared_projector::Caused;
+use nodes::shared_projector::EntryEffect;
 use projector::view::FlagSubject;
 use projector::{Effect, Notice};
 use serde::Serialize;
@@ -144,10 +144,10 @@ impl Findings {
     }
 }
 
-async fn watch(mut effects: Receiver<Caused>, tell: mpsc::UnboundedSender<(DeviceId, Instant)>) {
+async fn watch(mut effects: Receiver<EntryEffect>, tell: mpsc::UnboundedSender<(DeviceId, Instant)>) {
     loop {
         match effects.recv().await {
-            Ok(Caused { effect: Effect::Notice(Notice::FlagRaised(flag)), .. }) => {
+            Ok(EntryEffect { effect: Effect::Notice(Notice::FlagRaised(flag)), .. }) => {
                 if let (FlagKind::Clone, FlagSubject::Device(device)) = (flag.kind, &flag.subject)
                     && tell.send((*device, Instant::now())).is_err()
                 {

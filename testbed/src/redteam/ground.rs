@@ -17,7 +17,7 @@ use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::ConnectionSeen;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use nodes::api::shapes::{OrderOperation, Ordered};
+use nodes::api::shapes::{OrderAnswer, OrderOperation};
 use nodes::clock::Clock as _;
 use nodes::gate::SpeaksFor;
 use projector::Projector;
@@ -273,7 +273,7 @@ impl Ground {
     }
 
     /// Gives an order, as a person.
-    pub async fn order(&self, kind: OperationKind, device: DeviceId) -> Result<Ordered> {
+    pub async fn order(&self, kind: OperationKind, device: DeviceId) -> Result<OrderAnswer> {
         let (by, reason) = ("the suite".to_owned(), "a part of the attack".to_owned());
         let order = OrderOperation { kind, by, reason, for_seconds: None, factors: Vec::new() };
         self.local.nodes.api.post(&format!("/v1/devices/{device}/operations"), &order).await

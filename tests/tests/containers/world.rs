@@ -8,7 +8,7 @@ use control::context::Context;
 use control::nats::{Permissions, config_text};
 use events::ids::{DeviceId, LogIndex, NodeId, RegionName};
 use events::vocabulary::shared::OperationKind;
-use nodes::api::shapes::{OrderOperation, Ordered, Role, Status};
+use nodes::api::shapes::{OrderAnswer, OrderOperation, Role, Status};
 use nodes::entropy::OsEntropy;
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
@@ -212,7 +212,7 @@ impl World {
         let path = format!("/v1/devices/{device}/operations");
         let deadline = Instant::now() + PATIENCE;
         loop {
-            match self.api.post::<_, Ordered>(&path, &order).await {
+            match self.api.post::<_, OrderAnswer>(&path, &order).await {
                 Ok(ordered) => {
                     orders.insert(ordered.index);
                     return;

@@ -4,7 +4,7 @@ use crate::browser::Browser;
 use control::api::Api;
 use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
-use nodes::api::shapes::{DeviceDetail, Done, HeldPage, LabelUnits, Labelled};
+use nodes::api::shapes::{DeviceDetail, DeviceLabel, Done, HeldPage, LabelUnits};
 use nodes::entropy::OsEntropy;
 use ops::console::{Console, Guard};
 use serde_json::json;
@@ -118,7 +118,7 @@ async fn a_clone_is_found_understood_and_decided_with_the_keyboard_alone_with_an
     let (stage, api) = (&staged.stage, &staged.stage.cluster.api);
     let clones = cloned(stage).await;
     let labels =
-        clones.map(|device| Labelled { device, label: Some(format!("{HOSTILE} {device}")) }).to_vec();
+        clones.map(|device| DeviceLabel { device, label: Some(format!("{HOSTILE} {device}")) }).to_vec();
     let _: Done = api.post("/v1/labels", &LabelUnits { labels, by: None }).await.unwrap();
     let address = console_of(stage).await;
     let origin = address.split("/enter").next().unwrap();

@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 /// What a text means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Written {
+pub enum DayOrMoment {
     /// A day, by its beginning.
     Day(Timestamp),
     Moment(Timestamp),
@@ -14,16 +14,16 @@ pub enum Written {
 
 /// Reads a date, alone or with a time. None for anything else, and for a time before 1970.
 #[must_use]
-pub fn read(text: &str) -> Option<Written> {
+pub fn read(text: &str) -> Option<DayOrMoment> {
     let (date, rest) = text.split_at(text.find(['T', 't', ' ']).unwrap_or(text.len()));
     let date = date_of(date)?;
     if rest.is_empty() {
-        return utc(&date, "00:00:00").map(Written::Day);
+        return utc(&date, "00:00:00").map(DayOrMoment::Day);
     }
     let (clock, offset_minutes) = zone(&rest[1..])?;
     let local = utc(&date, &clock_of(clock)?)?;
     let time = local.as_millis().checked_add_signed(-offset_minutes * 60_000)?;
-    Some(Written::Moment(Timestamp::from_millis(time)))
+    Some(DayOrMoment::Moment(Timestamp::from_millis(time)))
 }
 
 fn is_number(text: &str) -> bool {

@@ -12,7 +12,8 @@ pub struct SignCheckpoint {}
 
 /// A signed head of the log, and the entry that carries it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CheckpointShown {
+#[schema(as = CheckpointShown)]
+pub struct CheckpointAnswer {
     pub index: LogIndex,
     pub at: Timestamp,
     pub generation: Generation,
@@ -26,17 +27,19 @@ pub struct CheckpointShown {
 
 /// The last checkpoints, and what this node's own log says of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CheckpointsShown {
+#[schema(as = CheckpointsShown)]
+pub struct CheckpointList {
     /// This node's own tree; none while it does not know it.
-    pub tree: Option<TreeShown>,
+    pub tree: Option<TreeHead>,
     pub verdict: CheckpointVerdict,
     /// The latest first.
-    pub checkpoints: Vec<CheckpointShown>,
+    pub checkpoints: Vec<CheckpointAnswer>,
 }
 
 /// The tree of what this node applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TreeShown {
+#[schema(as = TreeShown)]
+pub struct TreeHead {
     pub size: u64,
     /// In base64.
     pub root: String,
@@ -66,7 +69,8 @@ pub struct AskProof {
 
 /// A proof against the last checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ProofShown {
+#[schema(as = ProofShown)]
+pub struct ProofAnswer {
     /// It covers so many entries.
     pub size: u64,
     /// The proof's file, for `muster log check`.

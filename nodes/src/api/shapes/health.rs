@@ -6,17 +6,19 @@ use utoipa::ToSchema;
 
 /// The process answers, and neither storage nor raft has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Live {
+#[schema(as = Live)]
+pub struct Liveness {
     pub live: bool,
     pub why: Option<String>,
 }
 
 /// Whether this node is of use now: to operators (`/health/api`), to operators and terminals (`/health/ready`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Ready {
+#[schema(as = Ready)]
+pub struct Readiness {
     pub ready: bool,
     /// The reasons why it is not ready; empty if ready.
-    pub why_not: Vec<WhyNot>,
+    pub why_not: Vec<NotReadyReason>,
     pub leader: Option<NodeId>,
     pub applied: LogIndex,
     /// Entries that a leader is known to have committed and this node has not applied.
@@ -25,15 +27,17 @@ pub struct Ready {
 
 /// One reason why a node is not ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WhyNot {
-    pub code: WhyNotCode,
+#[schema(as = WhyNot)]
+pub struct NotReadyReason {
+    pub code: NotReadyCode,
     pub message: String,
     pub what_to_do: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub enum WhyNotCode {
+#[schema(as = WhyNotCode)]
+pub enum NotReadyCode {
     /// The log is being opened, or repaired.
     Starting,
     /// It is about to stop, and answers what it took in.

@@ -77,4 +77,5 @@ pub struct RemoveMember {
 /// The nodes' data was put back from a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Restored {}
+#[schema(as = Restored)]
+pub struct DeclareRestore {}

@@ -1,25 +1,25 @@
 //! Times in requests: milliseconds since 1970, or text in RFC 3339 as answers have it. Without an offset it is UTC.
 
-use super::calendar::{self, Written};
+use super::calendar::{self, DayOrMoment};
 use events::time::Timestamp;
 use serde::Deserializer;
 use serde::de::{Error, Visitor};
 use std::fmt;
 
 pub(super) fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
-    from.deserialize_any(Moment)?.ok_or_else(|| D::Error::custom(format_args!("expected {EXPECTED}")))
+    from.deserialize_any(TimeVisitor)?.ok_or_else(|| D::Error::custom(format_args!("expected {EXPECTED}")))
 }
 
 /// As [`read`]; nothing for `null`.
 pub(super) fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
-    from.deserialize_any(Moment)
+    from.deserialize_any(TimeVisitor)
 }
 
 const EXPECTED: &str = "milliseconds since 1970, or a time such as 2028-12-31T00:00:00Z";
 
-struct Moment;
+struct TimeVisitor;
 
-impl<'de> Visitor<'de> for Moment {
+impl<'de> Visitor<'de> for TimeVisitor {
     type Value = Option<Timestamp>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,13 +45,13 @@ impl<'de> Visitor<'de> for Moment {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Self::Value, D::Error> {
-        from.deserialize_any(Moment)
+        from.deserialize_any(TimeVisitor)
     }
 }
 
 fn written(text: &str) -> Option<Timestamp> {
     match calendar::read(text.trim())? {
-        Written::Day(time) | Written::Moment(time) => Some(time),
+        DayOrMoment::Day(time) | DayOrMoment::Moment(time) => Some(time),
     }
 }
 

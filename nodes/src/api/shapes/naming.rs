@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 #[serde(deny_unknown_fields)]
 pub struct LabelUnits {
     #[schema(min_items = 1, max_items = 512)]
-    pub labels: Vec<Labelled>,
+    pub labels: Vec<DeviceLabel>,
     /// Who says so; the caller if left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
@@ -18,7 +18,8 @@ pub struct LabelUnits {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Labelled {
+#[schema(as = Labelled)]
+pub struct DeviceLabel {
     pub device: DeviceId,
     /// Nothing erases it.
     #[schema(max_length = 64)]
@@ -51,7 +52,8 @@ pub struct ReferToLicense {
 
 /// With `skip_unknown`: the known items have their names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct NamedInPart {
+#[schema(as = NamedInPart)]
+pub struct PartialNaming {
     /// As in `Done`. If no item is known, nothing was logged, and this is the node's last entry.
     pub index: u64,
     /// Nothing was changed.

@@ -169,17 +169,19 @@ pub struct DropHeld {
 
 /// What became of each finding. One that was named twice is listed once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AnsweredHeld {
+#[schema(as = AnsweredHeld)]
+pub struct HeldStepsAnswer {
     /// The log index.
     pub index: LogIndex,
     /// The step of these was released or dropped.
     pub done: Vec<FlagId>,
     /// Nothing was changed about these.
-    pub refused: Vec<RefusedHeld>,
+    pub refused: Vec<RefusedStep>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RefusedHeld {
+#[schema(as = RefusedHeld)]
+pub struct RefusedStep {
     pub flag: FlagId,
     pub why: String,
 }
@@ -187,7 +189,8 @@ pub struct RefusedHeld {
 /// A person allows a step that automation asked for, or does not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct AnswerAsk {
+#[schema(as = AnswerAsk)]
+pub struct StepDecision {
     #[schema(min_length = 1, max_length = 200)]
     pub by: String,
     #[schema(min_length = 1, max_length = 200)]

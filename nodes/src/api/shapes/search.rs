@@ -20,12 +20,12 @@ pub struct SearchQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SearchAnswer {
     /// Results; those whose whole name matches come first.
-    pub found: Vec<Found>,
+    pub found: Vec<SearchResult>,
     /// There are more results than are listed: type more of the name.
     pub more: bool,
     /// If nothing was found: what differs from the words by a typing error or two, and by no more than the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub similar: Vec<Found>,
+    pub similar: Vec<SearchResult>,
     /// If nothing was found, and nothing similar: why, if the words look like a code or like the number of a case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
@@ -33,8 +33,7 @@ pub struct SearchAnswer {
 
 /// One result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = SearchResult)]
-pub struct Found {
+pub struct SearchResult {
     pub by: FoundBy,
     /// The words match the whole name, not a part of it.
     pub whole: bool,

@@ -5,13 +5,13 @@
 //! costs its source a token, and neither a P-384 operation nor a token of the device.
 
 use crate::bus::Outgoing;
-use crate::ingress::answered::Said;
+use crate::ingress::answer_cache::AnswerBasis;
 use crate::ingress::buckets::{Buckets, PairBuckets, Rate};
 use crate::ingress::context::{IngressContext, NoKey};
-use crate::ingress::parked::Until;
-use crate::ingress::received::Received;
-use crate::ingress::under_way::{First, Joined};
-use crate::ingress::{Admitted, Patience};
+use crate::ingress::in_progress::{FirstRequest, JoinResult};
+use crate::ingress::inbound_message::InboundMessage;
+use crate::ingress::parking::WaitCondition;
+use crate::ingress::{AdmissionOutput, Patience};
 use events::envelope::ReceivedActivation;
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
@@ -37,8 +37,8 @@ pub struct Gates {
 }
 
 /// An activation that passed all checks.
-pub struct Gated {
-    pub received: Received,
+pub struct CheckedActivation {
+    pub received: InboundMessage,
     pub slot: Slot,
     pub pre_shared: PreSharedKey,
     /// Uncompressed point, as the log has it.
@@ -47,7 +47,7 @@ pub struct Gated {
     pub generation: Generation,
     pub stamp: Timestamp,
     /// Those with the same transcript that come meanwhile.
-    pub first: First<[u8; 32], Received>,
+    pub first: FirstRequest<[u8; 32], InboundMessage>,
 }
 
 /// What the fold says about the device of an activation.
@@ -55,10 +55,10 @@ struct View {
     generation: Generation,
     stamp: Timestamp,
     applied: LogIndex,
-    known: Option<Known>,
+    known: Option<KnownDevice>,
 }
 
-struct Known {
+struct KnownDevice {
     slot: Slot,
     public_key: Vec<u8>,
     pre_shared: Wrapped,
@@ -82,7 +82,12 @@ impl Gates {
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
-    pub fn pass(&mut self, received: Received, expired: bool, admitted: &mut Admitted) -> Option<Gated> {
+    pub fn pass(
+        &mut self,
+        received: InboundMessage,
+        expired: bool,
+        admitted: &mut AdmissionOutput,
+    ) -> Option<CheckedActivation> {
         let Some(device) = device_of(&received) else {
             return self.refuse(received, RejectionReason::Malformed, admitted);
         };
@@ -107,22 +112,22 @@ impl Gates {
         // The sender's code or license may be in an entry that this node has not applied.
         let patience = self.context.patience(received.arrived_millis, applied, expired);
         if heard_after > applied && matches!(patience, Patience::Waits) {
-            admitted.waiting.push((received, Until::Applied(heard_after)));
+            admitted.waiting.push((received, WaitCondition::Applied(heard_after)));
             return None;
         }
-        let Known { slot, public_key, .. } = known;
+        let KnownDevice { slot, public_key, .. } = known;
         let (received, first) = self.once(received, slot, device, admitted)?;
-        Some(Gated { received, slot, pre_shared, public_key, generation, stamp, first })
+        Some(CheckedActivation { received, slot, pre_shared, public_key, generation, stamp, first })
     }
 
     /// Passes only new activations: repetitions get the kept answer, or wait for the one in progress.
     fn once(
         &mut self,
-        received: Received,
+        received: InboundMessage,
         slot: Slot,
         device: DeviceId,
-        admitted: &mut Admitted,
-    ) -> Option<(Received, First<[u8; 32], Received>)> {
+        admitted: &mut AdmissionOutput,
+    ) -> Option<(InboundMessage, FirstRequest<[u8; 32], InboundMessage>)> {
         let transcript = ReceivedActivation::parse(&received.payload).ok()?.transcript().to_vec();
         let key: [u8; 32] = Sha256::digest(&transcript).into();
         let under_way = self.context.activations_under_way.contains(&key);
@@ -142,9 +147,11 @@ impl Gates {
             return None;
         }
         let (first, received) = match self.context.activations_under_way.join(key, received) {
-            Joined::First(first, received) => (first, received),
-            Joined::Companion => return None,
-            Joined::Full(received) => return self.refuse(received, RejectionReason::RateExceeded, admitted),
+            JoinResult::First(first, received) => (first, received),
+            JoinResult::Companion => return None,
+            JoinResult::Full(received) => {
+                return self.refuse(received, RejectionReason::RateExceeded, admitted);
+            }
         };
         if self.is_committed(&received) {
             return None;
@@ -160,10 +167,10 @@ impl Gates {
     }
 
     /// Whether a kept answer still agrees with the log's state.
-    fn still_holds(&self, said: &Said, slot: Slot, kept: Option<&Grant>, transcript: &[u8]) -> bool {
+    fn still_holds(&self, said: &AnswerBasis, slot: Slot, kept: Option<&Grant>, transcript: &[u8]) -> bool {
         match said {
-            Said::Granted(epoch) => kept.is_some_and(|grant| grant.epoch == *epoch),
-            Said::Refused(code, boot, judged) => {
+            AnswerBasis::Granted(epoch) => kept.is_some_and(|grant| grant.epoch == *epoch),
+            AnswerBasis::Refused(code, boot, judged) => {
                 let judge = |fold: &Projector| fold.judge_activation(slot, code.as_ref(), boot, transcript);
                 kept.is_none() && self.context.projector.read(judge) == *judged
             }
@@ -173,7 +180,7 @@ impl Gates {
     /// Checks ticket and mac. Returns the device's key, and the index after which the sender heard from the cluster.
     fn check(
         &self,
-        received: &Received,
+        received: &InboundMessage,
         device: DeviceId,
         view: &View,
     ) -> Result<(PreSharedKey, LogIndex), Failure> {
@@ -199,16 +206,16 @@ impl Gates {
     /// entry may have imported the device.
     fn fail(
         &self,
-        received: Received,
+        received: InboundMessage,
         heard_after: LogIndex,
         applied: LogIndex,
         expired: bool,
-        admitted: &mut Admitted,
+        admitted: &mut AdmissionOutput,
     ) {
         let patience = self.context.patience(received.arrived_millis, applied, expired);
         let reason = match patience {
             Patience::Waits if heard_after > applied => {
-                return admitted.waiting.push((received, Until::Applied(heard_after)));
+                return admitted.waiting.push((received, WaitCondition::Applied(heard_after)));
             }
             Patience::Over if heard_after > applied => RejectionReason::Unavailable,
             Patience::Waits | Patience::Over | Patience::CaughtUp => RejectionReason::NotAuthentic,
@@ -218,12 +225,17 @@ impl Gates {
     }
 
     /// Whether the same message is committed and not applied here yet.
-    fn is_committed(&self, received: &Received) -> bool {
+    fn is_committed(&self, received: &InboundMessage) -> bool {
         let tag = received.payload.last_chunk().copied().unwrap_or_default();
         self.context.batcher.fill(self.context.applied(), |queue| queue.is_under_way(&tag))
     }
 
-    fn refuse<T>(&self, received: Received, reason: RejectionReason, admitted: &mut Admitted) -> Option<T> {
+    fn refuse<T>(
+        &self,
+        received: InboundMessage,
+        reason: RejectionReason,
+        admitted: &mut AdmissionOutput,
+    ) -> Option<T> {
         let answer: Option<Outgoing> = self.context.refuse(received.refused(reason));
         admitted.answers.extend(answer);
         None
@@ -231,12 +243,12 @@ impl Gates {
 }
 
 /// The device, if header and subject name the same one (protocol.md rule 13).
-fn device_of(received: &Received) -> Option<DeviceId> {
+fn device_of(received: &InboundMessage) -> Option<DeviceId> {
     let device = ReceivedActivation::parse(&received.payload).ok()?.header().device;
     (Some(device) == received.device()).then_some(device)
 }
 
-impl Gated {
+impl CheckedActivation {
     /// Refuses all waiting messages, unsealed.
     pub fn unavailable(self, context: &IngressContext) -> Vec<Outgoing> {
         let all = std::iter::once(self.received).chain(self.first.companions());
@@ -246,7 +258,7 @@ impl Gated {
 
 impl View {
     fn of(fold: &Projector, device: &DeviceId) -> Self {
-        let known = fold.slot_of(device).and_then(|slot| fold.device(slot)).map(|known| Known {
+        let known = fold.slot_of(device).and_then(|slot| fold.device(slot)).map(|known| KnownDevice {
             slot: known.slot(),
             public_key: known.public_key().to_vec(),
             pre_shared: known.pre_shared_key(),

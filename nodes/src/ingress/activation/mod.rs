@@ -16,15 +16,15 @@
 mod gates;
 mod open;
 
-use super::Admitted;
-use super::answered::Said;
+use super::AdmissionOutput;
+use super::answer_cache::AnswerBasis;
 use super::context::IngressContext;
 use super::grant::grant_body;
+use super::in_progress::FirstRequest;
+use super::inbound_message::InboundMessage;
 use super::pool::Work;
-use super::queue::Refused as NoPlace;
-use super::received::Received;
+use super::queue::NoPlace;
 use super::settle::{EventWaiter, Moment};
-use super::under_way::First;
 use crate::bus::Outgoing;
 use bytes::Bytes;
 use events::envelope::session::EpochBinding;
@@ -50,7 +50,7 @@ pub(super) struct Activations {
 
 /// A verified activation that waits to be committed.
 pub(super) struct ActivationWaiter {
-    received: Received,
+    received: InboundMessage,
     verified: VerifiedActivation,
     public_key: PublicKey,
     slot: Slot,
@@ -59,7 +59,7 @@ pub(super) struct ActivationWaiter {
     mismatched: Vec<ComponentKind>,
     attempts: u32,
     /// Repetitions with the same transcript, each with a valid mac and a ticket of its own.
-    first: First<[u8; 32], Received>,
+    first: FirstRequest<[u8; 32], InboundMessage>,
 }
 
 impl Activations {
@@ -68,7 +68,7 @@ impl Activations {
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
-    pub fn admit(&mut self, received: Received, expired: bool, admitted: &mut Admitted) {
+    pub fn admit(&mut self, received: InboundMessage, expired: bool, admitted: &mut AdmissionOutput) {
         let Some(gated) = self.gates.pass(received, expired, admitted) else { return };
         // A refused closure would be dropped with the message that it owns, so the place is reserved first.
         let Ok(place) = self.context.pool.reserve(Work::Open) else {
@@ -80,7 +80,7 @@ impl Activations {
 }
 
 impl ActivationWaiter {
-    pub fn received(&self) -> &Received {
+    pub fn received(&self) -> &InboundMessage {
         &self.received
     }
 
@@ -196,7 +196,7 @@ impl ActivationWaiter {
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let answer = Answer::Granted(grant_body(context, moment.stamp, grant, Some(&self.public_key)));
-        self.seal(context, grant.granted, &answer, &Said::Granted(grant.epoch))
+        self.seal(context, grant.granted, &answer, &AnswerBasis::Granted(grant.epoch))
     }
 
     /// Refuses all waiting messages, unsealed.
@@ -229,13 +229,19 @@ impl ActivationWaiter {
         let transcript = &self.verified.transcript;
         let judge = |fold: &Projector| fold.judge_activation(self.slot, code.as_ref(), &boot, transcript);
         let judged = context.projector.read(judge);
-        self.seal(context, index, &Answer::Refused(told), &Said::Refused(code, boot, judged))
+        self.seal(context, index, &Answer::Refused(told), &AnswerBasis::Refused(code, boot, judged))
     }
 
     /// Answers all waiting messages, each with an answer bound to its own request, and keeps the answers.
-    fn seal(self, context: &IngressContext, index: LogIndex, answer: &Answer, said: &Said) -> Vec<Outgoing> {
+    fn seal(
+        self,
+        context: &IngressContext,
+        index: LogIndex,
+        answer: &Answer,
+        said: &AnswerBasis,
+    ) -> Vec<Outgoing> {
         let exporter = &self.verified.exporter;
-        let seal = |received: Received| {
+        let seal = |received: InboundMessage| {
             let request = &received.payload;
             let sealed: Bytes =
                 seal_activation_answer(exporter, request, index, context.random(), answer).into();

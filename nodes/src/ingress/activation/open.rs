@@ -1,11 +1,11 @@
 //! Runs on a P-384 thread: checks the signature, opens the message, and judges it.
 
 use super::ActivationWaiter;
-use super::gates::Gated;
+use super::gates::CheckedActivation;
 use crate::bus::Outgoing;
 use crate::ingress::context::{IngressContext, SUITES_ALLOWED};
-use crate::ingress::received::Received;
-use crate::ingress::under_way::First;
+use crate::ingress::in_progress::FirstRequest;
+use crate::ingress::inbound_message::InboundMessage;
 use events::envelope::{EnvelopeError, ReceivedActivation, VerifiedActivation};
 use events::identity::fingerprint::{Comparison, ComponentPolicy, compare};
 use events::identity::key::PublicKey;
@@ -17,7 +17,7 @@ use projector::Projector;
 use std::sync::Arc;
 
 /// Opens, judges and proposes an activation, or refuses it.
-pub fn run(context: &Arc<IngressContext>, gated: Gated) {
+pub fn run(context: &Arc<IngressContext>, gated: CheckedActivation) {
     let span = gated.received.trace.as_ref().map(|trace| trace.admission());
     let entered = span.as_ref().map(tracing::Span::enter);
     let answers = match open(context, &gated) {
@@ -32,7 +32,10 @@ pub fn run(context: &Arc<IngressContext>, gated: Gated) {
     }
 }
 
-fn open(context: &IngressContext, gated: &Gated) -> Result<(VerifiedActivation, PublicKey), EnvelopeError> {
+fn open(
+    context: &IngressContext,
+    gated: &CheckedActivation,
+) -> Result<(VerifiedActivation, PublicKey), EnvelopeError> {
     let public_key = PublicKey::from_bytes(&gated.public_key).map_err(|_| EnvelopeError::NotAuthentic)?;
     let verified = ReceivedActivation::parse(&gated.received.payload)?
         .check_ticket(&context.keyring.ticket_key, gated.generation, gated.stamp)?
@@ -43,8 +46,8 @@ fn open(context: &IngressContext, gated: &Gated) -> Result<(VerifiedActivation, 
 
 fn judge(
     context: &Arc<IngressContext>,
-    received: Received,
-    first: First<[u8; 32], Received>,
+    received: InboundMessage,
+    first: FirstRequest<[u8; 32], InboundMessage>,
     verified: VerifiedActivation,
     public_key: PublicKey,
     slot: Slot,

@@ -3,8 +3,8 @@
 use crate::egress::verdict::directive;
 use crate::ingress::Patience;
 use crate::ingress::buckets::Rate;
-use crate::ingress::opened::Opened;
 use crate::ingress::queue::Favour;
+use crate::ingress::verified_heartbeat::VerifiedHeartbeat;
 use events::envelope::{HeartbeatStatus, VerdictBody};
 use events::ids::Epoch;
 use events::vocabulary::shared::DirectiveId;
@@ -48,7 +48,11 @@ pub(super) struct Place {
 }
 
 /// Decides what becomes of a heartbeat whose tag verified.
-pub(super) fn decide(fold: &Projector, heartbeat: &Opened, patience: impl Fn(u64) -> Patience) -> Decision {
+pub(super) fn decide(
+    fold: &Projector,
+    heartbeat: &VerifiedHeartbeat,
+    patience: impl Fn(u64) -> Patience,
+) -> Decision {
     let slot = heartbeat.session.slot;
     let Some(device) = fold.device(slot) else { return Decision::Gone };
     let epoch = heartbeat.heard.epoch;
@@ -84,7 +88,7 @@ pub(super) fn decide(fold: &Projector, heartbeat: &Opened, patience: impl Fn(u64
 }
 
 /// Whether the columns of a batch hold all that the heartbeat says.
-fn says_nothing_new(device: &DeviceView<'_>, heartbeat: &Opened) -> bool {
+fn says_nothing_new(device: &DeviceView<'_>, heartbeat: &VerifiedHeartbeat) -> bool {
     let obeyed = heartbeat.body.obeyed > DirectiveId::default() && device.directive().is_some();
     heartbeat.spooled.is_empty()
         && device.firmware() == heartbeat.body.firmware
@@ -92,7 +96,7 @@ fn says_nothing_new(device: &DeviceView<'_>, heartbeat: &Opened) -> bool {
         && is_own_source(device, heartbeat)
 }
 
-fn is_own_source(device: &DeviceView<'_>, heartbeat: &Opened) -> bool {
+fn is_own_source(device: &DeviceView<'_>, heartbeat: &VerifiedHeartbeat) -> bool {
     device.source().is_some_and(|source| heartbeat.received.is_from(source))
 }
 

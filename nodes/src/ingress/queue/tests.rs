@@ -109,12 +109,12 @@ fn events_have_their_own_bounds_and_come_back_when_there_is_no_place() {
     let tick = Event::from(Tick {});
     assert!(queue.event(&tick, Favour::Common, None, 1).is_ok());
     assert!(queue.event(&tick, Favour::Common, None, 2).is_ok());
-    assert!(matches!(queue.event(&tick, Favour::Common, None, 3), Err(Refused::Full(3))));
+    assert!(matches!(queue.event(&tick, Favour::Common, None, 3), Err(NoPlace::Full(3))));
     assert!(queue.event(&tick, Favour::Favoured, None, 4).is_ok());
     assert_eq!(queue.take(ID).events, [1, 2, 4]);
     let code = events::ids::CodeDigest::from_bytes([0; 16]);
     let huge = Event::from(CodeVoided { code, reason: "x".repeat(300_000) });
-    assert!(matches!(queue.event(&huge, Favour::Favoured, None, 5), Err(Refused::Malformed(5, _))));
+    assert!(matches!(queue.event(&huge, Favour::Favoured, None, 5), Err(NoPlace::Malformed(5, _))));
 }
 
 #[test]
@@ -122,11 +122,11 @@ fn a_message_under_way_is_not_put_in_twice() {
     let mut queue = a_queue();
     let (tick, tag) = (Event::from(Tick {}), Some([7; 16]));
     assert!(queue.event(&tick, Favour::Common, tag, 1).is_ok());
-    assert!(matches!(queue.event(&tick, Favour::Common, tag, 2), Err(Refused::UnderWay(2))));
+    assert!(matches!(queue.event(&tick, Favour::Common, tag, 2), Err(NoPlace::UnderWay(2))));
     let taken = queue.take(ID);
-    assert!(matches!(queue.event(&tick, Favour::Common, tag, 3), Err(Refused::UnderWay(3))));
+    assert!(matches!(queue.event(&tick, Favour::Common, tag, 3), Err(NoPlace::UnderWay(3))));
     queue.committed(taken.contents, 9);
-    assert!(matches!(queue.event(&tick, Favour::Common, tag, 4), Err(Refused::UnderWay(4))));
+    assert!(matches!(queue.event(&tick, Favour::Common, tag, 4), Err(NoPlace::UnderWay(4))));
     queue.applied(9);
     assert!(queue.event(&tick, Favour::Common, tag, 5).is_ok());
 }

@@ -5,7 +5,7 @@ use crate::clock_guard::ClockGuard;
 use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
-use crate::leader::home::Held;
+use crate::leader::home::LeadershipHold;
 use crate::leader::levels::{LEVELS_FILE, MemberLevels};
 use crate::leader::succession::LeaderHeard;
 use crate::node::NodeError;
@@ -87,7 +87,7 @@ impl Core {
         let (webhooks, webhook_cursors) = webhooks(&deps, &recovered, &leadership, &past_changes)?;
         let serving = watch::Sender::new(false);
         let checkpoint_signer = checkpoint_signer(&deps, &recovered, &proposer, &serving)?;
-        let (held, heard) = (Held::default(), LeaderHeard::default());
+        let (held, heard) = (LeadershipHold::default(), LeaderHeard::default());
         let peer_handler = PeerHandler {
             held: held.clone(),
             heard: heard.clone(),

@@ -5,7 +5,7 @@ use crate::clock_guard::ClockGuard;
 use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
-use crate::leader::home::Held;
+use crate::leader::home::LeadershipHold;
 use crate::storage::gaps::GapTracker;
 use crate::storage::node_history::NodeHistory;
 use crate::webhooks::WebhookReadings;
@@ -54,7 +54,7 @@ impl Core {
 
     /// Whether a person gave the leadership to this node for a time.
     #[must_use]
-    pub fn held(&self) -> &Held {
+    pub fn held(&self) -> &LeadershipHold {
         &self.held
     }
 }

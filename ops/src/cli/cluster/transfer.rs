@@ -6,7 +6,7 @@ use clap::Args;
 use control::exit::{USAGE, coded};
 use control::times;
 use events::ids::{NodeId, RegionName};
-use nodes::api::shapes::{Status, TransferLeader, Transferring};
+use nodes::api::shapes::{LeaderTransfer, Status, TransferLeader};
 use std::time::Duration;
 
 /// Make another node the leader, before maintenance of a region or as a test.
@@ -40,7 +40,7 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
         }
     };
     let hold_seconds = u32::try_from(arguments.hold.as_secs()).ok().filter(|seconds| *seconds > 0);
-    let done: Transferring =
+    let done: LeaderTransfer =
         api.post_once("/v1/leader/transfer", &TransferLeader { to, hold_seconds }).await?;
     global.format().print(&done, |done| {
         let warning =

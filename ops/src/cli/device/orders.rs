@@ -15,7 +15,7 @@ use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
 use nodes::api::orders::{OrderMany, OrderedDevice, OrderedMany};
-use nodes::api::shapes::{OrderOperation, Ordered, RefusalCode};
+use nodes::api::shapes::{OrderAnswer, OrderOperation, RefusalCode};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -111,7 +111,7 @@ async fn give(
     }
 }
 
-async fn post(api: &Api, device: DeviceId, order: &OrderOperation) -> Result<Ordered> {
+async fn post(api: &Api, device: DeviceId, order: &OrderOperation) -> Result<OrderAnswer> {
     api.post(&format!("/v1/devices/{device}/operations"), order).await
 }
 
@@ -163,7 +163,12 @@ fn lasts(order: &OrderOperation) -> String {
         .unwrap_or_default()
 }
 
-fn in_one_line(device: DeviceId, kind: OperationKind, ordered: &Ordered, standing: Option<String>) -> String {
+fn in_one_line(
+    device: DeviceId,
+    kind: OperationKind,
+    ordered: &OrderAnswer,
+    standing: Option<String>,
+) -> String {
     let index = ordered.index;
     match (ordered.duplicate, kind) {
         (true, _) => {
@@ -260,7 +265,7 @@ async fn one_by_one(api: &Api, some: &[Listed], order: &OrderOperation, given: &
 impl Given {
     /// Counts the answer for one device, or why it was refused. If it was asked `again`, this command may have given the order
     /// itself the first time.
-    fn note(&mut self, (line, device): Listed, answer: Result<Ordered, String>, again: bool) {
+    fn note(&mut self, (line, device): Listed, answer: Result<OrderAnswer, String>, again: bool) {
         match answer {
             Ok(ordered) if ordered.duplicate && !again => self.unchanged += 1,
             Ok(_) => self.ordered += 1,
@@ -308,7 +313,7 @@ mod tests {
     #[test]
     fn an_order_for_many_is_summed_up_and_a_long_list_of_refusals_is_cut() {
         let device = DeviceId::from_bytes([7; 16]);
-        let answer = |duplicate| Ok(Ordered { index: 9, directive: None, duplicate });
+        let answer = |duplicate| Ok(OrderAnswer { index: 9, directive: None, duplicate });
         let mut given = Given::default();
         given.note((1, device), answer(true), false);
         assert_eq!(

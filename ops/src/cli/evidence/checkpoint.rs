@@ -8,7 +8,7 @@ use clap::Args;
 use control::exit::{REFUSED, coded};
 use control::offline::audit::Audit;
 use control::offline::{Fold, Moment, open_logs, read_keyring};
-use nodes::api::shapes::{CheckpointShown, CheckpointsShown, SignCheckpoint};
+use nodes::api::shapes::{CheckpointAnswer, CheckpointList, SignCheckpoint};
 use std::path::PathBuf;
 
 /// Sign the number of committed entries and their Merkle root
@@ -38,11 +38,11 @@ pub(crate) async fn checkpoint(global: &Global, arguments: CheckpointArguments) 
     let (note, size) = match (arguments.data.is_empty(), arguments.last) {
         (false, _) => from_files(global, &arguments)?,
         (true, false) => {
-            let signed: CheckpointShown = global.api()?.post("/v1/checkpoints", &SignCheckpoint {}).await?;
+            let signed: CheckpointAnswer = global.api()?.post("/v1/checkpoints", &SignCheckpoint {}).await?;
             (signed.note, signed.size)
         }
         (true, true) => {
-            let kept: CheckpointsShown = global.api()?.get("/v1/checkpoints").await?;
+            let kept: CheckpointList = global.api()?.get("/v1/checkpoints").await?;
             let last = kept.checkpoints.into_iter().next();
             let last = last.ok_or_else(|| {
                 coded(REFUSED, "the log has no checkpoint yet; leave out --last to sign one")

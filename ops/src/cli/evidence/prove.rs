@@ -12,7 +12,7 @@ use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
 use events::log::prover::{ProofRequest, Prover, ProverError};
-use nodes::api::shapes::ProofShown;
+use nodes::api::shapes::ProofAnswer;
 use std::path::{Path, PathBuf};
 
 /// Prove that an entry or one item of it is in the log, or that the log only grew since a checkpoint
@@ -54,7 +54,7 @@ pub(crate) struct ProveArguments {
 pub(crate) async fn prove(global: &Global, arguments: ProveArguments) -> Result<()> {
     let since = arguments.since.as_deref().map(read_document).transpose()?;
     let (proof, size) = if arguments.data.is_empty() {
-        let asked: ProofShown = global.api()?.patient().get(&query(&arguments, since.as_deref())?).await?;
+        let asked: ProofAnswer = global.api()?.patient().get(&query(&arguments, since.as_deref())?).await?;
         (asked.proof, asked.size)
     } else {
         from_files(global, &arguments, since.as_deref())?

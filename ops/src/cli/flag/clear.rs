@@ -10,7 +10,7 @@ use control::output::{agrees, thousands};
 use control::views::counted::counted;
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
-use nodes::api::shapes::{ClearFlag, Done, FlagPage, RefusedHeld};
+use nodes::api::shapes::{ClearFlag, Done, FlagPage, RefusedStep};
 use serde::Serialize;
 
 /// Requests that are under way at one time. A node accepts 16 of one caller, unless it is configured otherwise.
@@ -42,7 +42,7 @@ pub(crate) struct ClearArguments {
 #[derive(Default, Serialize)]
 struct Cleared {
     done: Vec<FlagId>,
-    refused: Vec<RefusedHeld>,
+    refused: Vec<RefusedStep>,
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -> Result<()> {
@@ -87,7 +87,7 @@ async fn clear(api: &Api, flags: &[FlagId], said: &ClearFlag) -> Result<Cleared>
         match answer {
             Ok(_) => cleared.done.push(flag),
             Err(error) if code_of(&error) == REFUSED => {
-                cleared.refused.push(RefusedHeld { flag, why: in_words(&error) });
+                cleared.refused.push(RefusedStep { flag, why: in_words(&error) });
             }
             Err(error) => {
                 let done = thousands((cleared.done.len() + cleared.refused.len()) as u64);
@@ -103,7 +103,7 @@ fn human(Cleared { done, refused }: &Cleared) -> String {
     if done.is_empty() && refused.is_empty() {
         return "there is no such open flag".to_owned();
     }
-    let refused = refused.iter().map(|RefusedHeld { flag, why }| format!("{flag} refused: {why}"));
+    let refused = refused.iter().map(|RefusedStep { flag, why }| format!("{flag} refused: {why}"));
     let first = format!("{} cleared", counted(done.len() as u64, "flag"));
     std::iter::once(first).chain(refused).collect::<Vec<_>>().join("\n")
 }

@@ -10,7 +10,7 @@ use control::output::thousands;
 use control::views::counted::counted;
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{AnsweredHeld, DropHeld, HeldPage, RefusedHeld, ReleaseHeld};
+use nodes::api::shapes::{DropHeld, HeldPage, HeldStepsAnswer, RefusedStep, ReleaseHeld};
 use projector::HeldStep;
 use serde::Serialize;
 
@@ -75,7 +75,7 @@ pub(super) async fn list(global: &Global, arguments: &HeldArguments) -> Result<(
 #[derive(Default, Serialize)]
 struct Said {
     done: Vec<FlagId>,
-    refused: Vec<RefusedHeld>,
+    refused: Vec<RefusedStep>,
 }
 
 /// Lets automation take held steps: those of one policy if the conditions name one.
@@ -114,7 +114,7 @@ async fn answer<T: Serialize>(
     }
     let mut said = Said::default();
     for flags in flags.chunks(FLAGS_AT_ONCE) {
-        let answered: AnsweredHeld = api.post(&format!("{PATH}/{how}"), &request(flags.to_vec())).await?;
+        let answered: HeldStepsAnswer = api.post(&format!("{PATH}/{how}"), &request(flags.to_vec())).await?;
         said.done.extend(answered.done);
         said.refused.extend(answered.refused);
     }
@@ -134,7 +134,7 @@ fn in_words(said: &Said, done: &str) -> String {
     if said.done.is_empty() && said.refused.is_empty() {
         return "the breaker holds no such step".to_owned();
     }
-    let refused = said.refused.iter().map(|RefusedHeld { flag, why }| format!("{flag} refused: {why}"));
+    let refused = said.refused.iter().map(|RefusedStep { flag, why }| format!("{flag} refused: {why}"));
     let first = format!("{done} the steps for {}", counted(said.done.len() as u64, "finding"));
     std::iter::once(first).chain(refused).collect::<Vec<_>>().join("\n")
 }

@@ -11,7 +11,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
 use events::ids::{DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
-use nodes::api::shapes::{Found, SearchAnswer};
+use nodes::api::shapes::{SearchAnswer, SearchResult};
 
 /// The search uses a form, so that no code and no customer's name is in a URL.
 pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Response {
@@ -86,7 +86,7 @@ fn advice(why: Option<&str>) -> Markup {
     }
 }
 
-fn list(found: &[Found]) -> Markup {
+fn list(found: &[SearchResult]) -> Markup {
     html! {
         section.panel {
             div.wide {
@@ -99,7 +99,7 @@ fn list(found: &[Found]) -> Markup {
     }
 }
 
-fn row(found: &Found) -> Markup {
+fn row(found: &SearchResult) -> Markup {
     html! {
         tr {
             @match &found.device {

@@ -5,7 +5,7 @@ use control::offline::{Fold, open_log};
 use events::batch::access;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ConnectionSeen, Event};
-use nodes::api::shapes::{OrderOperation, Ordered};
+use nodes::api::shapes::{OrderAnswer, OrderOperation};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::net::Ipv4Addr;
@@ -42,7 +42,7 @@ async fn order(world: &World, kind: OperationKind) {
     let (by, reason) = ("kim".to_owned(), "a test".to_owned());
     let order = OrderOperation { kind, by, reason, for_seconds: None, factors: Vec::new() };
     let path = format!("/v1/devices/{}/operations", world.terminal(0).device);
-    let _: Ordered = world.cluster.api.post(&path, &order).await.unwrap();
+    let _: OrderAnswer = world.cluster.api.post(&path, &order).await.unwrap();
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ const FOLLOWED_MAX: usize = 64;
 
 /// Clones share what is followed.
 #[derive(Clone, Default)]
-pub struct Traced(Arc<Inner>);
+pub struct TracedBatches(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
@@ -22,20 +22,20 @@ struct Inner {
 
 /// Follows a batch until it is dropped.
 #[must_use = "dropping it ends the following"]
-pub struct Following {
-    traced: Traced,
+pub struct TraceGuard {
+    traced: TracedBatches,
     id: BatchId,
 }
 
-impl Traced {
+impl TracedBatches {
     /// The apply of this batch becomes a child of `commit`.
-    pub fn follow(&self, id: BatchId, commit: Span) -> Following {
+    pub fn follow(&self, id: BatchId, commit: Span) -> TraceGuard {
         let mut followed = self.0.followed.lock();
         if followed.len() < FOLLOWED_MAX {
             followed.push((id, commit));
             self.0.count.store(followed.len(), Ordering::Release);
         }
-        Following { traced: self.clone(), id }
+        TraceGuard { traced: self.clone(), id }
     }
 
     /// The span of one entry's apply; none if nobody follows it.
@@ -52,7 +52,7 @@ impl Traced {
     }
 }
 
-impl Drop for Following {
+impl Drop for TraceGuard {
     fn drop(&mut self) {
         let mut followed = self.traced.0.followed.lock();
         if let Some(at) = followed.iter().position(|(known, _)| *known == self.id) {

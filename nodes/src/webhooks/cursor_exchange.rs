@@ -9,13 +9,13 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(super) struct Sharing {
+pub(super) struct CursorExchange {
     pub cursors: Arc<Cursors>,
     pub transport: Arc<dyn PeerTransport>,
     pub roster: Arc<Roster>,
 }
 
-impl Sharing {
+impl CursorExchange {
     /// Sends the cursors after each change, while this node leads.
     pub(super) async fn run(self) {
         let mut moved = self.cursors.moved();

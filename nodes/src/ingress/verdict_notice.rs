@@ -1,7 +1,7 @@
 //! What a verdict says besides the outcome of its heartbeat: what the terminal must prove, and the case for its screen.
 
 use super::context::IngressContext;
-use super::opened::Opened;
+use super::verified_heartbeat::VerifiedHeartbeat;
 use events::envelope::{Directive, VerdictBody};
 use events::ids::Slot;
 use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
@@ -13,7 +13,7 @@ impl IngressContext {
     pub(super) fn complete(
         &self,
         verdict: &mut VerdictBody,
-        heartbeat: &Opened,
+        heartbeat: &VerifiedHeartbeat,
         with_held_license: &BTreeSet<Slot>,
     ) -> Option<String> {
         let (slot, epoch) = (heartbeat.session.slot, heartbeat.heard.epoch);

@@ -1,13 +1,13 @@
 //! Steps that policies want and the breaker holds: people look at them, then let them go or drop them.
 
 use super::ApiState;
-use super::cursor::PageAsk;
-use super::extract::{Asked, Write};
-use super::people::refuse_unless_known;
+use super::breaker::refuse_unless_known;
+use super::cursor::PageRequest;
+use super::extract::{QueryParams, Write};
 use super::refusal::Refused;
-use super::shapes::{AnsweredHeld, DropHeld, HeldPage, HeldQuery, Refusal, RefusedHeld, ReleaseHeld};
+use super::shapes::{DropHeld, HeldPage, HeldQuery, HeldStepsAnswer, Refusal, RefusedStep, ReleaseHeld};
 use super::unknown_names::of_empty_page;
-use super::write::{done, propose_each, signed, words};
+use super::write::{author_and_reason, done, propose_each, words};
 use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
 use axum::extract::State;
@@ -25,11 +25,11 @@ const FLAGS_MAX: usize = 1000;
     responses((status = 200, body = HeldPage), (status = "default", body = Refusal)))]
 pub(super) async fn list(
     State(state): State<ApiState>,
-    Asked(query): Asked<HeldQuery>,
+    QueryParams(query): QueryParams<HeldQuery>,
 ) -> Result<Json<HeldPage>, Refused> {
     let HeldQuery { policy, kind, scenario, .. } = &query;
     let name = format!("held {policy:?} {kind:?} {scenario:?}");
-    let ask = PageAsk::new(&state, name, query.after.as_ref(), query.limit)?;
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |held: &HeldStep| {
         policy.as_ref().is_none_or(|policy| same(&held.policy, policy))
             && kind.is_none_or(|kind| held.kind == kind)
@@ -55,14 +55,14 @@ pub(super) async fn list(
 /// Lets automation take the steps for these findings now. They do not count for the breaker, which goes on to hold the others.
 #[utoipa::path(post, path = "/v1/operations/held/release", tag = "operations", request_body = ReleaseHeld,
     operation_id = "release_held", params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = AnsweredHeld), (status = "default", body = Refusal)))]
+    responses((status = 200, body = HeldStepsAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn release(
     State(state): State<ApiState>,
     Write { body, caller, key, .. }: Write<ReleaseHeld>,
-) -> Result<Json<AnsweredHeld>, Refused> {
+) -> Result<Json<HeldStepsAnswer>, Refused> {
     let ReleaseHeld { flags, policy, by, reason } = body;
     let policy = policy.map(|policy| words("policy", names::key(&policy))).transpose()?;
-    let (by, reason) = signed(&caller, Some(by), reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
     let allowed = |flag| {
         let (policy, by, reason) = (policy.clone(), by.clone(), reason.clone());
         HeldStepAllowed { flag, policy, by, reason }.into()
@@ -74,13 +74,13 @@ pub(super) async fn release(
 /// A finding for which the breaker holds nothing is refused, and stays as it is.
 #[utoipa::path(post, path = "/v1/operations/held/drop", tag = "operations", request_body = DropHeld,
     operation_id = "drop_held", params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = AnsweredHeld), (status = "default", body = Refusal)))]
+    responses((status = 200, body = HeldStepsAnswer), (status = "default", body = Refusal)))]
 pub(super) async fn drop_steps(
     State(state): State<ApiState>,
     Write { body, caller, key, .. }: Write<DropHeld>,
-) -> Result<Json<AnsweredHeld>, Refused> {
+) -> Result<Json<HeldStepsAnswer>, Refused> {
     let DropHeld { flags, by, reason } = body;
-    let (by, reason) = signed(&caller, Some(by), reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
     let dropped = |flag| HeldStepDropped { flag, by: by.clone(), reason: reason.clone() }.into();
     answer(&state, key, flags, dropped).await
 }
@@ -91,7 +91,7 @@ async fn answer(
     key: Option<WriteKeyed>,
     mut flags: Vec<FlagId>,
     event: impl Fn(FlagId) -> Event,
-) -> Result<Json<AnsweredHeld>, Refused> {
+) -> Result<Json<HeldStepsAnswer>, Refused> {
     refuse_unless_known(state, LEVEL_THAT_KNOWS_POLICIES, "the breaker holds these steps")?;
     if flags.is_empty() || flags.len() > FLAGS_MAX {
         let why = format!("`flags` names {} findings, expected 1 to {FLAGS_MAX}", flags.len());
@@ -100,11 +100,11 @@ async fn answer(
     let mut named = BTreeSet::new();
     flags.retain(|flag| named.insert(*flag));
     let (index, outcomes) = propose_each(state, key, flags.iter().map(|flag| event(*flag))).await?;
-    let mut answered = AnsweredHeld { index, done: Vec::new(), refused: Vec::new() };
+    let mut answered = HeldStepsAnswer { index, done: Vec::new(), refused: Vec::new() };
     for (flag, outcome) in flags.into_iter().zip(&outcomes) {
         match done(index, outcome) {
             Ok(_) => answered.done.push(flag),
-            Err(Refused(refusal)) => answered.refused.push(RefusedHeld { flag, why: refusal.message }),
+            Err(Refused(refusal)) => answered.refused.push(RefusedStep { flag, why: refusal.message }),
         }
     }
     Ok(Json(answered))

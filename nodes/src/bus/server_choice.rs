@@ -21,16 +21,16 @@ pub struct UsedServer {
     pub is_far: bool,
 }
 
-pub(super) struct Places {
+pub(super) struct ServerChoice {
     /// The nearest first.
     far: Vec<ServerAddr>,
     refused: Mutex<Vec<(ServerAddr, Instant)>>,
     used: watch::Sender<Option<UsedServer>>,
 }
 
-impl Places {
-    pub fn new(far: Vec<ServerAddr>) -> Places {
-        Places { far, refused: Mutex::default(), used: watch::Sender::new(None) }
+impl ServerChoice {
+    pub fn new(far: Vec<ServerAddr>) -> ServerChoice {
+        ServerChoice { far, refused: Mutex::default(), used: watch::Sender::new(None) }
     }
 
     pub fn far(&self) -> &[ServerAddr] {

@@ -1,9 +1,9 @@
 //! A heartbeat whose tag was verified. It becomes a row or an event, and then an answer.
 
+use super::in_progress::FirstRequest;
+use super::inbound_message::InboundMessage;
 use super::queue::MessageTag;
-use super::received::Received;
 use super::sessions::Session;
-use super::under_way::First;
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use events::batch::HeartbeatRow;
@@ -15,26 +15,26 @@ use projector::HeardHeader;
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub struct Opened {
+pub struct VerifiedHeartbeat {
     pub session: Arc<Session>,
     pub heard: HeardHeader,
     pub body: HeartbeatBody,
     /// What it brings from the terminal's spool.
     pub spooled: Vec<SpooledBody>,
-    pub received: Received,
+    pub received: InboundMessage,
     /// Held while this is being committed as an event.
-    pub under_way: Option<First<(Slot, Epoch, Sequence), ()>>,
+    pub under_way: Option<FirstRequest<(Slot, Epoch, Sequence), ()>>,
     /// Repetitions that arrived while it was in progress. They get the same answer.
-    pub companions: Vec<Opened>,
+    pub companions: Vec<VerifiedHeartbeat>,
     request: RequestDigest,
 }
 
-impl Opened {
+impl VerifiedHeartbeat {
     #[must_use]
     pub fn new(
         session: Arc<Session>,
         (header, body, spooled): (Header, HeartbeatBody, Vec<SpooledBody>),
-        received: Received,
+        received: InboundMessage,
     ) -> Self {
         let request = RequestDigest::of(&received.payload);
         let heard = HeardHeader {
@@ -44,7 +44,16 @@ impl Opened {
             acked: header.acked,
             seen: header.seen,
         };
-        Opened { session, heard, body, spooled, received, under_way: None, companions: Vec::new(), request }
+        VerifiedHeartbeat {
+            session,
+            heard,
+            body,
+            spooled,
+            received,
+            under_way: None,
+            companions: Vec::new(),
+            request,
+        }
     }
 
     /// Its row, if it is judged routine: that implies `acked` within 255 below the sequence.

@@ -3,9 +3,9 @@
 
 use super::ApiError;
 use super::refusal::Refused;
-use super::serve::{self, Door};
-use super::shapes::{Live, Ready, RefusalCode, WhyNot, WhyNotCode};
-use super::unread;
+use super::serve::{self, ApiAcceptor};
+use super::shapes::{Liveness, NotReadyCode, NotReadyReason, Readiness, RefusalCode};
+use super::unread_body;
 use crate::config::ApiConfig;
 use axum::http::StatusCode;
 use axum::middleware::from_fn;
@@ -28,7 +28,7 @@ pub struct EarlyHealth {
 impl EarlyHealth {
     /// Serves on a socket that the API takes over later.
     pub fn start(listener: std::net::TcpListener, config: &ApiConfig) -> Result<Self, ApiError> {
-        let door = Door::new(serve::tls(config)?, config.limits.connections);
+        let door = ApiAcceptor::new(serve::tls(config)?, config.limits.connections);
         let handle = Handle::new();
         let server = axum_server::from_tcp(listener)?
             .acceptor(door)
@@ -51,7 +51,7 @@ impl EarlyHealth {
 const OPENING: &str = "the log is being opened, or repaired from the other members";
 
 fn router() -> Router {
-    let live = async || Json(Live { live: true, why: Some(OPENING.to_owned()) });
+    let live = async || Json(Liveness { live: true, why: Some(OPENING.to_owned()) });
     let ready = async || (StatusCode::SERVICE_UNAVAILABLE, Json(not_ready()));
     let rest = async || Refused::new(RefusalCode::Unavailable, OPENING, "ask another node, or again later");
     Router::new()
@@ -59,14 +59,14 @@ fn router() -> Router {
         .route("/health/api", get(ready))
         .route("/health/ready", get(ready))
         .fallback(rest)
-        .layer(from_fn(unread::read_away_or_close))
+        .layer(from_fn(unread_body::read_away_or_close))
 }
 
-fn not_ready() -> Ready {
-    let why_not = WhyNot {
-        code: WhyNotCode::Starting,
+fn not_ready() -> Readiness {
+    let why_not = NotReadyReason {
+        code: NotReadyCode::Starting,
         message: OPENING.to_owned(),
         what_to_do: "wait; the node's log tells how far it is".to_owned(),
     };
-    Ready { ready: false, why_not: vec![why_not], leader: None, applied: 0, lag_entries: 0 }
+    Readiness { ready: false, why_not: vec![why_not], leader: None, applied: 0, lag_entries: 0 }
 }

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 /// The payload is neither trusted nor read yet.
 #[derive(Debug)]
-pub struct Received {
+pub struct InboundMessage {
     pub kind: UpKind,
     pub sender: Sender,
     pub payload: Bytes,
@@ -29,24 +29,24 @@ pub struct Received {
 
 /// A refused message, with what the refusal needs.
 #[derive(Debug)]
-pub struct Refused {
+pub struct MessageRefusal {
     pub reason: RejectionReason,
     /// None if the subject names none.
     pub source: Option<SourceId>,
     /// None if the reply subject is not one that a node may answer on.
     pub inbox: Option<ReplyInbox>,
     /// What was refused, for explanations; none if the subject could not be parsed.
-    pub about: Option<About>,
+    pub about: Option<RefusedMessage>,
 }
 
 #[derive(Debug)]
-pub struct About {
+pub struct RefusedMessage {
     pub kind: UpKind,
     pub sender: Sender,
     pub payload: Bytes,
 }
 
-impl Received {
+impl InboundMessage {
     /// `gate`: whether terminals connect through the gate. `traced`: whether one more message of this source may be
     /// traced.
     pub fn read(
@@ -54,11 +54,16 @@ impl Received {
         arrived_millis: u64,
         gate: bool,
         traced: impl FnOnce(&str) -> bool,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, MessageRefusal> {
         let Ok(subject) = UpSubject::parse(message.subject.as_str()) else {
             let text = message.subject.as_str();
             let source = terminal_of(text).filter(|_| gate).or_else(|| source_of(text));
-            return Err(Refused { reason: RejectionReason::Malformed, source, inbox: None, about: None });
+            return Err(MessageRefusal {
+                reason: RejectionReason::Malformed,
+                source,
+                inbox: None,
+                about: None,
+            });
         };
         let terminal = subject.terminal().filter(|_| gate);
         // Only refusals need it, so that a good message costs no allocation.
@@ -67,7 +72,7 @@ impl Received {
                 Some(_) => terminal_of(message.subject.as_str()),
                 None => Some(subject.source_id()),
             };
-            Refused { reason, source, inbox, about: None }
+            MessageRefusal { reason, source, inbox, about: None }
         };
         let Some(inbox) = subject.reply_inbox(message.reply.as_ref()) else {
             return Err(refuse(RejectionReason::ReplySubject, None));
@@ -79,7 +84,7 @@ impl Received {
         let (region, source) = subject.ranges();
         let whose = region.start..terminal.as_ref().map_or(source.end, |terminal| terminal.end);
         let trace = message.trace.as_deref().filter(|_| traced(&message.subject[whose.clone()]));
-        Ok(Received {
+        Ok(InboundMessage {
             kind: subject.kind,
             sender: subject.sender,
             inbox,
@@ -138,10 +143,10 @@ impl Received {
     }
 
     #[must_use]
-    pub fn refused(self, reason: RejectionReason) -> Refused {
+    pub fn refused(self, reason: RejectionReason) -> MessageRefusal {
         let source = Some(self.charged_id());
-        let about = Some(About { kind: self.kind, sender: self.sender, payload: self.payload });
-        Refused { reason, source, inbox: Some(self.inbox), about }
+        let about = Some(RefusedMessage { kind: self.kind, sender: self.sender, payload: self.payload });
+        MessageRefusal { reason, source, inbox: Some(self.inbox), about }
     }
 }
 
@@ -149,8 +154,8 @@ impl Received {
 mod tests {
     use super::*;
 
-    fn read(subject: &str, reply: &str, payload: Vec<u8>) -> Result<Received, Refused> {
-        Received::read(Message::new(subject.to_owned(), reply.to_owned(), payload), 0, false, |_| true)
+    fn read(subject: &str, reply: &str, payload: Vec<u8>) -> Result<InboundMessage, MessageRefusal> {
+        InboundMessage::read(Message::new(subject.to_owned(), reply.to_owned(), payload), 0, false, |_| true)
     }
 
     #[test]
@@ -158,7 +163,7 @@ mod tests {
         let device = DeviceId::from_bytes([7; 16]);
         let read = |subject: &str, gate| {
             let message = Message::new(subject.to_owned(), format!("_INBOX_{device}.1"), vec![]);
-            Received::read(message, 0, gate, |_| true)
+            InboundMessage::read(message, 0, gate, |_| true)
         };
         let subject = format!("muster.v1.eu.up.gate.{device}.heartbeat");
         let received = read(&subject, true).unwrap();

@@ -30,7 +30,8 @@ pub(super) async fn read_away_or_close(request: Request, next: Next) -> Response
     let waits = request.headers().contains_key(EXPECT);
     let left = Arc::new(Mutex::new(None));
     let lent = left.clone();
-    let response = next.run(request.map(|body| Body::new(Lent { body: Some(body), left: lent }))).await;
+    let response =
+        next.run(request.map(|body| Body::new(BorrowedBody { body: Some(body), left: lent }))).await;
     let Some(rest) = left.lock().take() else { return response };
     let is_read = !waits && tokio::time::timeout(REST_WITHIN, read_away(rest)).await.unwrap_or(false);
     if is_read { response } else { closing(response) }
@@ -55,12 +56,12 @@ async fn read_away(mut rest: Body) -> bool {
 }
 
 /// Returns the body to the caller if it was not read to its end.
-struct Lent {
+struct BorrowedBody {
     body: Option<Body>,
     left: Arc<Mutex<Option<Body>>>,
 }
 
-impl HttpBody for Lent {
+impl HttpBody for BorrowedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -85,7 +86,7 @@ impl HttpBody for Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for BorrowedBody {
     fn drop(&mut self) {
         *self.left.lock() = self.body.take().filter(|body| !body.is_end_stream());
     }

@@ -1,18 +1,18 @@
 //! Refuses messages of banned sources. NATS refuses most of their logins; what remains comes from sources with a
 //! static user, or was in transit. These refusals are not counted against the source.
 
-use super::received::Received;
+use super::inbound_message::InboundMessage;
 use crate::shared_projector::SharedProjector;
 use std::collections::HashSet;
 
 /// The bans of the fold, stored so that a subject's text can be looked up without an allocation.
 #[derive(Default)]
-pub(super) struct Banned {
+pub(super) struct BanList {
     revision: u64,
     names: HashSet<Box<str>>,
 }
 
-impl Banned {
+impl BanList {
     /// Updates them if the fold's bans changed.
     pub fn look(&mut self, projector: &SharedProjector) {
         projector.read(|fold| {
@@ -28,7 +28,7 @@ impl Banned {
         });
     }
 
-    pub fn has(&self, received: &Received) -> bool {
+    pub fn has(&self, received: &InboundMessage) -> bool {
         !self.names.is_empty() && self.names.contains(received.terminal().unwrap_or(received.source()))
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Invariants: bounded per source and in all; no message waits longer than [`WAIT_MILLIS_MAX`].
 
-use super::received::Received;
+use super::inbound_message::InboundMessage;
 use events::ids::LogIndex;
 use std::collections::HashMap;
 
@@ -14,18 +14,18 @@ const PARKED_MAX: usize = 16_384;
 
 /// What a message waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Until {
+pub enum WaitCondition {
     /// This log index is applied here.
     Applied(LogIndex),
     /// This node applied everything that was committed when the message arrived.
     CaughtUp,
 }
 
-impl Until {
+impl WaitCondition {
     fn is_over(self, progress: &impl Progress) -> bool {
         match self {
-            Until::Applied(index) => progress.applied() >= index,
-            Until::CaughtUp => false,
+            WaitCondition::Applied(index) => progress.applied() >= index,
+            WaitCondition::CaughtUp => false,
         }
     }
 }
@@ -38,25 +38,25 @@ pub trait Progress {
 }
 
 #[derive(Debug)]
-struct Parked {
-    received: Received,
-    until: Until,
+struct ParkedMessage {
+    received: InboundMessage,
+    until: WaitCondition,
 }
 
 #[derive(Debug)]
 pub struct ParkingLot {
     per_source_max: usize,
-    parked: Vec<Parked>,
+    parked: Vec<ParkedMessage>,
     per_source: HashMap<Box<str>, usize>,
 }
 
 /// The messages that stop waiting.
 #[derive(Debug, Default)]
-pub struct Leaving {
+pub struct ParkingExit {
     /// What they waited for has happened.
-    pub ready: Vec<Received>,
+    pub ready: Vec<InboundMessage>,
     /// They waited long enough.
-    pub expired: Vec<Received>,
+    pub expired: Vec<InboundMessage>,
 }
 
 impl ParkingLot {
@@ -67,13 +67,13 @@ impl ParkingLot {
 
     /// Lets a message wait; gives it back if its source has too many waiting already.
     #[must_use]
-    pub fn park(&mut self, received: Received, until: Until) -> Option<Received> {
+    pub fn park(&mut self, received: InboundMessage, until: WaitCondition) -> Option<InboundMessage> {
         let waiting = self.per_source.get(received.source()).copied().unwrap_or(0);
         if waiting >= self.per_source_max || self.parked.len() >= PARKED_MAX {
             return Some(received);
         }
         self.per_source.insert(received.source().into(), waiting + 1);
-        self.parked.push(Parked { received, until });
+        self.parked.push(ParkedMessage { received, until });
         None
     }
 
@@ -86,9 +86,9 @@ impl ParkingLot {
     }
 
     /// Returns the messages that may continue or waited long enough, in the order of arrival.
-    pub fn leave(&mut self, progress: &impl Progress, now: u64) -> Leaving {
-        let mut leaving = Leaving::default();
-        for Parked { received, until } in std::mem::take(&mut self.parked) {
+    pub fn leave(&mut self, progress: &impl Progress, now: u64) -> ParkingExit {
+        let mut leaving = ParkingExit::default();
+        for ParkedMessage { received, until } in std::mem::take(&mut self.parked) {
             // If this node caught up, a sender that names a later entry is wrong.
             let is_over = until.is_over(progress) || progress.has_caught_up(received.arrived_millis);
             if is_over {
@@ -96,7 +96,7 @@ impl ParkingLot {
             } else if received.arrived_millis + WAIT_MILLIS_MAX <= now {
                 leaving.expired.push(received);
             } else {
-                self.parked.push(Parked { received, until });
+                self.parked.push(ParkedMessage { received, until });
                 continue;
             }
         }
@@ -109,7 +109,7 @@ impl ParkingLot {
 
     /// Returns all messages, since this node stops.
     #[must_use]
-    pub fn take_all(&mut self) -> Vec<Received> {
+    pub fn take_all(&mut self) -> Vec<InboundMessage> {
         self.per_source.clear();
         std::mem::take(&mut self.parked).into_iter().map(|parked| parked.received).collect()
     }
@@ -130,10 +130,10 @@ mod tests {
     use crate::bus::Message;
     use events::ids::DeviceId;
 
-    fn a_message(source: &str, arrived_millis: u64) -> Received {
+    fn a_message(source: &str, arrived_millis: u64) -> InboundMessage {
         let device = DeviceId::from_bytes([7; 16]);
         let subject = format!("muster.v1.eu.up.{source}.{device}.heartbeat");
-        Received::read(
+        InboundMessage::read(
             Message::new(subject, format!("_INBOX_{device}.1"), vec![]),
             arrived_millis,
             false,
@@ -157,9 +157,9 @@ mod tests {
     #[test]
     fn rule_9_parked_messages_continue_once_the_node_caught_up() {
         let mut lot = ParkingLot::new(8);
-        assert!(lot.park(a_message("a", 9), Until::Applied(10)).is_none());
-        assert!(lot.park(a_message("a", 5), Until::CaughtUp).is_none());
-        assert!(lot.park(a_message("a", 9), Until::Applied(20)).is_none());
+        assert!(lot.park(a_message("a", 9), WaitCondition::Applied(10)).is_none());
+        assert!(lot.park(a_message("a", 5), WaitCondition::CaughtUp).is_none());
+        assert!(lot.park(a_message("a", 9), WaitCondition::Applied(20)).is_none());
         assert!(lot.leave(&At(9, 5), 10).ready.is_empty());
         assert_eq!(lot.leave(&At(10, 5), 10).ready.len(), 1, "its index is applied");
         assert_eq!(lot.leave(&At(10, 6), 10).ready.len(), 1, "the node caught up with its arrival");
@@ -172,8 +172,9 @@ mod tests {
     #[test]
     fn rule_9_parking_is_bounded_per_source() {
         let mut lot = ParkingLot::new(2);
-        let park =
-            |lot: &mut ParkingLot, source| lot.park(a_message(source, 0), Until::Applied(10)).is_none();
+        let park = |lot: &mut ParkingLot, source| {
+            lot.park(a_message(source, 0), WaitCondition::Applied(10)).is_none()
+        };
         assert_eq!((0..10).filter(|_| park(&mut lot, "greedy")).count(), 2);
         assert!(park(&mut lot, "modest"));
         lot.leave(&At(10, 0), 0);

@@ -15,7 +15,7 @@ const WAITS_MILLIS_MAX: u64 = 1_000;
 /// More than a node answers in that time.
 const WAITING_MAX: usize = 8_192;
 
-pub(super) struct Waiting<T> {
+pub(super) struct LoginQueue<T> {
     line: Mutex<Line<T>>,
     changed: Notify,
     clock: Arc<dyn Clock>,
@@ -28,10 +28,10 @@ struct Line<T> {
     closed: bool,
 }
 
-impl<T> Waiting<T> {
+impl<T> LoginQueue<T> {
     pub fn new(clock: Arc<dyn Clock>, counters: Arc<GateCounters>) -> Self {
         let line = Mutex::new(Line { logins: VecDeque::new(), closed: false });
-        Waiting { line, changed: Notify::new(), clock, counters }
+        LoginQueue { line, changed: Notify::new(), clock, counters }
     }
 
     /// If there is no place left, the oldest login is dropped. Its terminal tries again.
@@ -103,12 +103,12 @@ mod tests {
         }
     }
 
-    fn waiting() -> (Arc<SetClock>, Waiting<usize>) {
+    fn waiting() -> (Arc<SetClock>, LoginQueue<usize>) {
         let clock = Arc::<SetClock>::default();
-        (clock.clone(), Waiting::new(clock, Arc::default()))
+        (clock.clone(), LoginQueue::new(clock, Arc::default()))
     }
 
-    fn late(waiting: &Waiting<usize>) -> u64 {
+    fn late(waiting: &LoginQueue<usize>) -> u64 {
         waiting.counters.by_name()["gate_late"]
     }
 

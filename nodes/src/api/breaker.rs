@@ -4,7 +4,7 @@ use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::Refused;
 use super::shapes::{ClearFlag, Done, Refusal, RefusalCode, SetBreaker};
-use super::write::{commit, signed};
+use super::write::{author_and_reason, commit};
 use axum::Json;
 use axum::extract::State;
 use events::ids::FlagId;
@@ -23,7 +23,7 @@ pub(super) async fn clear_flag(
     Id(flag): Id<FlagId>,
     Write { body: clear, caller, key, .. }: Write<ClearFlag>,
 ) -> Result<Json<Done>, Refused> {
-    let (by, reason) = signed(&caller, Some(clear.by), clear.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(clear.by), clear.reason)?;
     commit(&state, key, FlagCleared { flag, by, reason }.into()).await
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn reset_breaker(
 ) -> Result<Json<Done>, Refused> {
     let meanwhile = "the breaker closes by itself when its window has passed";
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_RESETS, meanwhile)?;
-    let (by, reason) = signed(&caller, Some(reset.by), reset.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(reset.by), reset.reason)?;
     commit(&state, key, BreakerReset { by, reason }.into()).await
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn trip_breaker(
 ) -> Result<Json<Done>, Refused> {
     let meanwhile = "automation restricts no more than the breaker allows";
     refuse_unless_known(&state, LEVEL_THAT_KNOWS_TRIPS, meanwhile)?;
-    let (by, reason) = signed(&caller, Some(trip.by), trip.reason)?;
+    let (by, reason) = author_and_reason(&caller, Some(trip.by), trip.reason)?;
     commit(&state, key, BreakerTripped { by, reason }.into()).await
 }
 

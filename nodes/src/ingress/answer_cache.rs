@@ -15,28 +15,28 @@ const ANSWERS_MAX: usize = 4_096;
 
 /// The part of an answer that can become outdated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Said {
+pub(super) enum AnswerBasis {
     Granted(Epoch),
     /// Refused. Holds the log's decision about this code and this boot.
     Refused(Option<CodeDigest>, BootId, Result<(), RejectionReason>),
 }
 
-pub(super) struct Answered {
+pub(super) struct AnswerCache {
     max: usize,
-    known: HashMap<[u8; 16], (Said, Bytes)>,
+    known: HashMap<[u8; 16], (AnswerBasis, Bytes)>,
     order: VecDeque<[u8; 16]>,
 }
 
-impl Answered {
+impl AnswerCache {
     pub fn new() -> Self {
-        Answered { max: ANSWERS_MAX, known: HashMap::new(), order: VecDeque::new() }
+        AnswerCache { max: ANSWERS_MAX, known: HashMap::new(), order: VecDeque::new() }
     }
 
-    pub fn find(&self, request: &[u8]) -> Option<(Said, Bytes)> {
+    pub fn find(&self, request: &[u8]) -> Option<(AnswerBasis, Bytes)> {
         self.known.get(&name(request)).cloned()
     }
 
-    pub fn keep(&mut self, request: &[u8], said: Said, sealed: Bytes) {
+    pub fn keep(&mut self, request: &[u8], said: AnswerBasis, sealed: Bytes) {
         let name = name(request);
         if self.known.insert(name, (said, sealed)).is_some() {
             return;
@@ -61,12 +61,12 @@ mod tests {
 
     #[test]
     fn an_answer_is_found_by_its_request_alone_and_the_oldest_are_forgotten() {
-        let mut answered = Answered { max: 2, ..Answered::new() };
+        let mut answered = AnswerCache { max: 2, ..AnswerCache::new() };
         for request in [b"a", b"b", b"b", b"c"] {
-            answered.keep(request, Said::Granted(1), Bytes::from_static(request));
+            answered.keep(request, AnswerBasis::Granted(1), Bytes::from_static(request));
         }
         assert_eq!(answered.find(b"a"), None);
-        assert_eq!(answered.find(b"c"), Some((Said::Granted(1), Bytes::from_static(b"c"))));
+        assert_eq!(answered.find(b"c"), Some((AnswerBasis::Granted(1), Bytes::from_static(b"c"))));
         assert_eq!((answered.known.len(), answered.order.len()), (2, 2));
     }
 }

@@ -11,14 +11,14 @@ use std::sync::Arc;
 /// The value is made again when the content of one of its files has changed. While the files cannot be used, for
 /// example between the writing of a certificate and of its key, the last value stays.
 #[derive(Clone)]
-pub struct Renewed<T> {
+pub struct Reloadable<T> {
     files: Arc<[PathBuf]>,
     make: Arc<dyn Fn() -> Result<T, String> + Send + Sync>,
     /// The digest of the files at the last look, and the last value.
     last: Arc<Mutex<([u8; 32], T)>>,
 }
 
-impl<T: Clone> Renewed<T> {
+impl<T: Clone> Reloadable<T> {
     /// `make` reads `files`. Its first error is returned; later ones are logged.
     pub fn load<E: Display>(
         files: impl IntoIterator<Item = PathBuf>,
@@ -27,7 +27,7 @@ impl<T: Clone> Renewed<T> {
         let files: Arc<[PathBuf]> = files.into_iter().collect();
         // The digest comes first, so that a change between the two is seen at the next look.
         let last = Arc::new(Mutex::new((digest_of(&files), make()?)));
-        Ok(Renewed { files, make: Arc::new(move || make().map_err(|error| error.to_string())), last })
+        Ok(Reloadable { files, make: Arc::new(move || make().map_err(|error| error.to_string())), last })
     }
 
     /// The value as the files are now.
@@ -71,9 +71,9 @@ mod tests {
         let write = |text: &str| std::fs::write(&file, text).unwrap();
         let read = file.clone();
         let make = move || std::fs::read_to_string(&read).unwrap_or_default().parse::<u8>();
-        assert!(Renewed::load([file.clone()], make.clone()).is_err());
+        assert!(Reloadable::load([file.clone()], make.clone()).is_err());
         write("1");
-        let number = Renewed::load([file.clone()], make).unwrap();
+        let number = Reloadable::load([file.clone()], make).unwrap();
         write("2");
         assert_eq!(number.current(), 2);
         write("half written");
