@@ -11,8 +11,8 @@
 //! the command began: an answer from old state counts only if no node has a better one, and the person is told so.
 
 mod answer;
+mod avoided_nodes;
 mod freshness;
-mod silent;
 pub mod uploads;
 
 pub use freshness::OldState;
@@ -22,6 +22,7 @@ use crate::exit::{UNREACHABLE, USAGE, coded, refusal_of, refused};
 use crate::output::say;
 use answer::Answer;
 use anyhow::{Context as _, Result, anyhow};
+use avoided_nodes::AvoidedNodes;
 use events::ids::LogIndex;
 use freshness::Freshness;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -29,7 +30,6 @@ use nodes::api::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_S
 use reqwest::{Identity, Method};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use silent::Silent;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Once;
@@ -39,17 +39,17 @@ use zeroize::Zeroizing;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// For requests that a node answers at once. A write waits for a commit, perhaps during an election.
-const USUAL: Patience = Patience {
+const DEFAULT_TIMEOUTS: Timeouts = Timeouts {
     next_node: Duration::from_secs(3),
     read: Duration::from_secs(30),
     write: Duration::from_secs(30),
 };
 /// For a person who waits for a page.
-const OF_PAGES: Patience =
-    Patience { next_node: Duration::from_millis(1_500), read: Duration::from_secs(10), ..USUAL };
+const PAGE_TIMEOUTS: Timeouts =
+    Timeouts { next_node: Duration::from_millis(1_500), read: Duration::from_secs(10), ..DEFAULT_TIMEOUTS };
 /// By default a node may take 150 s for a manifest, an issue of codes, a proof or a whole story
 /// (`api.request_ms_max`).
-const OF_LARGE_ANSWERS: Patience = Patience {
+const LONG_TIMEOUTS: Timeouts = Timeouts {
     next_node: Duration::from_secs(20),
     read: Duration::from_secs(160),
     write: Duration::from_secs(160),
@@ -59,7 +59,7 @@ const SILENT_WITHIN: Duration = Duration::from_millis(300);
 
 /// How long to wait.
 #[derive(Clone, Copy, Debug)]
-struct Patience {
+struct Timeouts {
     /// Before the next node is asked, too.
     next_node: Duration,
     /// For the answer of one node.
@@ -73,8 +73,8 @@ pub struct Api {
     http: reqwest::Client,
     urls: Vec<String>,
     token: Option<Zeroizing<String>>,
-    patience: Patience,
-    silent: Silent,
+    timeouts: Timeouts,
+    silent: AvoidedNodes,
     freshness: Freshness,
     /// A page shows by itself that its state is old; a command warns on standard error.
     is_for_pages: bool,
@@ -136,20 +136,20 @@ impl Api {
     }
 
     fn over(http: reqwest::Client, urls: Vec<String>, token: Option<Zeroizing<String>>) -> Self {
-        let (silent, freshness) = (Silent::default(), Freshness::default());
-        Api { http, urls, token, patience: USUAL, silent, freshness, is_for_pages: false }
+        let (silent, freshness) = (AvoidedNodes::default(), Freshness::default());
+        Api { http, urls, token, timeouts: DEFAULT_TIMEOUTS, silent, freshness, is_for_pages: false }
     }
 
     /// For a request that a node may work on for minutes.
     #[must_use]
     pub fn patient(&self) -> Api {
-        Api { patience: OF_LARGE_ANSWERS, ..self.clone() }
+        Api { timeouts: LONG_TIMEOUTS, ..self.clone() }
     }
 
     /// For pages, which a person waits for.
     #[must_use]
     pub fn for_pages(self) -> Api {
-        Api { patience: OF_PAGES, is_for_pages: true, ..self }
+        Api { timeouts: PAGE_TIMEOUTS, is_for_pages: true, ..self }
     }
 
     /// The URLs of nodes that did not answer lately.
@@ -171,7 +171,7 @@ impl Api {
 
     /// As [`Api::get`], with a query, whose values are encoded here.
     pub async fn get_where<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
-        self.ask_any(Question { path, query, body: None::<&()>, kind: Kind::Read }).await
+        self.ask_any(ApiRequest { path, query, body: None::<&()>, kind: RequestKind::Read }).await
     }
 
     /// As [`Api::get`], for a POST request that changes nothing.
@@ -180,13 +180,13 @@ impl Api {
         path: &str,
         body: &B,
     ) -> Result<T> {
-        self.ask_any(Question { path, query: &[], body: Some(body), kind: Kind::Read }).await
+        self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind: RequestKind::Read }).await
     }
 
     /// Sends a POST request to any node, which finds the leader by itself.
     pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned>(&self, path: &str, body: &B) -> Result<T> {
-        let kind = Kind::Write { key: idempotency_key(), unchanged_since: None };
-        self.ask_any(Question { path, query: &[], body: Some(body), kind }).await
+        let kind = RequestKind::Write { key: idempotency_key(), unchanged_since: None };
+        self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind }).await
     }
 
     /// As [`Api::post`], for a write that was computed from a read. `since` is the log index of the last change that the read
@@ -207,8 +207,8 @@ impl Api {
         if is_changed().await? {
             return Ok(None);
         }
-        let kind = Kind::Write { key: idempotency_key(), unchanged_since: Some(since) };
-        let refused = match self.ask_any(Question { path, query: &[], body: Some(body), kind }).await {
+        let kind = RequestKind::Write { key: idempotency_key(), unchanged_since: Some(since) };
+        let refused = match self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind }).await {
             Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
             other => return other.map(Some),
         };
@@ -222,7 +222,7 @@ impl Api {
         path: &str,
         body: &B,
     ) -> Result<T> {
-        self.ask_any(Question { path, query: &[], body: Some(body), kind: Kind::WriteOnce }).await
+        self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind: RequestKind::WriteOnce }).await
     }
 
     /// Opens a stream of events at the first node that offers one. The stream does not end by itself.
@@ -232,7 +232,7 @@ impl Api {
             if let Some(token) = &self.token {
                 request = request.bearer_auth(token.as_str());
             }
-            if let Ok(Ok(response)) = timeout(self.patience.next_node, request.send()).await
+            if let Ok(Ok(response)) = timeout(self.timeouts.next_node, request.send()).await
                 && response.status().is_success()
             {
                 return Ok(response);
@@ -244,17 +244,18 @@ impl Api {
     /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
     /// answered, the others have only a short time.
     pub async fn get_from_each<T: DeserializeOwned>(&self, path: &str) -> Vec<(String, Result<T>)> {
-        let question = &Question { path, query: &[], body: None::<&()>, kind: Kind::OfEachNode };
+        let wanted = &ApiRequest { path, query: &[], body: None::<&()>, kind: RequestKind::OfEachNode };
         let were_silent = self.silent_nodes();
-        let asks = self.urls.iter().enumerate().map(|(at, url)| async move {
-            (at, self.ask(url, question).await.and_then(Answer::into_result))
-        });
+        let asks =
+            self.urls.iter().enumerate().map(|(at, url)| async move {
+                (at, self.ask(url, wanted).await.and_then(Answer::into_result))
+            });
         let mut asked: FuturesUnordered<_> = asks.collect();
         let (mut answers, mut first) = (BTreeMap::<usize, Result<T>>::new(), None::<Instant>);
         loop {
             let mut missing = (0..self.urls.len()).filter(|at| !answers.contains_key(at));
             let is_known = missing.all(|at| were_silent.contains(&self.urls[at]));
-            let rest = if is_known { SILENT_WITHIN } else { self.patience.next_node };
+            let rest = if is_known { SILENT_WITHIN } else { self.timeouts.next_node };
             let answer = match first {
                 None => asked.next().await,
                 Some(first) => timeout_at(first + rest, asked.next()).await.ok().flatten(),
@@ -283,25 +284,25 @@ impl Api {
     /// Asks one node after the other, and goes on to the next one if there is no answer for a while.
     async fn ask_any<B: Serialize + ?Sized, T: DeserializeOwned>(
         &self,
-        question: Question<'_, B>,
+        wanted: ApiRequest<'_, B>,
     ) -> Result<T> {
-        let question = &question;
+        let wanted = &wanted;
         let mut left = self.best_first().into_iter().peekable();
         let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
         // The newest of the answers from old state.
         let mut old: Option<(OldState, Box<Answer<T>>)> = None;
         loop {
             let latest = left.next();
-            asked.extend(latest.map(|url| async move { (url, self.ask(url, question).await) }));
+            asked.extend(latest.map(|url| async move { (url, self.ask(url, wanted).await) }));
             let (is_last, was_silent) =
                 (left.peek().is_none(), latest.is_some_and(|url| self.silent.has(url)));
-            let patience = match old {
-                None => (!is_last && question.may_come_twice()).then_some(self.patience.next_node),
-                Some(_) => Some(if was_silent { SILENT_WITHIN } else { self.patience.next_node }),
+            let timeouts = match old {
+                None => (!is_last && wanted.is_repeatable()).then_some(self.timeouts.next_node),
+                Some(_) => Some(if was_silent { SILENT_WITHIN } else { self.timeouts.next_node }),
             };
-            let answer = match patience {
+            let answer = match timeouts {
                 None => Ok(asked.next().await),
-                Some(patience) => timeout(patience, asked.next()).await,
+                Some(timeouts) => timeout(timeouts, asked.next()).await,
             };
             let Ok(answer) = answer else {
                 if let Some(url) = latest.filter(|_| !was_silent) {
@@ -315,7 +316,7 @@ impl Api {
             let Some((url, answer)) = answer else { break };
             match answer {
                 Ok(Answer::Unavailable(why, code @ Some(RefusalCode::Unknown | RefusalCode::TimedOut)))
-                    if !question.may_come_twice() =>
+                    if !wanted.is_repeatable() =>
                 {
                     let why = format!("{url}: {why}; the request may have been carried out");
                     return Err(refused(UNREACHABLE, code, why));
@@ -334,7 +335,7 @@ impl Api {
                     *self.freshness.old.lock() = None;
                     return answer.into_result();
                 }
-                Err(error) if !question.may_come_twice() => {
+                Err(error) if !wanted.is_repeatable() => {
                     let why = format!("{url}: {error:#}; the request may have been carried out");
                     return Err(refused(UNREACHABLE, None, why));
                 }
@@ -360,25 +361,25 @@ impl Api {
     async fn ask<B: Serialize + ?Sized, T: DeserializeOwned>(
         &self,
         url: &str,
-        Question { path, query, body, kind }: &Question<'_, B>,
+        ApiRequest { path, query, body, kind }: &ApiRequest<'_, B>,
     ) -> Result<Answer<T>> {
         let (method, within) = match body {
-            None => (Method::GET, self.patience.read),
-            Some(_) => (Method::POST, self.patience.write),
+            None => (Method::GET, self.timeouts.read),
+            Some(_) => (Method::POST, self.timeouts.write),
         };
         let request = self.http.request(method, format!("{url}{path}"));
         let mut request = request.query(query).timeout(within);
         if let Some(token) = &self.token {
             request = request.bearer_auth(token.as_str());
         }
-        if let Kind::Write { key, unchanged_since } = kind {
+        if let RequestKind::Write { key, unchanged_since } = kind {
             request = request.header("Idempotency-Key", key);
             if let Some(index) = unchanged_since {
                 request = request.header(UNCHANGED_SINCE_HEADER, *index);
             }
         }
         // Also for a write, which a node may compute from its state.
-        if *kind != Kind::OfEachNode && !self.freshness.is_proven(url) {
+        if *kind != RequestKind::OfEachNode && !self.freshness.is_proven(url) {
             request = request.header(READ_HEADER, "current");
         }
         if let Some(body) = body {
@@ -395,17 +396,17 @@ impl Api {
         let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
         let answer = if status.is_success() {
-            let value =
-                crate::newer::read_known(&bytes).with_context(|| format!("{path} answered another shape"))?;
+            let value = crate::unknown_kinds::read_known(&bytes)
+                .with_context(|| format!("{path} answered another shape"))?;
             Answer::Value(value)
         } else {
             Answer::of_failure(status, &bytes)
         };
         match answer {
             Answer::Unavailable(_, None) => self.silent.note(url, true),
-            Answer::Value(_) | Answer::Refused(..) if *kind != Kind::OfEachNode => {
+            Answer::Value(_) | Answer::Refused(..) if *kind != RequestKind::OfEachNode => {
                 self.freshness.note(url, age.is_none());
-                if let Some(seconds) = age.filter(|_| *kind == Kind::Read) {
+                if let Some(seconds) = age.filter(|_| *kind == RequestKind::Read) {
                     return Ok(Answer::Old(Duration::from_secs(seconds), Box::new(answer)));
                 }
             }
@@ -419,15 +420,15 @@ impl Api {
 pub type Query<'a> = &'a [(&'a str, String)];
 
 /// A POST request if it has a body, and otherwise a GET request.
-struct Question<'a, B: ?Sized> {
+struct ApiRequest<'a, B: ?Sized> {
     path: &'a str,
     query: Query<'a>,
     body: Option<&'a B>,
-    kind: Kind,
+    kind: RequestKind,
 }
 
 #[derive(PartialEq, Eq)]
-enum Kind {
+enum RequestKind {
     /// It reads the state of the cluster.
     Read,
     /// It reads what one node knows, however old that is.
@@ -438,10 +439,10 @@ enum Kind {
     WriteOnce,
 }
 
-impl<B: ?Sized> Question<'_, B> {
+impl<B: ?Sized> ApiRequest<'_, B> {
     /// Whether two nodes may get it, without a second effect.
-    fn may_come_twice(&self) -> bool {
-        self.kind != Kind::WriteOnce
+    fn is_repeatable(&self) -> bool {
+        self.kind != RequestKind::WriteOnce
     }
 }
 

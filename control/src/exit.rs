@@ -24,7 +24,7 @@ pub const UNREACHABLE: i32 = 3;
 /// The cluster understood and refused.
 pub const REFUSED: i32 = 4;
 /// A check ran and failed: of a log, a record or the scene.
-pub const NOT_HELD: i32 = 5;
+pub const CHECK_FAILED: i32 = 5;
 /// A node's disk failed, or has damage that a restart cannot repair. A person must look at it first.
 pub const DISK_FAILED: i32 = 6;
 /// A running node found damage in its log. The next start repairs it.
@@ -35,7 +35,7 @@ pub const INTERRUPTED: i32 = 130;
 /// An error that ends the program with a code of its own.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub struct Coded {
+pub struct ExitError {
     pub code: i32,
     pub message: String,
     /// The API's error code, if a node refused.
@@ -47,26 +47,26 @@ pub struct Coded {
 /// An error with an exit code of its own.
 #[must_use]
 pub fn coded(code: i32, message: impl Into<String>) -> anyhow::Error {
-    anyhow::Error::new(Coded { code, message: message.into(), refusal: None, answered: false })
+    anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: false })
 }
 
 /// As [`coded`], with an error code of the API.
 #[must_use]
 pub fn refused(code: i32, refusal: Option<RefusalCode>, message: impl Into<String>) -> anyhow::Error {
-    anyhow::Error::new(Coded { code, message: message.into(), refusal, answered: false })
+    anyhow::Error::new(ExitError { code, message: message.into(), refusal, answered: false })
 }
 
 /// As [`coded`], for an error that the command's JSON answer already contains, so that programs get one document and
 /// not two.
 #[must_use]
 pub fn answered(code: i32, message: impl Into<String>) -> anyhow::Error {
-    anyhow::Error::new(Coded { code, message: message.into(), refusal: None, answered: true })
+    anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: true })
 }
 
 /// The error of a check that failed. If a wrong file is the cause, nothing was checked.
 #[must_use]
 pub fn check_failed(cause: &(dyn Error + 'static)) -> anyhow::Error {
-    coded(if is_wrong_file(cause) { USAGE } else { NOT_HELD }, cause.to_string())
+    coded(if is_wrong_file(cause) { USAGE } else { CHECK_FAILED }, cause.to_string())
 }
 
 /// The exit code of an error: the first one in its chain.
@@ -182,7 +182,7 @@ pub fn is_answered(error: &anyhow::Error) -> bool {
     find(error).is_some_and(|coded| coded.answered)
 }
 
-fn find(error: &anyhow::Error) -> Option<&Coded> {
+fn find(error: &anyhow::Error) -> Option<&ExitError> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
@@ -202,7 +202,7 @@ mod tests {
         }
         for (refused, code) in [
             (OtpMemoryError::Missing { place: "otp.bin".to_owned() }, USAGE),
-            (OtpMemoryError::NotBlank { place: "otp.bin".to_owned() }, NOT_HELD),
+            (OtpMemoryError::NotBlank { place: "otp.bin".to_owned() }, CHECK_FAILED),
         ] {
             assert_eq!(code_of(&check_failed(&VerifyError::Terminal(refused.into()))), code);
         }

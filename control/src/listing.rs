@@ -1,17 +1,17 @@
 //! Prints a list page by page, so that only one page is in memory.
 
 pub mod pages;
-pub mod whole;
+pub mod with_unknown;
 
 use crate::api::{Api, Query};
-use crate::newer::MaybeKnown;
 use crate::output::{Format, Table, line, part};
+use crate::unknown_kinds::MaybeKnown;
 use crate::views::counted::counted;
 use anyhow::{Context, Result};
 use pages::Page;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use whole::Whole;
+use with_unknown::PageWithUnknown;
 
 /// One column of a table: its header and its values.
 pub struct Column<T> {
@@ -26,7 +26,7 @@ pub struct Listing<T: 'static> {
     columns: &'static [Column<T>],
     /// The columns' widths so far, so that all pages line up.
     widths: Vec<usize>,
-    said: usize,
+    printed: usize,
     /// The header is printed.
     begun: bool,
     /// A line of JSON is not ended yet.
@@ -36,7 +36,7 @@ pub struct Listing<T: 'static> {
 impl<T: Serialize + DeserializeOwned> Listing<T> {
     #[must_use]
     pub fn new(format: Format, columns: &'static [Column<T>]) -> Self {
-        Listing { format, columns, widths: Vec::new(), said: 0, begun: false, open: false }
+        Listing { format, columns, widths: Vec::new(), printed: 0, begun: false, open: false }
     }
 
     /// Prints a list of the operators' API, up to `limit` items. `noun` is the word for its items.
@@ -48,8 +48,10 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
         limit: usize,
         noun: &str,
     ) -> Result<()> {
-        let more = pages::read::<Whole<P>>(api, path, query, limit, |items| self.page(&items).map(|()| true))
-            .await?;
+        let more = pages::read::<PageWithUnknown<P>>(api, path, query, limit, |items| {
+            self.page(&items).map(|()| true)
+        })
+        .await?;
         self.end(noun, more)
     }
 
@@ -64,10 +66,10 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
         is_wanted: impl Fn(&T) -> bool,
     ) -> Result<()> {
         let mut more = false;
-        pages::read::<Whole<P>>(api, path, query, usize::MAX, |items| {
+        pages::read::<PageWithUnknown<P>>(api, path, query, usize::MAX, |items| {
             let may_be_wanted = |item: &MaybeKnown<T>| item.known.as_ref().is_none_or(&is_wanted);
             let mut wanted: Vec<_> = items.into_iter().filter(may_be_wanted).collect();
-            let left = limit.saturating_sub(self.said);
+            let left = limit.saturating_sub(self.printed);
             more = wanted.len() > left;
             wanted.truncate(left);
             self.page(&wanted)?;
@@ -83,8 +85,8 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
             Format::Json => self.array(items)?,
             Format::Human => self.table(items),
         };
-        self.said += items.len();
-        self.open = self.format == Format::Json && self.said > 0;
+        self.printed += items.len();
+        self.open = self.format == Format::Json && self.printed > 0;
         part(&text)
     }
 
@@ -92,13 +94,13 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
     fn end(mut self, noun: &str, more: bool) -> Result<()> {
         self.open = false;
         match self.format {
-            Format::Json => line(if self.said == 0 { "[]" } else { "]" }),
+            Format::Json => line(if self.printed == 0 { "[]" } else { "]" }),
             Format::Human => {
                 if !self.begun {
                     self.page(&[])?;
                 }
                 let more = if more { "; there may be more, but --limit ends the list here" } else { "" };
-                line(&format!("{}{more}", counted(self.said as u64, noun)))
+                line(&format!("{}{more}", counted(self.printed as u64, noun)))
             }
         }
     }
@@ -106,7 +108,7 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
     fn array(&self, items: &[MaybeKnown<T>]) -> Result<String> {
         let mut text = String::new();
         for (n, item) in items.iter().enumerate() {
-            text.push(if self.said == 0 && n == 0 { '[' } else { ',' });
+            text.push(if self.printed == 0 && n == 0 { '[' } else { ',' });
             text.push_str(&serde_json::to_string(item).context("encoding the answer")?);
         }
         Ok(text)
@@ -152,7 +154,7 @@ mod tests {
                 Format::Json => listing.array(page).unwrap(),
                 Format::Human => listing.table(page),
             };
-            listing.said += page.len();
+            listing.printed += page.len();
             text
         };
         pages.iter().map(|page| text(&mut listing, page)).collect()

@@ -1,6 +1,6 @@
 //! A command's output: one JSON document with `--json`, otherwise text for people.
 
-use crate::newer::MaybeKnown;
+use crate::unknown_kinds::MaybeKnown;
 use anyhow::{Context, Result};
 use serde::Serialize;
 use std::io::{IsTerminal as _, Write as _};

@@ -39,7 +39,7 @@ pub fn this_year() -> i32 {
 
 /// The purpose of a time, which decides what a day and a span mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sense {
+pub enum TimeRole {
     /// The beginning of a past period: a day means its beginning, and a span is before now.
     Since,
     /// The end of a past period: a day means its end, and a span is before now.
@@ -82,9 +82,9 @@ pub enum TimeError {
 }
 
 /// Reads a time that a person typed at `now`.
-pub fn time(text: &str, now: Timestamp, sense: Sense) -> Result<Timestamp, TimeError> {
+pub fn time(text: &str, now: Timestamp, role: TimeRole) -> Result<Timestamp, TimeError> {
     let plain = plain(text);
-    if let Some(time) = relative(&plain, now, sense)?.or_else(|| read(&plain, now, sense)) {
+    if let Some(time) = relative(&plain, now, role)?.or_else(|| read(&plain, now, role)) {
         return Ok(time);
     }
     let text: String = trim(text).chars().take(40).collect();
@@ -114,7 +114,7 @@ fn plain(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn read(text: &str, now: Timestamp, sense: Sense) -> Option<Timestamp> {
+fn read(text: &str, now: Timestamp, role: TimeRole) -> Option<Timestamp> {
     let today = now.as_millis() / DAY_MILLIS * DAY_MILLIS;
     let (word, clock) = text.split_once(' ').unwrap_or((text, ""));
     let day = match word.to_ascii_lowercase().as_str() {
@@ -122,26 +122,26 @@ fn read(text: &str, now: Timestamp, sense: Sense) -> Option<Timestamp> {
         "yesterday" => today.checked_sub(DAY_MILLIS)?,
         "today" => today,
         "tomorrow" => today + DAY_MILLIS,
-        _ => return calendar(text, sense),
+        _ => return calendar(text, role),
     };
     match clock.is_empty() {
-        true => Some(whole_day(day, sense)),
+        true => Some(whole_day(day, role)),
         false => time_of_day(clock).map(|clock| Timestamp::from_millis(day + clock)),
     }
 }
 
 /// The first or last moment of a day.
-fn whole_day(begin: u64, sense: Sense) -> Timestamp {
-    Timestamp::from_millis(match sense {
-        Sense::Since => begin,
-        Sense::Until => begin + DAY_MILLIS - 1,
+fn whole_day(begin: u64, role: TimeRole) -> Timestamp {
+    Timestamp::from_millis(match role {
+        TimeRole::Since => begin,
+        TimeRole::Until => begin + DAY_MILLIS - 1,
         // Certificates and licenses end at a whole second.
-        Sense::End => begin + DAY_MILLIS - 1_000,
+        TimeRole::End => begin + DAY_MILLIS - 1_000,
     })
 }
 
 /// A time before or after now. None if the text is no span.
-fn relative(text: &str, now: Timestamp, sense: Sense) -> Result<Option<Timestamp>, SpanError> {
+fn relative(text: &str, now: Timestamp, role: TimeRole) -> Result<Option<Timestamp>, SpanError> {
     let ago = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"));
     let ahead = text
         .strip_prefix('+')
@@ -150,17 +150,17 @@ fn relative(text: &str, now: Timestamp, sense: Sense) -> Result<Option<Timestamp
     let (words, is_ahead) = match (ago, ahead) {
         (Some(words), _) => (words, false),
         (None, Some(words)) => (words, true),
-        (None, None) => (text, sense == Sense::End),
+        (None, None) => (text, role == TimeRole::End),
     };
-    let span = match if sense == Sense::End && is_ahead { span::read_term(words) } else { span::read(words) }
-    {
-        Ok(span) => span,
-        // `20261122 1434Z` looks like two numbers with one unit.
-        Err(ambiguous @ SpanError::Ambiguous { .. }) if calendar::read(text).is_none() => {
-            return Err(ambiguous);
-        }
-        Err(_) => return Ok(None),
-    };
+    let span =
+        match if role == TimeRole::End && is_ahead { span::read_term(words) } else { span::read(words) } {
+            Ok(span) => span,
+            // `20261122 1434Z` looks like two numbers with one unit.
+            Err(ambiguous @ SpanError::Ambiguous { .. }) if calendar::read(text).is_none() => {
+                return Err(ambiguous);
+            }
+            Err(_) => return Ok(None),
+        };
     let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let moved =
         if is_ahead { now.as_millis().checked_add(millis) } else { now.as_millis().checked_sub(millis) };
@@ -169,20 +169,20 @@ fn relative(text: &str, now: Timestamp, sense: Sense) -> Result<Option<Timestamp
 
 /// `14:34` or `14:34:05`, in milliseconds since midnight.
 fn time_of_day(clock: &str) -> Option<u64> {
-    calendar(&format!("1970-01-01 {clock}Z"), Sense::Since).map(Timestamp::as_millis)
+    calendar(&format!("1970-01-01 {clock}Z"), TimeRole::Since).map(Timestamp::as_millis)
 }
 
 /// RFC 3339, ISO 8601 without separators, and their shorter forms.
-fn calendar(text: &str, sense: Sense) -> Option<Timestamp> {
+fn calendar(text: &str, role: TimeRole) -> Option<Timestamp> {
     Some(match calendar::read(text)? {
-        DayOrMoment::Day(begin) => whole_day(begin.as_millis(), sense),
+        DayOrMoment::Day(begin) => whole_day(begin.as_millis(), role),
         DayOrMoment::Moment(time) => time,
     })
 }
 
 /// The end of something in the future, from `--until`.
 pub fn end(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
-    match time(text, now, Sense::End)? {
+    match time(text, now, TimeRole::End)? {
         end if end <= now => Err(TimeError::Passed(end)),
         end => plausible(end, now, far_off),
     }
@@ -215,8 +215,8 @@ mod tests {
     /// 2026-11-22T19:03:23.042Z
     const NOW: Timestamp = Timestamp::from_millis(1_795_374_203_042);
 
-    fn read_as(sense: Sense, text: &str) -> String {
-        time(text, NOW, sense).unwrap().to_string()
+    fn read_as(role: TimeRole, text: &str) -> String {
+        time(text, NOW, role).unwrap().to_string()
     }
 
     #[test]
@@ -255,8 +255,8 @@ mod tests {
             ("2h 10m from now", "2026-11-22T21:13:23.042Z"),
             ("in 3 days", "2026-11-25T19:03:23.042Z"),
         ] {
-            for sense in [Sense::Since, Sense::Until, Sense::End] {
-                assert_eq!(read_as(sense, text), moment, "{text}");
+            for role in [TimeRole::Since, TimeRole::Until, TimeRole::End] {
+                assert_eq!(read_as(role, text), moment, "{text}");
             }
         }
     }
@@ -275,7 +275,7 @@ mod tests {
             ("2h", "2026-11-22T17:03:23.042Z", "2026-11-22T17:03:23.042Z", "2026-11-22T21:03:23.042Z"),
             ("3D", "2026-11-19T19:03:23.042Z", "2026-11-19T19:03:23.042Z", "2026-11-25T19:03:23.042Z"),
         ] {
-            let read = [Sense::Since, Sense::Until, Sense::End].map(|sense| read_as(sense, text));
+            let read = [TimeRole::Since, TimeRole::Until, TimeRole::End].map(|role| read_as(role, text));
             assert_eq!(read, [since, until, end], "{text}");
         }
     }
@@ -308,7 +308,7 @@ mod tests {
             "é2026-11-22",
             "-9999999999999999d",
         ] {
-            assert!(time(text, NOW, Sense::Since).is_err(), "{text}");
+            assert!(time(text, NOW, TimeRole::Since).is_err(), "{text}");
         }
     }
 
@@ -320,10 +320,10 @@ mod tests {
             ("12/31/2027 14:00", "write 2027-12-31"),
             ("1-1-2027", "write 2027-01-01"),
         ] {
-            let refused = time(text, NOW, Sense::End).unwrap_err().to_string();
+            let refused = time(text, NOW, TimeRole::End).unwrap_err().to_string();
             assert!(refused.ends_with(days), "{refused}");
         }
-        assert!(matches!(time("31.31.2027", NOW, Sense::End), Err(TimeError::Unknown(_))));
+        assert!(matches!(time("31.31.2027", NOW, TimeRole::End), Err(TimeError::Unknown(_))));
     }
 
     #[test]
@@ -339,9 +339,9 @@ mod tests {
 
     #[test]
     fn a_time_that_may_be_minutes_or_months_away_is_refused() {
-        assert_eq!(read_as(Sense::Since, "3m"), "2026-11-22T19:00:23.042Z");
-        for (text, sense) in [("3M", Sense::Since), ("3M ago", Sense::Until), ("12m", Sense::End)] {
-            assert!(time(text, NOW, sense).unwrap_err().to_string().contains("is ambiguous"), "{text}");
+        assert_eq!(read_as(TimeRole::Since, "3m"), "2026-11-22T19:00:23.042Z");
+        for (text, role) in [("3M", TimeRole::Since), ("3M ago", TimeRole::Until), ("12m", TimeRole::End)] {
+            assert!(time(text, NOW, role).unwrap_err().to_string().contains("is ambiguous"), "{text}");
         }
     }
 }

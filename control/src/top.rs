@@ -1,7 +1,7 @@
 //! `muster top`: the overview in a terminal, drawn again each second.
 
 use crate::output::thousands;
-use crate::views::now::{Now, Reader, region_name};
+use crate::views::overview::{Overview, OverviewReader, region_name};
 use crate::views::series::{self, Series};
 use anyhow::{Context as _, Result};
 use events::vocabulary::shared::Legitimacy;
@@ -28,7 +28,7 @@ const TROUBLES_MAX: usize = 6;
 const CHART_LINES: u16 = 5;
 
 /// Shows the cluster until somebody presses `q`, Escape or Ctrl-C.
-pub async fn run(reader: Reader) -> Result<()> {
+pub async fn run(reader: OverviewReader) -> Result<()> {
     let raw = std::io::stdout()
         .into_raw_mode()
         .context("standard output is not a terminal; `--json` prints one reading")?;
@@ -40,26 +40,26 @@ pub async fn run(reader: Reader) -> Result<()> {
 }
 
 /// The same, below earlier output.
-pub struct Below(Terminal<TermionBackend<RawTerminal<Stdout>>>);
+pub struct InlineScreen(Terminal<TermionBackend<RawTerminal<Stdout>>>);
 
-impl Below {
+impl InlineScreen {
     /// Fails in a terminal that does not say where its cursor is.
     pub fn open() -> Result<Self> {
         let raw = std::io::stdout().into_raw_mode().context("preparing the terminal")?;
         let options = TerminalOptions { viewport: Viewport::Inline(LINES_BELOW) };
         let terminal = Terminal::with_options(TermionBackend::new(raw), options);
-        Ok(Below(terminal.context("preparing the terminal")?))
+        Ok(InlineScreen(terminal.context("preparing the terminal")?))
     }
 
     /// Shows the cluster until Ctrl-C or until `check` returns an error.
-    pub async fn run(self, reader: Reader, check: impl FnMut() -> Result<()>) -> Result<()> {
+    pub async fn run(self, reader: OverviewReader, check: impl FnMut() -> Result<()>) -> Result<()> {
         watch(self.0, reader, |key| matches!(key, Key::Ctrl('c')), check).await
     }
 }
 
 async fn watch<W: Write>(
     mut terminal: Terminal<TermionBackend<W>>,
-    mut reader: Reader,
+    mut reader: OverviewReader,
     ends: fn(&Key) -> bool,
     mut check: impl FnMut() -> Result<()>,
 ) -> Result<()> {
@@ -93,10 +93,10 @@ async fn wait_for(ends: fn(&Key) -> bool) {
 }
 
 /// Draws as much as fits, and leaves out lines at the bottom.
-pub fn draw(frame: &mut Frame<'_>, now: &Now, trouble: Option<&str>) {
+pub fn draw(frame: &mut Frame<'_>, now: &Overview, trouble: Option<&str>) {
     let said = state(now, trouble);
-    let facts = [devices(now), heartbeats(now), silent(now), flags(now)];
-    let longest = facts.iter().map(|fact| fact.rows.len()).max().unwrap_or_default().min(ROWS_MAX);
+    let tiles = [devices(now), heartbeats(now), silent(now), flags(now)];
+    let longest = tiles.iter().map(|tile| tile.rows.len()).max().unwrap_or_default().min(ROWS_MAX);
     let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
     let [head, _, troubles, _, counts, _, charts, _, nodes, foot] = Layout::vertical([
         lines(1),
@@ -114,8 +114,8 @@ pub fn draw(frame: &mut Frame<'_>, now: &Now, trouble: Option<&str>) {
     frame.render_widget(Line::from(vec!["muster  ".bold(), now.cluster.to_string().dim()]), head);
     frame.render_widget(Line::from(now.log_time.to_string()).dim().right_aligned(), head);
     frame.render_widget(Paragraph::new(said).wrap(Wrap { trim: true }), troubles);
-    for (fact, place) in facts.into_iter().zip(columns(counts).iter()) {
-        fact.draw(frame, *place);
+    for (tile, place) in tiles.into_iter().zip(columns(counts).iter()) {
+        tile.draw(frame, *place);
     }
     for (drawn, place) in series::of(&now.charts).iter().zip(columns(charts).iter()) {
         draw_chart(frame, drawn, *place);
@@ -129,7 +129,7 @@ fn columns(area: Rect) -> std::rc::Rc<[Rect]> {
     Layout::horizontal([Constraint::Fill(1); 4]).spacing(4).split(area)
 }
 
-fn state<'a>(now: &'a Now, trouble: Option<&'a str>) -> Vec<Line<'a>> {
+fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
     let mut lines: Vec<Line<'_>> = Vec::new();
     lines.extend(trouble.map(|why| Line::from(format!("● no answer: {why}")).red()));
     lines.extend(now.troubles.iter().map(|trouble| {
@@ -153,14 +153,14 @@ fn state<'a>(now: &'a Now, trouble: Option<&'a str>) -> Vec<Line<'a>> {
 }
 
 /// A number, and the parts that it is made of.
-struct Fact {
+struct Tile {
     name: &'static str,
     value: String,
     color: Color,
     rows: Vec<(String, u64, Color)>,
 }
 
-impl Fact {
+impl Tile {
     fn draw(self, frame: &mut Frame<'_>, place: Rect) {
         let [name, value, rest] =
             Layout::vertical([Constraint::Length(1), Constraint::Length(1), Constraint::Fill(1)])
@@ -193,42 +193,42 @@ const fn color_of(state: Legitimacy) -> Color {
     }
 }
 
-fn devices(now: &Now) -> Fact {
+fn devices(now: &Overview) -> Tile {
     let counts = now.legitimacy.iter().filter(|(_, count)| **count > 0);
     let rows = counts.map(|(state, &count)| (state.to_string(), count.into(), color_of(*state))).collect();
-    Fact { name: "devices", value: thousands(now.devices.into()), color: Color::Reset, rows }
+    Tile { name: "devices", value: thousands(now.devices.into()), color: Color::Reset, rows }
 }
 
-fn heartbeats(now: &Now) -> Fact {
+fn heartbeats(now: &Overview) -> Tile {
     let value = now.heartbeats_per_second.map_or_else(|| "…".to_owned(), |rate| format!("{rate:.0}"));
     let hour = now.charts.hours.last().into_iter().flat_map(|hour| &hour.regions);
     let rows = hour.map(|(region, counted)| (named(region), counted.heartbeats, Color::Reset)).collect();
-    Fact { name: "heartbeats/s", value, color: Color::Reset, rows }
+    Tile { name: "heartbeats/s", value, color: Color::Reset, rows }
 }
 
-fn silent(now: &Now) -> Fact {
+fn silent(now: &Overview) -> Tile {
     warning("silent devices", now.silent.iter().map(|(region, &count)| (named(region), count)))
 }
 
-fn flags(now: &Now) -> Fact {
+fn flags(now: &Overview) -> Tile {
     let counts = now.flags.iter().filter(|(_, count)| **count > 0);
     warning("open flags", counts.map(|(kind, &count)| (kind.to_string(), count)))
 }
 
 /// A number that should be zero, with its largest parts first.
-fn warning(name: &'static str, counts: impl Iterator<Item = (String, u32)>) -> Fact {
+fn warning(name: &'static str, counts: impl Iterator<Item = (String, u32)>) -> Tile {
     let mut rows: Vec<_> = counts.map(|(name, count)| (name, u64::from(count), Color::Yellow)).collect();
     rows.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
     let color = if rows.is_empty() { Color::Reset } else { Color::Yellow };
     let sum = rows.iter().map(|(_, count, _)| count).sum();
-    Fact { name, value: thousands(sum), color, rows }
+    Tile { name, value: thousands(sum), color, rows }
 }
 
 fn named(region: &str) -> String {
     region_name(region).to_owned()
 }
 
-fn members(now: &Now) -> Table<'_> {
+fn members(now: &Overview) -> Table<'_> {
     let number = |count: Option<u64>| Line::from(count.map(thousands).unwrap_or_default()).right_aligned();
     let rows = now.nodes.iter().map(|node| {
         let role =
@@ -268,15 +268,15 @@ fn draw_chart(frame: &mut Frame<'_>, drawn: &Series, place: Rect) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::views::now::{NodeNow, Trouble};
+    use crate::views::overview::{NodeState, Problem};
     use events::ids::ClusterId;
     use events::time::Timestamp;
     use events::vocabulary::shared::FlagKind;
     use projector::view::{BreakerView, Charts};
     use ratatui::backend::TestBackend;
 
-    fn now() -> Now {
-        Now {
+    fn now() -> Overview {
+        Overview {
             cluster: ClusterId::from_bytes([1; 16]),
             log_time: Timestamp::from_millis(1_790_000_000_000),
             applied: 7,
@@ -290,7 +290,7 @@ mod tests {
             undecided: 0,
             breaker: BreakerView::default(),
             stopped_parts: Vec::new(),
-            nodes: vec![NodeNow {
+            nodes: vec![NodeState {
                 name: "node-1".to_owned(),
                 region: "eu".to_owned(),
                 role: None,
@@ -301,7 +301,7 @@ mod tests {
         }
     }
 
-    fn drawn(now: &Now, width: u16, height: u16) -> String {
+    fn drawn(now: &Overview, width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| draw(frame, now, None)).unwrap();
         terminal.backend().to_string()
@@ -315,19 +315,19 @@ mod tests {
         said.iter()
             .chain(&["eu", "no answer"])
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
-        let well = drawn(&Now { flags: [].into(), ..now() }, 120, 30);
+        let well = drawn(&Overview { flags: [].into(), ..now() }, 120, 30);
         assert!(well.contains("all is well") && !found.contains("all is well"), "{well}");
-        let trouble = Trouble { what: "no node leads".to_owned(), next_step: "start them".to_owned() };
-        let ill = drawn(&Now { troubles: vec![trouble], ..now() }, 120, 30);
+        let trouble = Problem { what: "no node leads".to_owned(), next_step: "start them".to_owned() };
+        let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 120, 30);
         assert!(ill.contains("no node leads  → start them") && !ill.contains("all is well"), "{ill}");
-        let busy = drawn(&Now { undecided: 2, ..now() }, 120, 30);
+        let busy = drawn(&Overview { undecided: 2, ..now() }, 120, 30);
         assert!(busy.contains("2 cases need a decision") && !busy.contains("all is well"), "{busy}");
     }
 
     #[test]
     fn the_most_frequent_kinds_of_flags_are_named_and_the_others_are_counted() {
         let kinds = FlagKind::ALL.iter().copied().zip(1_u32..).collect();
-        let found = drawn(&Now { flags: kinds, ..now() }, 120, 30);
+        let found = drawn(&Overview { flags: kinds, ..now() }, 120, 30);
         let last = FlagKind::ALL.last().expect("a kind").to_string();
         assert!(found.contains(&last) && found.contains("9 others"), "{found}");
         assert!(!found.contains(&FlagKind::ALL[0].to_string()), "{found}");

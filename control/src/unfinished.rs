@@ -4,27 +4,27 @@
 use parking_lot::Mutex;
 use std::path::PathBuf;
 
-static BEGUN: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+static UNFINISHED: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 /// A file or folder under a temporary name. Drop this after it was renamed or removed.
-pub struct Begun(PathBuf);
+pub struct UnfinishedPath(PathBuf);
 
-impl Begun {
-    pub fn at(path: PathBuf) -> Begun {
-        BEGUN.lock().push(path.clone());
-        Begun(path)
+impl UnfinishedPath {
+    pub fn at(path: PathBuf) -> UnfinishedPath {
+        UNFINISHED.lock().push(path.clone());
+        UnfinishedPath(path)
     }
 }
 
-impl Drop for Begun {
+impl Drop for UnfinishedPath {
     fn drop(&mut self) {
-        BEGUN.lock().retain(|path| *path != self.0);
+        UNFINISHED.lock().retain(|path| *path != self.0);
     }
 }
 
 /// Removes all unfinished files. Errors are ignored, because the program ends anyway.
 pub fn remove_all() {
-    for path in BEGUN.lock().iter() {
+    for path in UNFINISHED.lock().iter() {
         let _ = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
     }
 }

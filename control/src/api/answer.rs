@@ -1,7 +1,7 @@
 //! What one node answered to one request.
 
 use crate::exit::{REFUSED, UNREACHABLE, refused};
-use crate::newer::AnyRefusal;
+use crate::unknown_kinds::AnyRefusal;
 use anyhow::{Result, anyhow};
 use nodes::api::shapes::RefusalCode;
 use reqwest::StatusCode;
@@ -18,7 +18,7 @@ pub(super) enum Answer<T> {
     /// Every node would give the same answer.
     Refused(String, Option<RefusalCode>),
     /// The same, with a code that this version does not know.
-    RefusedAnew(AnyRefusal),
+    UnknownRefusal(AnyRefusal),
 }
 
 impl<T> Answer<T> {
@@ -37,7 +37,7 @@ impl<T> Answer<T> {
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
             _ if status.is_server_error() => Answer::Unavailable(why, code),
             _ => match refusal {
-                Ok(refusal) if code.is_none() => Answer::RefusedAnew(refusal),
+                Ok(refusal) if code.is_none() => Answer::UnknownRefusal(refusal),
                 _ => Answer::Refused(why, code),
             },
         }
@@ -50,7 +50,7 @@ impl<T> Answer<T> {
             Answer::Unreached(why) => Err(anyhow!(why)),
             Answer::Unavailable(why, code) => Err(refused(UNREACHABLE, code, why)),
             Answer::Refused(why, code) => Err(refused(REFUSED, code, format!("the cluster refused: {why}"))),
-            Answer::RefusedAnew(refusal) => Err(refusal.into_error()),
+            Answer::UnknownRefusal(refusal) => Err(refusal.into_error()),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Remembers which node is known to have the current state, and which ones said that theirs is old.
 
-use super::silent::Silent;
+use super::avoided_nodes::AvoidedNodes;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl std::fmt::Display for OldState {
 #[derive(Clone, Default)]
 pub(super) struct Freshness {
     /// Nodes that answered from old state.
-    pub(super) behind: Silent,
+    pub(super) behind: AvoidedNodes,
     /// The node that proved that it is current. A proof costs a round trip among the nodes, so it is not asked for again.
     proven: Arc<Mutex<Option<String>>>,
     /// Of the last read, if it had to take old state.

@@ -46,8 +46,8 @@ async fn node() -> (String, UnboundedReceiver<Option<String>>) {
 fn api(urls: &[String]) -> Api {
     crate::tls::install_provider();
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
-    let patience = Patience { next_node: Duration::from_millis(20), ..USUAL };
-    Api { patience, ..Api::over(http, urls.to_vec(), None) }
+    let timeouts = Timeouts { next_node: Duration::from_millis(20), ..DEFAULT_TIMEOUTS };
+    Api { timeouts, ..Api::over(http, urls.to_vec(), None) }
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn a_write_without_a_key_goes_to_one_node_only_unless_that_cannot_be_reach
 
     let silent = SilentNode::start();
     let mut api = api(&[silent.url(), url]);
-    api.patience.write = Duration::from_millis(50);
+    api.timeouts.write = Duration::from_millis(50);
     let error = api.post_once::<_, u32>("/", &()).await.unwrap_err().to_string();
     assert!(error.contains("may have been carried out"), "{error}");
     assert!(asked.try_recv().is_err(), "the next node was asked, too");

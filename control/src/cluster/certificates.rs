@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 const YEARS: i32 = 10;
 
 /// A certificate and its key, both PEM.
-pub struct Certified {
+pub struct CertificateWithKey {
     pub certificate: String,
     pub key: Zeroizing<String>,
 }
@@ -25,7 +25,7 @@ pub struct Certified {
 /// The authority of one cluster, able to sign.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    own: Certified,
+    own: CertificateWithKey,
     last_year: i32,
 }
 
@@ -52,21 +52,21 @@ impl Authority {
         params.not_after = rcgen::date_time_ymd(last_year, 12, 31);
         let key = KeyPair::generate().context("generating the cluster's certificate key")?;
         let certificate = params.self_signed(&key).context("signing the cluster's certificate")?.pem();
-        let own = Certified { certificate, key: Zeroizing::new(key.serialize_pem()) };
+        let own = CertificateWithKey { certificate, key: Zeroizing::new(key.serialize_pem()) };
         Ok(Authority { issuer: Issuer::new(params, key), own, last_year })
     }
 
     /// The authority of `cluster`, from its stored certificate and key (both PEM).
-    pub fn load(cluster: ClusterId, own: Certified, this_year: i32) -> Result<Self> {
+    pub fn load(cluster: ClusterId, own: CertificateWithKey, this_year: i32) -> Result<Self> {
         Authority::load_named(members_name(cluster), own, this_year)
     }
 
     /// As [`Authority::load`], for the NATS servers' authority.
-    pub fn load_for_nats(cluster: ClusterId, own: Certified, this_year: i32) -> Result<Self> {
+    pub fn load_for_nats(cluster: ClusterId, own: CertificateWithKey, this_year: i32) -> Result<Self> {
         Authority::load_named(nats_name(cluster), own, this_year)
     }
 
-    fn load_named(name: String, own: Certified, this_year: i32) -> Result<Self> {
+    fn load_named(name: String, own: CertificateWithKey, this_year: i32) -> Result<Self> {
         use rustls::pki_types::pem::PemObject as _;
         let key = KeyPair::from_pem(&own.key).context("reading the key of the cluster's authority")?;
         let certificate = rustls::pki_types::CertificateDer::from_pem_slice(own.certificate.as_bytes())
@@ -81,7 +81,7 @@ impl Authority {
 
     /// The authority's own certificate and key, to store them.
     #[must_use]
-    pub fn own(&self) -> &Certified {
+    pub fn own(&self) -> &CertificateWithKey {
         &self.own
     }
 
@@ -93,7 +93,7 @@ impl Authority {
         role: AccessRole,
         who: &str,
         ends: (i32, u8, u8),
-    ) -> Result<Certified> {
+    ) -> Result<CertificateWithKey> {
         let is_label = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         ensure!(
             (1..=63).contains(&who.len()) && who.bytes().all(is_label),
@@ -109,11 +109,11 @@ impl Authority {
         params.not_after = rcgen::date_time_ymd(year, month, day);
         let key = KeyPair::generate().context("generating an operator's certificate key")?;
         let signed = params.signed_by(&key, &self.issuer).context("signing an operator's certificate")?;
-        Ok(Certified { certificate: signed.pem(), key: Zeroizing::new(key.serialize_pem()) })
+        Ok(CertificateWithKey { certificate: signed.pem(), key: Zeroizing::new(key.serialize_pem()) })
     }
 
     /// A certificate for one node, as server and client. `host` is the name under which operators and peers reach it.
-    pub fn certify_node(&self, cluster: ClusterId, node: NodeId, host: &str) -> Result<Certified> {
+    pub fn certify_node(&self, cluster: ClusterId, node: NodeId, host: &str) -> Result<CertificateWithKey> {
         let name = node_name(cluster, node);
         // A certificate has an IPv6 address without brackets, unlike a URL.
         let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -125,7 +125,7 @@ impl Authority {
     }
 
     /// A certificate for a server with these host names, which also uses it as a client of other servers.
-    pub fn certify_host(&self, name: String, hosts: Vec<String>) -> Result<Certified> {
+    pub fn certify_host(&self, name: String, hosts: Vec<String>) -> Result<CertificateWithKey> {
         let named = hosts.join(", ");
         let mut params = CertificateParams::new(hosts)
             .with_context(|| format!("`{named}`: one of these is not a host name"))?;
@@ -138,7 +138,7 @@ impl Authority {
         let key = KeyPair::generate().context("generating a server's certificate key")?;
         let certificate =
             params.signed_by(&key, &self.issuer).context("signing a server's certificate")?.pem();
-        Ok(Certified { certificate, key: Zeroizing::new(key.serialize_pem()) })
+        Ok(CertificateWithKey { certificate, key: Zeroizing::new(key.serialize_pem()) })
     }
 }
 
@@ -170,7 +170,7 @@ mod tests {
     use rustls::pki_types::{CertificateDer, ServerName};
     use std::sync::Arc;
 
-    fn accepts(authority: &Authority, certified: &Certified, name: &str) -> bool {
+    fn accepts(authority: &Authority, certified: &CertificateWithKey, name: &str) -> bool {
         let mut roots = rustls::RootCertStore::empty();
         let root = CertificateDer::from_pem_slice(authority.own().certificate.as_bytes()).unwrap();
         roots.add(root).unwrap();
@@ -209,8 +209,10 @@ mod tests {
     fn an_authority_that_was_kept_certifies_as_it_did_on_its_first_day() {
         let cluster = ClusterId::from_bytes([7; 16]);
         let first = Authority::generate(cluster, 2026).unwrap();
-        let kept =
-            || Certified { certificate: first.own().certificate.clone(), key: first.own().key.clone() };
+        let kept = || CertificateWithKey {
+            certificate: first.own().certificate.clone(),
+            key: first.own().key.clone(),
+        };
         let node =
             Authority::load(cluster, kept(), 2030).unwrap().certify_node(cluster, 2, "b.example").unwrap();
         assert!(accepts(&first, &node, &node_name(cluster, 2)) && accepts(&first, &node, "b.example"));
@@ -218,7 +220,7 @@ mod tests {
         let other = ClusterId::from_bytes([8; 16]);
         assert!(Authority::load(other, kept(), 2030).is_err(), "another cluster's");
         let stranger = Authority::generate(cluster, 2026).unwrap();
-        let mixed = Certified { key: stranger.own().key.clone(), ..kept() };
+        let mixed = CertificateWithKey { key: stranger.own().key.clone(), ..kept() };
         assert!(Authority::load(cluster, mixed, 2030).is_err(), "another one's key");
     }
 

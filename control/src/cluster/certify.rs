@@ -1,6 +1,6 @@
 //! `muster cluster certify` and `enrol`: make further certificates with the authority from `cluster init`.
 
-use super::certificates::{Authority, Certified};
+use super::certificates::{Authority, CertificateWithKey};
 use crate::context::{ClientCertificate, Context};
 use crate::exit::{USAGE, coded};
 use crate::files::{create_dir, read_pem, read_text, write_public, write_secret};
@@ -15,7 +15,7 @@ const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 const LAST_DAY: Timestamp = Timestamp::from_millis(253_402_214_400_000);
 
 /// Writes `node.pem` and `node.key` into `out`, and returns their paths. Existing files are renamed to `.old`.
-pub fn certify_again(
+pub fn renew_certificate(
     dir: &Path,
     node: NodeId,
     host: &str,
@@ -67,7 +67,7 @@ fn wrong(error: anyhow::Error) -> anyhow::Error {
 
 fn authority_in(dir: &Path, this_year: i32) -> Result<(Context, Authority)> {
     let context = Context::load(Some(&dir.join("context.json")))?;
-    let own = Certified {
+    let own = CertificateWithKey {
         certificate: read_pem(&dir.join("ca.pem")).map_err(wrong)?.to_string(),
         key: read_pem(&dir.join("ca.key")).map_err(wrong)?,
     };
@@ -77,7 +77,7 @@ fn authority_in(dir: &Path, this_year: i32) -> Result<(Context, Authority)> {
     Ok((context, authority))
 }
 
-fn write(certified: &Certified, out: &Path, name: &str) -> Result<(PathBuf, PathBuf)> {
+fn write(certified: &CertificateWithKey, out: &Path, name: &str) -> Result<(PathBuf, PathBuf)> {
     create_dir(out)?;
     let (certificate, key) = (out.join(name).with_extension("pem"), out.join(name).with_extension("key"));
     for file in [&certificate, &key] {

@@ -1,7 +1,7 @@
 //! `muster cluster extend`: creates the files of another node, like those of an existing one.
 
-use super::certify::certify_again;
-use super::described::{Described, NewPlaces};
+use super::certify::renew_certificate;
+use super::description::{ClusterDescription, RegionAdditions};
 use super::init::DATA_FOLDER;
 use crate::context::Context;
 use crate::exit::{USAGE, coded};
@@ -40,13 +40,13 @@ pub struct Extension<'a> {
     pub peers_port: Option<u16>,
     pub api_port: Option<u16>,
     /// New regions, servers and round trips.
-    pub places: NewPlaces,
+    pub places: RegionAdditions,
     /// It gets the log and never votes, so the timers stay the same.
     pub learner: bool,
 }
 
 /// The files that `extend` wrote.
-pub struct Extended {
+pub struct ExtensionFiles {
     pub config: PathBuf,
     /// Configurations of nats-servers of a new region.
     pub nats_configs: Vec<PathBuf>,
@@ -57,7 +57,7 @@ pub struct Extended {
 }
 
 /// Writes `DIR/nodes/N` according to the cluster's description, and adds the node's URL to the context.
-pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<Extended> {
+pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<ExtensionFiles> {
     let like = NodeConfig::load(wanted.like).map_err(|error| coded(USAGE, error.to_string()))?;
     // Two commands at once would take the same id and the same ports.
     let _lock = provisioning::files::lock_folder(wanted.dir)?;
@@ -73,29 +73,29 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     let nodes = wanted.dir.join("nodes");
     let first = (first_port(&like, like.peers.listen.port()), first_port(&like, like.api.listen.port()));
     let (peers_port, api_port) = free_ports(wanted, &like, first)?;
-    let place = Place {
+    let place = NodeLocation {
         node,
         host: wanted.host,
         region: wanted.region.clone().unwrap_or_else(|| like.region.clone()),
         peers_port: wanted.peers_port.unwrap_or(peers_port),
         api_port: wanted.api_port.unwrap_or(api_port),
     };
-    let mut described = Described::load(wanted.dir, &like)?;
-    described.learn(&place.region, &wanted.places, !wanted.learner)?;
+    let mut description = ClusterDescription::load(wanted.dir, &like)?;
+    description.learn(&place.region, &wanted.places, !wanted.learner)?;
     let text = config_text(&read_text(wanted.like)?, &place)
-        .and_then(|text| described.apply_to(&text, &place.region))
+        .and_then(|text| description.apply_to(&text, &place.region))
         .with_context(|| format!("{} as a model", wanted.like.display()))?;
 
     // Writes to a temporary folder at the same depth, so that the final folder appears only when it is complete.
-    let server_keys = described.keys_of_new_region(wanted.dir, &like, this_year)?;
+    let server_keys = description.keys_of_new_region(wanted.dir, &like, this_year)?;
     create_dir(&nodes)?;
     let unfinished = tempfile::Builder::new().prefix(".unfinished-").tempdir_in(&nodes);
     let unfinished = unfinished.with_context(|| format!("creating a folder in {}", nodes.display()))?;
     let begun = unfinished.path();
-    certify_again(wanted.dir, node, wanted.host, begun, this_year)?;
+    renew_certificate(wanted.dir, node, wanted.host, begun, this_year)?;
     copy_own_files(&text, wanted.like.parent().unwrap_or(Path::new("")), begun)?;
     write_secret(&begun.join("node.toml"), text.as_bytes())?;
-    lay_down_birth(like.cluster, node, begun, entropy)?;
+    write_birth_file(like.cluster, node, begun, entropy)?;
     // Checks the configuration as the node does at its start.
     NodeConfig::load(&begun.join("node.toml")).map_err(|error| coded(USAGE, error.to_string()))?;
 
@@ -105,12 +105,17 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     std::fs::rename(unfinished.keep(), &own).with_context(|| format!("writing {}", own.display()))?;
     std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755))?;
     let url = format!("https://{}:{}", wanted.host, place.api_port);
-    let nats_configs = server_keys.map(|keys| described.lay_out_new_region(wanted.dir, &keys));
+    let nats_configs = server_keys.map(|keys| description.lay_out_new_region(wanted.dir, &keys));
     let nats_configs = nats_configs.transpose()?.unwrap_or_default();
-    let changed = described.change_others(wanted.dir, node)?;
-    described.save(wanted.dir)?;
+    let changed = description.change_others(wanted.dir, node)?;
+    description.save(wanted.dir)?;
     Context::add_api(&wanted.dir.join("context.json"), url)?;
-    Ok(Extended { config: own.join("node.toml"), nats_configs, changed, assumed_ms: described.assumed_ms() })
+    Ok(ExtensionFiles {
+        config: own.join("node.toml"),
+        nats_configs,
+        changed,
+        assumed_ms: description.assumed_ms(),
+    })
 }
 
 /// The first free ports for peers and operators on the host: no member in the model's configuration, no node in this
@@ -174,7 +179,7 @@ fn copy_own_files(text: &str, from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-struct Place<'a> {
+struct NodeLocation<'a> {
     node: NodeId,
     host: &'a str,
     region: RegionName,
@@ -182,7 +187,7 @@ struct Place<'a> {
     api_port: u16,
 }
 
-fn lay_down_birth(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn Entropy) -> Result<()> {
+fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn Entropy) -> Result<()> {
     BirthFile::fresh(cluster, node, GENERATION, entropy).write_to(&OsDisk, &own.join(DATA_FOLDER))?;
     Ok(())
 }
@@ -209,7 +214,7 @@ fn first_port(like: &NodeConfig, own: u16) -> u16 {
 }
 
 /// The model's text with the new node's values. The rest stays, with the operator's comments.
-fn config_text(like: &str, place: &Place<'_>) -> Result<String> {
+fn config_text(like: &str, place: &NodeLocation<'_>) -> Result<String> {
     let mut text: DocumentMut = like.parse()?;
     let name = format!("node-{}", place.node);
     text["node"] = value(i64::try_from(place.node)?);
@@ -251,7 +256,7 @@ mod tests {
             region: None,
             peers_port: None,
             api_port: None,
-            places: NewPlaces::default(),
+            places: RegionAdditions::default(),
             learner: false,
         }
     }
@@ -273,7 +278,7 @@ mod tests {
         let round_trips = vec!["sa:eu=190".to_owned(), "sa:us=120".to_owned(), "sa:ap=300".to_owned()];
         let wanted = Extension {
             region: Some("sa".parse().unwrap()),
-            places: NewPlaces { nats_servers, round_trips },
+            places: RegionAdditions { nats_servers, round_trips },
             ..extension(&dir, like, None, "d.example")
         };
         let extended = extend(&wanted, &OsEntropy, 2026).unwrap();

@@ -16,15 +16,15 @@
 
 pub mod certificates;
 mod certify;
-mod described;
+mod description;
 mod extend;
 mod init;
 mod nats_servers;
 mod node_config;
 pub mod regions;
 
-pub use certify::{certify_again, enrol};
-pub use described::NewPlaces;
-pub use extend::{Extended, Extension, extend};
+pub use certify::{enrol, renew_certificate};
+pub use description::RegionAdditions;
+pub use extend::{Extension, ExtensionFiles, extend};
 pub use init::random_text;
 pub use init::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};

@@ -11,7 +11,7 @@
 //! Servers trust each other by certificate alone, so this authority signs only servers. It is not the members'
 //! authority, so a server's key does not make anybody a member.
 
-use super::certificates::{Authority, Certified};
+use super::certificates::{Authority, CertificateWithKey};
 use super::regions::{NatsHost, Regions};
 use crate::files::{create_dir, write_public, write_secret};
 use crate::nats::{Registry, ServerTls};
@@ -53,7 +53,7 @@ pub(super) fn lay_out_region(
             hosts.push(server.host.clone());
         }
     }
-    let Certified { certificate, key } =
+    let CertificateWithKey { certificate, key } =
         authority.certify_host(format!("nats.{region}.{cluster}.muster"), hosts)?;
     write_public(&own.join("tls.pem"), certificate.as_bytes())?;
     write_secret(&own.join("tls.key"), key.as_bytes())?;

@@ -58,8 +58,8 @@ impl Regions {
         if !file.exists() {
             return Ok(Regions::default());
         }
-        let described = toml::from_str(&read_toml(&file)?);
-        described.map_err(|error| coded(USAGE, format!("{}: {error}", file.display())))
+        let description = toml::from_str(&read_toml(&file)?);
+        description.map_err(|error| coded(USAGE, format!("{}: {error}", file.display())))
     }
 
     pub fn save(&self, dir: &Path) -> Result<()> {

@@ -2,7 +2,7 @@
 //! other logins.
 
 use super::config::{INBOXES, NOWHERE, Permissions, User};
-use super::quoted::Quoted;
+use super::config_string::ConfigString;
 use nodes::gate::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ pub fn accounts_text(region: &str, users: &[User], gate: Option<&GatePublic>) ->
     let mut lines = format!("      {{ nkey: \"{}\", permissions: {{ {nodes} }} }}\n", gate.nodes);
     lines.extend(users.iter().map(|user| line(region, user, true)));
     let names = std::iter::once(&gate.nodes).chain(users.iter().map(|user| &user.name));
-    let names = names.map(|name| Quoted(name).to_string()).collect::<Vec<_>>().join(", ");
+    let names = names.map(|name| ConfigString(name).to_string()).collect::<Vec<_>>().join(", ");
     let GatePublic { issuer, xkey, .. } = gate;
     let kick = "$SYS.REQ.SERVER.*.KICK";
     format!(
@@ -57,8 +57,8 @@ fn line(region: &str, user: &User, gate: bool) -> String {
     let permissions = permissions(region, &user.may, gate);
     format!(
         "    {{ user: {}, password: {}, allowed_connection_types: [\"STANDARD\"], permissions: {{ {permissions} }} }}\n",
-        Quoted(&user.name),
-        Quoted(&user.password)
+        ConfigString(&user.name),
+        ConfigString(&user.password)
     )
 }
 
@@ -76,7 +76,7 @@ fn permissions(region: &str, may: &Permissions, gate: bool) -> String {
         Permissions::Source { source, inbox } => write!(
             text,
             "publish: {{ allow: [\"muster.v1.{region}.up.{source}.>\"] }}, subscribe: {{ allow: [{}] }}",
-            Quoted(inbox)
+            ConfigString(inbox)
         ),
         Permissions::Tap => write!(
             text,

@@ -1,7 +1,7 @@
 //! The server's configuration file.
 
 use super::accounts::accounts_text;
-use super::quoted::Quoted;
+use super::config_string::ConfigString;
 use nodes::gate::GatePublic;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
@@ -75,10 +75,10 @@ pub fn config_text(
         "listen: {}\nserver_name: \"muster-{region}\"\nmax_payload: {PAYLOAD_BYTES_MAX}\n\
          max_connections: {CONNECTIONS_MAX}\nmax_subscriptions: {SUBSCRIPTIONS_MAX}\nmax_control_line: {CONTROL_LINE_BYTES_MAX}\n\
          max_pending: {PENDING_BYTES_MAX}\nping_interval: \"20s\"\nping_max: 2\n{NO_MEMORY_OF_SUBJECTS}\n",
-        Quoted(listen)
+        ConfigString(listen)
     );
     if let Some(ServerTls { certificate, key }) = tls {
-        let (certificate, key) = (Quoted(certificate.display()), Quoted(key.display()));
+        let (certificate, key) = (ConfigString(certificate.display()), ConfigString(key.display()));
         let _ = writeln!(
             text,
             "tls {{\n  cert_file: {certificate}\n  key_file: {key}\n  timeout: {TLS_SECONDS}\n  \

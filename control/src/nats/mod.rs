@@ -7,8 +7,8 @@
 
 mod accounts;
 mod config;
+mod config_string;
 mod program;
-mod quoted;
 mod registry;
 
 pub use config::{Permissions, ServerTls, User, config_text};

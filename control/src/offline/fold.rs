@@ -3,7 +3,7 @@
 use super::logs::Logs;
 use super::moment::Moment;
 use super::unknown::without_unknown;
-use crate::exit::{NOT_HELD, coded};
+use crate::exit::{CHECK_FAILED, coded};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use events::batch::{BatchError, split_stamp};
@@ -275,7 +275,7 @@ impl Fold {
 pub(super) fn check_reached(applied: LogIndex, until: Moment) -> Result<()> {
     match until {
         Moment::Index(asked) if asked != LogIndex::MAX && applied < asked => Err(coded(
-            NOT_HELD,
+            CHECK_FAILED,
             format!("the committed part of the log ends at entry {applied}; there is no entry {asked}"),
         )),
         Moment::Index(_) | Moment::Time(_) => Ok(()),
@@ -287,5 +287,5 @@ fn unreadable(error: &ApplyError, at: String) -> anyhow::Error {
         ApplyError::OutOfOrder { applied, .. } | ApplyError::Gap { applied, .. } => *applied,
         ApplyError::Entry { index, .. } => index.saturating_sub(1),
     };
-    coded(NOT_HELD, format!("{at}: {error}. Earlier entries can be read with --until {readable}"))
+    coded(CHECK_FAILED, format!("{at}: {error}. Earlier entries can be read with --until {readable}"))
 }

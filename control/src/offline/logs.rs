@@ -4,7 +4,7 @@
 use super::ahead::Ahead;
 use super::passed::Passed;
 use super::trouble::{advice, refusal};
-use crate::exit::{NOT_HELD, coded};
+use crate::exit::{CHECK_FAILED, coded};
 use anyhow::Result;
 use events::ids::LogIndex;
 use nodes::storage::error::StorageError;
@@ -154,14 +154,14 @@ impl Logs {
                 }
                 return Err(match error.take() {
                     Some(error) => refusal(error, readable),
-                    None => coded(NOT_HELD, why.clone()),
+                    None => coded(CHECK_FAILED, why.clone()),
                 });
             }
         }
         match self.missing() {
             None => Ok(None),
             Some((from, through)) => Err(coded(
-                NOT_HELD,
+                CHECK_FAILED,
                 format!(
                     "entries {from} to {through} are not in this log: they came to this node in a snapshot, or retention \
                      removed them and its archive holds them (name it as one more --data, and put back what was moved to \
@@ -263,7 +263,7 @@ impl Source {
 
 fn differ(first: &HistoryEntry, second: &HistoryEntry) -> anyhow::Error {
     coded(
-        NOT_HELD,
+        CHECK_FAILED,
         format!(
             "entry {} differs: {} at offset {} (term {}) and {} at offset {} (term {}). Two nodes of one cluster never \
              commit different entries: one of these folders is of another life or was altered. `muster replay diff` \

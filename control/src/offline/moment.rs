@@ -1,6 +1,6 @@
 //! A moment of the log: an index (4711), or a time ([`crate::times`]).
 
-use crate::times::{Sense, TimeError, time};
+use crate::times::{TimeError, TimeRole, time};
 use events::batch::split_stamp;
 use events::ids::LogIndex;
 use events::log::record::EntryBody;
@@ -25,13 +25,13 @@ impl Moment {
     /// After every entry.
     pub const END: Moment = Moment::Index(LogIndex::MAX);
 
-    /// Reads a moment that a person typed at `now`. `sense` decides what a day means.
-    pub fn parse(text: &str, now: Timestamp, sense: Sense) -> Result<Self, MomentError> {
+    /// Reads a moment that a person typed at `now`. `role` decides what a day means.
+    pub fn parse(text: &str, now: Timestamp, role: TimeRole) -> Result<Self, MomentError> {
         let plain = trim(text);
         let is_number = plain.bytes().all(|byte| byte.is_ascii_digit());
         match plain.parse() {
             Ok(index) if is_number => Ok(Moment::Index(index)),
-            _ => Ok(Moment::Time(time(text, now, sense)?)),
+            _ => Ok(Moment::Time(time(text, now, role)?)),
         }
     }
 
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn a_number_is_a_log_index_and_all_else_a_time() {
         let now = Timestamp::from_millis(1_795_374_203_042);
-        let read = |text| Moment::parse(text, now, Sense::Until);
+        let read = |text| Moment::parse(text, now, TimeRole::Until);
         assert_eq!(read("0"), Ok(Moment::Index(0)));
         assert_eq!(read(" 4711\r"), Ok(Moment::Index(4711)));
         assert_eq!(read("2026-11-22").unwrap().to_string(), "2026-11-22T23:59:59.999Z");

@@ -1,6 +1,6 @@
 //! Errors in files, with messages for commands that only read them, and with an exit code.
 
-use crate::exit::{NOT_HELD, USAGE, coded};
+use crate::exit::{CHECK_FAILED, USAGE, coded};
 use events::ids::LogIndex;
 use nodes::storage::error::StorageError;
 
@@ -23,7 +23,7 @@ pub fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow::Error
             ),
         ),
         StorageError::Corrupt(damage) => coded(
-            NOT_HELD,
+            CHECK_FAILED,
             format!(
                 "{} is corrupt at offset {}: {}. {}",
                 damage.path.display(),
@@ -33,7 +33,7 @@ pub fn refusal(error: StorageError, readable: Option<LogIndex>) -> anyhow::Error
             ),
         ),
         mixed @ StorageError::MixedArchive { .. } => {
-            coded(NOT_HELD, format!("{mixed}. {}", advice(readable)))
+            coded(CHECK_FAILED, format!("{mixed}. {}", advice(readable)))
         }
         other => anyhow::Error::new(other),
     }

@@ -19,27 +19,27 @@ pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
 /// The most undecided cases that are counted.
 pub const COUNTED_MAX: usize = 100;
 /// The number of cases, the worst ones, whose evidence is read for the list.
-const TOLD: usize = 12;
+const WITH_HISTORY_MAX: usize = 12;
 const DECIDED_SHOWN: usize = 100;
 
 /// Everything that needs a decision.
 #[derive(Debug, Default)]
-pub struct Waiting {
+pub struct PendingDecisions {
     /// Cases in which automation restricted a device or asks for an approval.
-    pub cases: Vec<Told<CaseView>>,
+    pub cases: Vec<WithHistory<CaseView>>,
     /// Open flags without a case.
-    pub findings: Vec<Told<FlagView>>,
+    pub findings: Vec<WithHistory<FlagView>>,
 }
 
 /// A case or a flag, with its device's history.
 #[derive(Debug)]
-pub struct Told<T> {
+pub struct WithHistory<T> {
     pub what: T,
     /// None if it is not about a device, or is further down in the list.
     pub story: Option<Story>,
 }
 
-impl<T> Told<T> {
+impl<T> WithHistory<T> {
     /// The lines of the device's history at these log indices.
     pub fn lines_at(&self, evidence: &[LogIndex]) -> impl Iterator<Item = &StoryLine> {
         let lines = self.story.iter().flat_map(|story| &story.lines);
@@ -48,13 +48,13 @@ impl<T> Told<T> {
 }
 
 /// Reads the open cases and findings, perhaps only of one kind, with the history of the first ones.
-pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<Waiting> {
+pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<PendingDecisions> {
     let (cases, findings) = undecided_items(api, kind).await?;
     let (cases, findings) = tokio::join!(
         with_stories(api, cases, |case| case.subject.device()),
         with_stories(api, findings, |flag| flag.subject.device())
     );
-    Ok(Waiting { cases, findings })
+    Ok(PendingDecisions { cases, findings })
 }
 
 /// The same without histories.
@@ -76,11 +76,15 @@ pub async fn undecided_items(api: &Api, kind: Option<&str>) -> Result<(Vec<CaseV
 }
 
 /// Adds the history to the first items.
-async fn with_stories<T>(api: &Api, items: Vec<T>, device: fn(&T) -> Option<DeviceId>) -> Vec<Told<T>> {
-    let devices: Vec<_> = items.iter().take(TOLD).map(device).collect();
+async fn with_stories<T>(
+    api: &Api,
+    items: Vec<T>,
+    device: fn(&T) -> Option<DeviceId>,
+) -> Vec<WithHistory<T>> {
+    let devices: Vec<_> = items.iter().take(WITH_HISTORY_MAX).map(device).collect();
     let stories = futures::future::join_all(devices.into_iter().map(|device| story(api, device))).await;
     let stories = stories.into_iter().chain(std::iter::repeat_with(|| None));
-    items.into_iter().zip(stories).map(|(what, story)| Told { what, story }).collect()
+    items.into_iter().zip(stories).map(|(what, story)| WithHistory { what, story }).collect()
 }
 
 /// Cases that are decided or over, the latest first.

@@ -1,6 +1,6 @@
 //! What happened since a moment, for people who were not there: what was found, what followed, and what people decided.
 
-use super::common::{Common, flagged, shared};
+use super::shared_properties::{SharedProperty, flagged, shared};
 use crate::api::Api;
 use crate::listing::pages;
 use crate::offline::Moment;
@@ -26,14 +26,14 @@ const LATEST: usize = 3;
 #[derive(Serialize)]
 pub struct Report {
     /// The kinds of findings, those on most devices first.
-    pub found: Vec<Found>,
+    pub found: Vec<FindingSummary>,
     /// What people ordered, in the order of the first one. Bans that ended are left out.
-    pub ordered: Vec<Ordered>,
+    pub ordered: Vec<OrderSummary>,
 }
 
 /// All findings of one kind.
 #[derive(Debug, Serialize)]
-pub struct Found {
+pub struct FindingSummary {
     pub kind: FlagKind,
     /// The sentence of the kind, if it describes all of them.
     pub means: Option<&'static str>,
@@ -42,16 +42,16 @@ pub struct Found {
     pub open: usize,
     pub first: Timestamp,
     pub last: Timestamp,
-    pub latest: Vec<Latest>,
+    pub latest: Vec<LatestFinding>,
     pub devices: usize,
     /// Those of them that have an open finding.
     pub flagged: usize,
     /// Those with an open finding and a license.
     pub licensed: usize,
     /// What most devices with an open finding have in common.
-    pub common: Vec<Common>,
+    pub common: Vec<SharedProperty>,
     /// What automation did, in how many cases.
-    pub taken: BTreeMap<OperationKind, Taken>,
+    pub taken: BTreeMap<OperationKind, StepCounts>,
     /// Cases in which people are asked to allow a step.
     pub asks: usize,
     /// Steps that the breaker holds.
@@ -60,7 +60,7 @@ pub struct Found {
 
 /// One of the latest findings.
 #[derive(Debug, Serialize)]
-pub struct Latest {
+pub struct LatestFinding {
     pub flag: FlagId,
     pub subject: FlagSubject,
     /// The finding in words, if a scenario raised it.
@@ -68,7 +68,7 @@ pub struct Latest {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Taken {
+pub struct StepCounts {
     pub cases: usize,
     pub in_force: usize,
     /// People gave back what was taken.
@@ -77,7 +77,7 @@ pub struct Taken {
 
 /// One order of a person, for one or many devices, or for sources if it is a ban.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub struct Ordered {
+pub struct OrderSummary {
     pub operation: OperationKind,
     pub count: usize,
     pub by: String,
@@ -147,10 +147,10 @@ fn found(
     flags: &[FlagView],
     cases: &[CaseView],
     held: &[HeldStep],
-) -> Option<(Found, BTreeSet<DeviceId>)> {
+) -> Option<(FindingSummary, BTreeSet<DeviceId>)> {
     let flags: Vec<_> = flags.iter().filter(|flag| flag.kind == kind).collect();
     let devices: BTreeSet<DeviceId> = flags.iter().flat_map(|flag| flag.devices()).collect();
-    let mut taken = BTreeMap::<OperationKind, Taken>::new();
+    let mut taken = BTreeMap::<OperationKind, StepCounts>::new();
     for (case, step) in
         cases.iter().filter(|case| case.kind == kind).filter_map(|case| Some((case, case.step?)))
     {
@@ -160,12 +160,12 @@ fn found(
         let decision = case.decision.as_ref().map(|decided| decided.decision);
         taken.reversed += usize::from(decision == Some(Decision::Reversed));
     }
-    let latest = flags.iter().take(LATEST).map(|flag| Latest {
+    let latest = flags.iter().take(LATEST).map(|flag| LatestFinding {
         flag: flag.id,
         subject: flag.subject.clone(),
         says: flag.says(),
     });
-    let found = Found {
+    let found = FindingSummary {
         kind,
         means: flags
             .iter()
@@ -190,7 +190,7 @@ fn found(
 /// The orders that people gave: what, who and why, for whom, and when. The same order for many is one.
 fn by_people<'a>(
     orders: impl Iterator<Item = (OperationKind, &'a Cause, String, Timestamp)>,
-) -> Vec<Ordered> {
+) -> Vec<OrderSummary> {
     let mut said = BTreeMap::<_, (Timestamp, BTreeSet<String>)>::new();
     for (operation, cause, subject, at) in orders {
         let Cause::Operator { name, reason } = cause else { continue };
@@ -199,7 +199,7 @@ fn by_people<'a>(
         *first = at.min(*first);
         subjects.insert(subject);
     }
-    let ordered = said.into_iter().map(|((operation, by, reason), (first, subjects))| Ordered {
+    let ordered = said.into_iter().map(|((operation, by, reason), (first, subjects))| OrderSummary {
         operation,
         count: subjects.len(),
         by: by.clone(),

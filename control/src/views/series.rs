@@ -1,6 +1,6 @@
 //! The series for charts: one value per hour or day, also for gaps, divided into parts.
 
-use super::now::region_name;
+use super::overview::region_name;
 use events::time::Timestamp;
 use projector::view::{ChartBar, Charts, SessionStart};
 use std::collections::BTreeMap;

@@ -14,14 +14,17 @@ use std::collections::BTreeMap;
 const NAMED: usize = 3;
 
 /// The rules from which a preview is made. It depends on both kinds.
-pub(super) struct InForce {
+pub(super) struct RulesInForce {
     pub policies: Policies,
     pub scenarios: ScenariosInForce,
 }
 
-impl InForce {
+impl RulesInForce {
     pub(super) async fn read(api: &Api) -> Result<Self> {
-        Ok(InForce { policies: api.get("/v1/policies").await?, scenarios: api.get("/v1/scenarios").await? })
+        Ok(RulesInForce {
+            policies: api.get("/v1/policies").await?,
+            scenarios: api.get("/v1/scenarios").await?,
+        })
     }
 
     pub(super) fn policies_since(&self) -> LogIndex {
@@ -42,7 +45,7 @@ impl InForce {
         since: LogIndex,
     ) -> Result<Option<Done>> {
         let is_changed = || async {
-            let now = InForce::read(api).await?;
+            let now = RulesInForce::read(api).await?;
             let policies = now.policies.adopted.filter(|adopted| adopted.index > self.policies_since());
             let scenarios = now.scenarios.adopted.filter(|adopted| adopted.index > self.scenarios_since());
             let policies = policies.map(|adopted| ("policies", adopted.by));

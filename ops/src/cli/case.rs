@@ -57,18 +57,18 @@ pub(crate) struct ListArguments {
     #[arg(long)]
     asks: bool,
     #[command(flatten)]
-    which: WhichArguments,
+    filter: FilterArguments,
     /// Only about this device
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// At most so many
+    /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
 
 /// Conditions on cases. All that are given must hold.
 #[derive(Args)]
-pub(crate) struct WhichArguments {
+pub(crate) struct FilterArguments {
     /// Only because of findings of this kind, such as clone
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
@@ -89,7 +89,7 @@ pub(crate) struct DecideArguments {
     #[arg(value_name = "CASE", conflicts_with_all = ["kind", "policy", "lot", "since", "all"])]
     cases: Vec<CaseNumber>,
     #[command(flatten)]
-    which: WhichArguments,
+    filter: FilterArguments,
     /// All cases in which something was taken and nobody decided yet
     #[arg(long, conflicts_with_all = ["kind", "policy", "lot", "since"])]
     all: bool,
@@ -122,25 +122,25 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
 }
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
-    let ListArguments { all, asks, which, device, limit } = arguments;
+    let ListArguments { all, asks, filter, device, limit } = arguments;
     let conditions = [
         (!all).then(|| ("open", "true".to_owned())),
         asks.then(|| ("asks", "true".to_owned())),
-        which.kind.map(|kind| ("kind", kind.to_string())),
+        filter.kind.map(|kind| ("kind", kind.to_string())),
         device.map(|device| ("device", device.to_string())),
     ];
     let query: Vec<_> = conditions.into_iter().flatten().collect();
     let (listing, api) = (Listing::new(global.format(), COLUMNS), global.api()?);
-    if which.are_known_to_the_api() {
+    if filter.are_known_to_the_api() {
         return listing.print::<CasePage>(&api, "/v1/cases", &query, *limit, "case").await;
     }
-    which.warn_of_policy(&api).await;
-    let of_lot = which.devices(&api).await?;
-    let is_wanted = |case: &CaseView| which.hold(case, of_lot.as_ref());
+    filter.warn_of_policy(&api).await;
+    let of_lot = filter.devices(&api).await?;
+    let is_wanted = |case: &CaseView| filter.matches(case, of_lot.as_ref());
     listing.print_those::<CasePage>(&api, "/v1/cases", &query, *limit, "case", is_wanted).await
 }
 
-impl WhichArguments {
+impl FilterArguments {
     fn are_known_to_the_api(&self) -> bool {
         self.policy.is_none() && self.lot.is_none() && self.since.is_none()
     }
@@ -164,7 +164,7 @@ impl WhichArguments {
         Ok(Some(devices.into_iter().map(|device| device.device).collect()))
     }
 
-    fn hold(&self, case: &CaseView, of_lot: Option<&BTreeSet<DeviceId>>) -> bool {
+    fn matches(&self, case: &CaseView, of_lot: Option<&BTreeSet<DeviceId>>) -> bool {
         let is_of_lot =
             |devices: &BTreeSet<DeviceId>| case.device.is_some_and(|device| devices.contains(&device));
         self.kind.is_none_or(|kind| case.kind == kind)
@@ -181,15 +181,15 @@ impl WhichArguments {
         let of_lot = self.devices(api).await?;
         let cases = pages::all::<CasePage>(api, "/v1/cases", &query).await?;
         let is_wanted = |case: &&CaseView| {
-            case.step.is_some() && case.decision.is_none() && self.hold(case, of_lot.as_ref())
+            case.step.is_some() && case.decision.is_none() && self.matches(case, of_lot.as_ref())
         };
         Ok(cases.iter().filter(is_wanted).map(|case| case.case).collect())
     }
 }
 
 async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
-    let DecideArguments { mut cases, which, all, reverse, reason, by, yes, .. } = arguments;
-    if cases.is_empty() && !all && which.are_none() {
+    let DecideArguments { mut cases, filter, all, reverse, reason, by, yes, .. } = arguments;
+    if cases.is_empty() && !all && filter.are_none() {
         let why = "which cases? Give their numbers, or --kind, --policy, --lot, --since or --all";
         return Err(coded(USAGE, why));
     }
@@ -197,7 +197,7 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
     let api = global.api()?;
     let by_condition = cases.is_empty();
     if by_condition {
-        cases = which.undecided(&api).await?;
+        cases = filter.undecided(&api).await?;
         let count = counted(cases.len() as u64, "case");
         let question = match decision {
             Decision::Reversed => format!("Give back what was taken in {count}?"),
@@ -449,7 +449,7 @@ mod tests {
 
     #[test]
     fn conditions_choose_cases_by_policy_lot_and_time() {
-        let which = |policy: Option<&str>, since| WhichArguments {
+        let filter = |policy: Option<&str>, since| FilterArguments {
             kind: Some(FlagKind::Clone),
             policy: policy.map(ToOwned::to_owned),
             lot: None,
@@ -458,10 +458,10 @@ mod tests {
         let case = example_case(json!({}));
         let [of_lot, of_another] = [1, 2].map(|byte| BTreeSet::from([DeviceId::from_bytes([byte; 16])]));
         let opened = |millis| Some(Moment::Time(Timestamp::from_millis(millis)));
-        assert!(which(Some("clone"), opened(1_790_000_000_000)).hold(&case, Some(&of_lot)));
-        assert!(!which(Some("clone"), None).hold(&case, Some(&of_another)));
-        assert!(!which(Some("other"), None).hold(&case, None));
-        assert!(!which(None, opened(1_790_000_000_001)).hold(&case, None));
+        assert!(filter(Some("clone"), opened(1_790_000_000_000)).matches(&case, Some(&of_lot)));
+        assert!(!filter(Some("clone"), None).matches(&case, Some(&of_another)));
+        assert!(!filter(Some("other"), None).matches(&case, None));
+        assert!(!filter(None, opened(1_790_000_000_001)).matches(&case, None));
     }
 
     #[test]

@@ -9,7 +9,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::cluster::regions::{NatsHost, Regions, round_trip};
 use control::cluster::{
-    ClusterPlan, Extended, Extension, NatsAccess, NewPlaces, NodePlan, certify_again, extend, init,
+    ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend, init,
+    renew_certificate,
 };
 use control::exit::{USAGE, coded};
 use control::times::this_year;
@@ -185,7 +186,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
 }
 
 #[derive(Serialize)]
-struct Initialised {
+struct InitOutput {
     cluster: events::ids::ClusterId,
     context: PathBuf,
     public: PathBuf,
@@ -202,7 +203,7 @@ struct Initialised {
 fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
     let plan = arguments.plan()?;
     let files = init(&arguments.dir, &plan, &OsEntropy, this_year())?;
-    let said = Initialised {
+    let said = InitOutput {
         nats_servers: files.nats_configs,
         warnings: assumed(&plan).into_iter().chain(even(plan.nodes.len())).collect(),
         cluster: files.cluster,
@@ -258,7 +259,7 @@ fn even(nodes: usize) -> Option<String> {
 }
 
 #[derive(Serialize)]
-struct SaidExtended {
+struct ExtendOutput {
     config: PathBuf,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     nats_servers: Vec<PathBuf>,
@@ -288,12 +289,13 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         region,
         peers_port: arguments.peers_port,
         api_port: arguments.api_port,
-        places: NewPlaces { nats_servers, round_trips: arguments.round_trip.clone() },
+        places: RegionAdditions { nats_servers, round_trips: arguments.round_trip.clone() },
         learner: arguments.learner,
     };
-    let Extended { config, nats_configs, changed, assumed_ms } = extend(&wanted, &OsEntropy, this_year())?;
+    let ExtensionFiles { config, nats_configs, changed, assumed_ms } =
+        extend(&wanted, &OsEntropy, this_year())?;
     let said =
-        SaidExtended { config, nats_servers: nats_configs, changed, assumed_round_trip_ms: assumed_ms };
+        ExtendOutput { config, nats_servers: nats_configs, changed, assumed_round_trip_ms: assumed_ms };
     global.format().print(&said, |said| {
         let config = said.config.display();
         let lines = |files: &[PathBuf]| files.iter().map(|file| format!("\n  {}", file.display())).collect::<String>();
@@ -337,7 +339,7 @@ struct CertifiedAnew {
 
 fn run_certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let (certificate, key) =
-        certify_again(&arguments.dir, arguments.node, &arguments.host, &arguments.out, this_year())?;
+        renew_certificate(&arguments.dir, arguments.node, &arguments.host, &arguments.out, this_year())?;
     let said = CertifiedAnew { node: arguments.node, certificate, key };
     global.format().print(&said, |said| {
         format!(

@@ -24,7 +24,7 @@ use provisioning::codes::{IssuedCodes, SaleTerms, VoidOrder, read_void_list};
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
-use unsent::Unsent;
+use unsent::UnsentNote;
 use zeroize::Zeroizing;
 
 /// The most bytes that are read of a line with a code.
@@ -165,7 +165,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     }
     let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
     if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
-        && let Some(unsent) = Unsent::read(out)?
+        && let Some(unsent) = UnsentNote::read(out)?
     {
         bail!("{} exists already: {}", out.display(), unsent.what_to_do);
     }
@@ -180,16 +180,16 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         }
         _ => return Err(coded(USAGE, "give --count and --out, or --resume")),
     };
-    let earlier = Unsent::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
+    let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
     let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
     let what_to_do = how_to_resume(global, &file, reference.as_deref());
-    let unsent = Unsent { what_to_do, batch: codes.batch, reference };
+    let unsent = UnsentNote { what_to_do, batch: codes.batch, reference };
     if arguments.resume.is_none() {
         unsent.write(&file).context(unsent.what_to_do.clone())?;
     }
     let done = interrupt.or_result_of(register_codes(&api, &codes, unsent.reference)).await;
     let done = done.context(unsent.what_to_do)?;
-    Unsent::remove(&file);
+    UnsentNote::remove(&file);
     let said = Issued {
         batch: codes.batch,
         count: codes.codes.len(),
@@ -247,7 +247,7 @@ fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
 
 /// The result for one line of a list.
 #[derive(Serialize)]
-struct Voided {
+struct VoidResult {
     line: usize,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     done: Option<Done>,
@@ -311,7 +311,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
                 }
             },
         };
-        said.push(Voided { line: *line, done, refused });
+        said.push(VoidResult { line: *line, done, refused });
     }
     drop(sending);
     global.format().print(&said, |said| human_voided(said))?;
@@ -329,7 +329,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     }
 }
 
-fn human_voided(said: &[Voided]) -> String {
+fn human_voided(said: &[VoidResult]) -> String {
     let done: Vec<_> = said.iter().filter_map(|line| line.done.as_ref()).collect();
     let before = done.iter().filter(|done| done.duplicate).count();
     let refused = said.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));

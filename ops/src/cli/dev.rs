@@ -3,7 +3,7 @@
 use super::{Global, now};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use std::path::PathBuf;
 use std::time::Duration;
 use testbed::dev::programs::Fetch;
@@ -56,7 +56,7 @@ pub(crate) async fn run(global: &Global, arguments: DevArguments) -> Result<()> 
     if report.ok {
         Ok(())
     } else {
-        Err(answered(NOT_HELD, format!("the scene failed: {}", report.not_held.join("; "))))
+        Err(answered(CHECK_FAILED, format!("the scene failed: {}", report.not_held.join("; "))))
     }
 }
 

@@ -74,7 +74,7 @@ pub(crate) struct ListArguments {
     /// Only devices whose last message came through this region
     #[arg(long, value_name = "NAME")]
     region: Option<RegionName>,
-    /// At most so many
+    /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }

@@ -13,7 +13,7 @@ pub(crate) use prove::{ProveArguments, prove};
 
 use super::Global;
 use anyhow::Result;
-use control::exit::{NOT_HELD, USAGE, coded};
+use control::exit::{CHECK_FAILED, USAGE, coded};
 use control::files::{read_text, read_verified, write_public};
 use control::output::{Format, line};
 use data_encoding::HEXLOWER_PERMISSIVE;
@@ -60,7 +60,7 @@ fn open_note(path: &Path, note: &str, key: &PublicKey) -> Result<Checkpoint> {
     Checkpoint::open(note, key).map_err(|error| match error {
         CheckpointError::Malformed => coded(USAGE, format!("{} is no checkpoint", path.display())),
         CheckpointError::UnknownKey | CheckpointError::Signature => {
-            coded(NOT_HELD, format!("THE CHECKPOINT IS NOT VALID: {}: {error}", path.display()))
+            coded(CHECK_FAILED, format!("THE CHECKPOINT IS NOT VALID: {}: {error}", path.display()))
         }
     })
 }

@@ -5,7 +5,7 @@ use super::device::{ask_story, human_present};
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;
-use control::exit::{NOT_HELD, answered};
+use control::exit::{CHECK_FAILED, answered};
 use control::output::{Format, Table};
 use events::ids::DeviceId;
 use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
@@ -36,7 +36,7 @@ pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()>
     if !answer.found.is_empty() {
         return Ok(());
     }
-    Err(answered(NOT_HELD, answer.why.unwrap_or_else(|| "nothing is called so".to_owned())))
+    Err(answered(CHECK_FAILED, answer.why.unwrap_or_else(|| "nothing has this name".to_owned())))
 }
 
 /// If all that was found is one device: how it stands, why, and what to do.

@@ -10,9 +10,9 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
 use control::listing::pages::{self, Page};
-use control::listing::whole::Whole;
-use control::newer::MaybeKnown;
+use control::listing::with_unknown::PageWithUnknown;
 use control::output::Table;
+use control::unknown_kinds::MaybeKnown;
 use control::views::counted::counted;
 use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
@@ -60,11 +60,11 @@ pub(crate) struct ListArguments {
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    which: WhichArguments,
+    filter: FilterArguments,
 }
 
 #[derive(Args, Default)]
-struct WhichArguments {
+struct FilterArguments {
     /// Only of this kind, such as clone
     #[arg(long, value_name = "KIND")]
     kind: Option<FlagKind>,
@@ -82,8 +82,8 @@ struct WhichArguments {
 #[derive(Args)]
 pub(crate) struct TableArguments {
     #[command(flatten)]
-    which: ListArguments,
-    /// At most so many, the latest ones
+    filter: ListArguments,
+    /// Show at most this many, the latest ones
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
@@ -91,8 +91,8 @@ pub(crate) struct TableArguments {
 pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
     let api = global.api()?;
     match command {
-        FlagCommand::List(TableArguments { which, limit }) => {
-            let flags = flags::<Whole<FlagPage>>(&api, &which, limit).await?;
+        FlagCommand::List(TableArguments { filter, limit }) => {
+            let flags = flags::<PageWithUnknown<FlagPage>>(&api, &filter, limit).await?;
             global.format().print(&flags, |flags| human_list(flags))
         }
         FlagCommand::Export(arguments) => export::run(global, &api, arguments).await,
@@ -144,13 +144,13 @@ async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
 impl ListArguments {
     fn query(&self) -> Vec<(&'static str, String)> {
         let open = (!self.all).then(|| ("open", "true".to_owned()));
-        open.into_iter().chain(self.which.query()).collect()
+        open.into_iter().chain(self.filter.query()).collect()
     }
 }
 
-impl WhichArguments {
+impl FilterArguments {
     fn query(&self) -> Vec<(&'static str, String)> {
-        let WhichArguments { kind, device, source, scenario } = self;
+        let FilterArguments { kind, device, source, scenario } = self;
         let conditions = [
             kind.map(|kind| ("kind", kind.to_string())),
             device.map(|device| ("device", device.to_string())),
@@ -162,9 +162,9 @@ impl WhichArguments {
 }
 
 /// The latest flags, up to `limit`, in the order in which they were raised.
-async fn flags<P: Page>(api: &Api, which: &ListArguments, limit: usize) -> Result<Vec<P::Item>> {
+async fn flags<P: Page>(api: &Api, filter: &ListArguments, limit: usize) -> Result<Vec<P::Item>> {
     let mut flags = Vec::new();
-    pages::read::<P>(api, "/v1/flags", &which.query(), limit, |some| {
+    pages::read::<P>(api, "/v1/flags", &filter.query(), limit, |some| {
         flags.extend(some);
         Ok(true)
     })

@@ -4,7 +4,7 @@ use super::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::components::{SLOT_BYTES, read_fingerprint};
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use edge_agent::machine::Settings;
 use events::ids::{RegionName, SourceName};
 use events::vocabulary::shared::ComponentKind;
@@ -116,7 +116,7 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
     let counters = &report.counters;
     if counters.heartbeats_sent > 0 && counters.heartbeats_acknowledged == 0 {
         return Err(answered(
-            NOT_HELD,
+            CHECK_FAILED,
             "no heartbeat was acknowledged; is the cluster up (`muster cluster status`)?",
         ));
     }

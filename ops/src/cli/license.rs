@@ -68,7 +68,7 @@ pub(crate) struct ListArguments {
     /// Only licenses that end within this time, such as 30d; a plain number is days
     #[arg(long, value_name = "TIME", value_parser = super::span(Unit::Days))]
     ends_within: Option<u64>,
-    /// At most so many
+    /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
@@ -329,7 +329,7 @@ async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArgumen
 
 /// The output of a reissue. The code itself is only in the file.
 #[derive(Serialize)]
-struct Reissued {
+struct ReissueOutput {
     #[serde(flatten)]
     done: LicenseDone,
     file: PathBuf,
@@ -348,7 +348,7 @@ async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Res
             out.display()
         ))
     })?;
-    let said = Reissued { done, file: out };
+    let said = ReissueOutput { done, file: out };
     global.format().print(&said, |said| {
         human_done(
             &said.done,

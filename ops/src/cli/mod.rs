@@ -26,6 +26,7 @@ mod member;
 mod naming;
 mod node;
 mod operation;
+mod parsing;
 mod policy;
 mod progress;
 mod redteam;
@@ -37,9 +38,8 @@ mod source;
 mod station;
 pub(crate) mod terminal;
 mod top;
-mod typed;
-mod typed_values;
 pub(crate) mod update;
+mod value_parsers;
 mod webhook;
 
 use anyhow::Result;
@@ -63,13 +63,13 @@ use std::time::Duration;
     max_term_width = 110,
     arg_required_else_help = true,
     after_help = "EXIT CODES\n  \
-        0  it held\n  \
-        1  it failed\n  \
+        0  success\n  \
+        1  failure\n  \
         2  wrong flags or a wrong file\n  \
         3  no node could be reached, or none can decide now\n  \
         4  the cluster understood and refused\n  \
-        5  a check ran and did not hold\n  \
-        6  a node's disk failed, or holds what no start makes good: look at it before you start the node again\n  \
+        5  a check ran and failed\n  \
+        6  a node's disk failed, or has damage that a restart cannot repair: look at it before you start the node again\n  \
         7  a node found its log damaged: start it again, it repairs it from its peers\n  \
         130  ended by Ctrl-C or SIGTERM before it was done\n\n\
         START\n  \
@@ -274,7 +274,7 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
-    let cli: Cli = typed::parse(std::env::args_os());
+    let cli: Cli = parsing::parse(std::env::args_os());
     let json = cli.global.json;
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -285,7 +285,7 @@ pub fn run() -> ExitCode {
             runtime.shutdown_timeout(ABANDONED_WITHIN);
             done
         });
-    for part in control::newer::left_out().values() {
+    for part in control::unknown_kinds::left_out().values() {
         say(&format!("muster: {part}. What has this kind was left out; upgrade this program"));
     }
     let Err(error) = done else { return ExitCode::SUCCESS };
@@ -299,7 +299,7 @@ pub fn run() -> ExitCode {
             exit_code: code,
             code: exit::refusal_of(&error)
                 .map(|known| control::output::name_of(&known))
-                .or_else(|| Some(error.downcast_ref::<control::newer::AnyRefusal>()?.code.clone())),
+                .or_else(|| Some(error.downcast_ref::<control::unknown_kinds::AnyRefusal>()?.code.clone())),
         };
         let _ = Format::Json.print(&document, |_| String::new());
     }

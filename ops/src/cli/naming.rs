@@ -61,7 +61,7 @@ pub(crate) struct LicenseReferenceArguments {
 
 /// What became of a list.
 #[derive(Default, Serialize)]
-struct Named {
+struct NamingTotals {
     named: usize,
     index: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -74,7 +74,7 @@ struct RefusedLine {
     why: String,
 }
 
-impl Named {
+impl NamingTotals {
     /// Sends these lines together; the answer says which are `unknown`. If the cluster refuses them all, as a node of an earlier
     /// version does, halves are sent until the wrong lines are known: none of them keeps another from its name.
     async fn send<T: Clone>(
@@ -141,14 +141,14 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
             arguments.device.ok_or_else(|| coded(USAGE, "give a device and its label, or --list"))?;
         let body = LabelUnits { labels: vec![DeviceLabel { device, label: arguments.label }], by: None };
         let done: Done = global.api()?.post("/v1/labels", &body).await?;
-        return Named { named: 1, index: done.index, ..Named::default() }.tell(global, "unit");
+        return NamingTotals { named: 1, index: done.index, ..NamingTotals::default() }.tell(global, "unit");
     };
     let (mut labels, api) = (read_labels(list)?, global.api()?);
     let erased = labels.iter().filter(|(_, unit)| unit.label.is_none()).count();
     if erased > ROWS_UNASKED_MAX {
         arguments.consent.ask(global, &format!("Erase the labels of {}?", counted(erased as u64, "unit")))?;
     }
-    let (mut said, rows) = (Named::default(), labels.len());
+    let (mut said, rows) = (NamingTotals::default(), labels.len());
     labels.retain(|(line, unit)| said.takes(*line, unit.label.as_deref().unwrap_or_default()));
     let send =
         async |labels| api.post("/v1/labels?skip_unknown=true", &LabelUnits { labels, by: None }).await;
@@ -215,7 +215,7 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
     if erased > ROWS_UNASKED_MAX {
         consent.ask(global, &format!("Erase the references of {}?", counted(erased as u64, "code")))?;
     }
-    let (mut said, count) = (Named::default(), rows.len());
+    let (mut said, count) = (NamingTotals::default(), rows.len());
     rows.retain(|row| said.takes(row.line, row.cell(1)));
     let mut sending = Sending::begin(global, count)?;
     let alike = rows.chunk_by(|one, other| one.cell(1) == other.cell(1));

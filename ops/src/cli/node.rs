@@ -3,7 +3,7 @@
 use super::Global;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use control::exit::{DISK_FAILED, LOG_DAMAGED, NOT_HELD, UNREACHABLE, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, USAGE, answered, coded};
 use nodes::api::shapes::Readiness;
 use nodes::config::{NodeConfig, TokenDigest};
 use nodes::entropy::{Entropy, OsEntropy};
@@ -68,9 +68,9 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
     match (arguments.ask, arguments.run) {
         (Some(NodeCommand::Health { config, live, api }), _) => {
             let asked = match (live, api) {
-                (true, _) => Asked::Live,
-                (false, true) => Asked::Api,
-                (false, false) => Asked::Ready,
+                (true, _) => HealthCheck::Live,
+                (false, true) => HealthCheck::Api,
+                (false, false) => HealthCheck::Ready,
             };
             health(global, &load(&config)?, asked).await
         }
@@ -135,20 +135,20 @@ struct Health {
 
 /// The kinds of health checks.
 #[derive(Clone, Copy)]
-enum Asked {
+enum HealthCheck {
     Live,
     Api,
     Ready,
 }
 
 /// Uses the node's own TLS port.
-async fn health(global: &Global, config: &NodeConfig, asked: Asked) -> Result<()> {
+async fn health(global: &Global, config: &NodeConfig, asked: HealthCheck) -> Result<()> {
     let (path, is) = match asked {
-        Asked::Live => ("live", "alive"),
-        Asked::Api => ("api", "ready for operators"),
-        Asked::Ready => ("ready", "ready"),
+        HealthCheck::Live => ("live", "alive"),
+        HealthCheck::Api => ("api", "ready for operators"),
+        HealthCheck::Ready => ("ready", "ready"),
     };
-    let tells_why = !matches!(asked, Asked::Live);
+    let tells_why = !matches!(asked, HealthCheck::Live);
     let asked = ask(config, path).await;
     let (healthy, body) = asked.map_err(|error| {
         coded(UNREACHABLE, format!("the node at {} does not answer: {error:#}", config.api.listen))
@@ -162,7 +162,7 @@ async fn health(global: &Global, config: &NodeConfig, asked: Asked) -> Result<()
             false => format!("the node is not {is}\n{}", why.join("\n")),
         }
     });
-    if healthy { Ok(()) } else { Err(answered(NOT_HELD, format!("the node is not {is}"))) }
+    if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
 }
 
 fn why_not(why: &nodes::api::shapes::NotReadyReason) -> String {

@@ -76,7 +76,7 @@ pub(crate) struct ListArguments {
     /// Only for this device (dev_…)
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    /// At most so many
+    /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }

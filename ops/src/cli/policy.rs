@@ -11,7 +11,7 @@ use super::replay::what_if::{Kept, back_test};
 use adopt::AdoptArguments;
 use anyhow::Result;
 use clap::Subcommand;
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::files::read_toml;
 use control::offline::Moment;
 use events::vocabulary::shared::FlagKind;
@@ -29,7 +29,7 @@ pub(crate) enum PolicyCommand {
     /// Show one policy, or the whole file that was adopted, to change it and adopt it again
     Show {
         /// A policy's name [default: the whole file]
-        #[arg(value_parser = super::typed_values::lower_case)]
+        #[arg(value_parser = super::value_parsers::lower_case)]
         name: Option<String>,
         /// The shipped policies instead of those in force; needs no cluster
         #[arg(long)]
@@ -75,7 +75,7 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
         let policies: Policies = global.api()?.get("/v1/policies").await?;
         let nothing =
             "no policies were adopted yet; `muster policy show --shipped` prints those that muster ships";
-        policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(NOT_HELD, nothing))?
+        policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };
     let Some(name) = name else {
         return global.format().print(&PolicyText { text }, |policies| policies.text.trim_end().to_owned());
@@ -115,7 +115,7 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
         format!("{}\n\n{}", human_policies(&tried.policies), human_report(&tried.back_test))
     })?;
     match held {
-        true => Err(answered(NOT_HELD, "these policies would do more at once than the breaker allows")),
+        true => Err(answered(CHECK_FAILED, "these policies would do more at once than the breaker allows")),
         false => Ok(()),
     }
 }

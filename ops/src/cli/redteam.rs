@@ -4,7 +4,7 @@ use super::progress::Progress;
 use super::{Global, now};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::output::Table;
 use std::path::PathBuf;
 use testbed::dev::programs::Fetch;
@@ -128,7 +128,7 @@ fn say(what: &str) {
 }
 
 fn held(ok: bool, why_not: impl FnOnce() -> String) -> Result<()> {
-    if ok { Ok(()) } else { Err(answered(NOT_HELD, why_not())) }
+    if ok { Ok(()) } else { Err(answered(CHECK_FAILED, why_not())) }
 }
 
 impl ClusterArguments {

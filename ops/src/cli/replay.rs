@@ -15,7 +15,7 @@ use control::exit::{USAGE, coded};
 use control::offline::story::{Told, tell};
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use control::output::say;
-use control::times::Sense;
+use control::times::TimeRole;
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -93,12 +93,12 @@ struct Window {
 
 /// Reads a typed moment. A day means its beginning.
 pub(super) fn moment(text: &str) -> Result<Moment, String> {
-    Moment::parse(text, super::now(), Sense::Since).map_err(|error| error.to_string())
+    Moment::parse(text, super::now(), TimeRole::Since).map_err(|error| error.to_string())
 }
 
 /// As [`moment`], for the end of a period. A day means its end.
 pub(super) fn until(text: &str) -> Result<Moment, String> {
-    Moment::parse(text, super::now(), Sense::Until).map_err(|error| error.to_string())
+    Moment::parse(text, super::now(), TimeRole::Until).map_err(|error| error.to_string())
 }
 
 impl Files {

@@ -4,10 +4,10 @@ mod adopt;
 
 use super::Global;
 use crate::scenarios;
-use adopt::HowArguments;
+use adopt::AdoptionArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::files::{create_dir, write_public};
 use control::output::Table;
 use control::times;
@@ -28,10 +28,10 @@ pub(crate) enum ScenarioCommand {
     /// Print the scenarios in force as TOML, or those of a file, a folder or this version
     Show {
         /// Only this one
-        #[arg(value_parser = super::typed_values::lower_case)]
+        #[arg(value_parser = super::value_parsers::lower_case)]
         name: Option<String>,
         #[command(flatten)]
-        from: From,
+        from: ScenarioSource,
     },
     /// Check a file or a folder of scenarios for errors
     Check {
@@ -65,7 +65,7 @@ pub(crate) enum ScenarioCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct From {
+pub(crate) struct ScenarioSource {
     /// A .toml file, or a folder of them
     #[arg(long, value_name = "PATH", conflicts_with = "shipped")]
     from: Option<PathBuf>,
@@ -83,7 +83,7 @@ pub(crate) struct AdoptArguments {
     #[arg(long)]
     shipped: bool,
     #[command(flatten)]
-    how: HowArguments,
+    how: AdoptionArguments,
 }
 
 #[derive(Args)]
@@ -91,16 +91,16 @@ pub(crate) struct AddArguments {
     /// A .toml file, or a folder of them
     path: PathBuf,
     #[command(flatten)]
-    how: HowArguments,
+    how: AdoptionArguments,
 }
 
 #[derive(Args)]
 pub(crate) struct RemoveArguments {
     /// The scenarios' names
-    #[arg(required = true, value_name = "NAME", value_parser = super::typed_values::lower_case)]
+    #[arg(required = true, value_name = "NAME", value_parser = super::value_parsers::lower_case)]
     names: Vec<String>,
     #[command(flatten)]
-    how: HowArguments,
+    how: AdoptionArguments,
 }
 
 #[derive(Args)]
@@ -128,8 +128,8 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
         ScenarioCommand::Check { path } => {
             let set = scenarios::read(&path)?;
             global.format().print(&set, |set| match set.len() {
-                1 => "1 scenario, and it is sound".to_owned(),
-                some => format!("{some} scenarios, all sound"),
+                1 => "1 scenario, and it is valid".to_owned(),
+                some => format!("{some} scenarios, all valid"),
             })
         }
         ScenarioCommand::Test { path } => test(global, path.as_deref()),
@@ -173,7 +173,7 @@ fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
     coded(USAGE, format!("there is no scenario `{name}`; there are {}", known.join(", ")))
 }
 
-async fn show(global: &Global, name: Option<&str>, from: &From) -> Result<()> {
+async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
     let set = match (&from.from, from.shipped) {
         (Some(path), _) => scenarios::read(path)?,
         (None, true) => shipped(),
@@ -192,7 +192,7 @@ async fn show(global: &Global, name: Option<&str>, from: &From) -> Result<()> {
 }
 
 #[derive(Serialize)]
-struct Tested {
+struct TestReport {
     ok: bool,
     cases: Vec<Case>,
     /// Scenarios that no case raises.
@@ -212,7 +212,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
         Some(path) => (scenarios::read(path)?, scenarios::cases(path)?),
         None => (shipped(), scenarios::shipped_cases()?),
     };
-    let mut tested = Tested { ok: true, cases: Vec::new(), not_shown: Vec::new() };
+    let mut tested = TestReport { ok: true, cases: Vec::new(), not_shown: Vec::new() };
     for (file, cases) in files {
         for case in cases {
             let wrong = |why| coded(USAGE, format!("{}: case `{}`: {why}", file.display(), case.name));
@@ -235,12 +235,12 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
         let lines: String = tested.cases.iter().map(line).collect();
         let not_shown = match tested.not_shown.is_empty() {
             true => String::new(),
-            false => format!("; none shows {} (cases lie in NAME.cases.toml)", tested.not_shown.join(", ")),
+            false => format!("; none shows {} (cases are in NAME.cases.toml)", tested.not_shown.join(", ")),
         };
         let cases = if tested.cases.len() == 1 { "case" } else { "cases" };
         format!("{lines}{} {cases}{not_shown}", tested.cases.len())
     })?;
-    if tested.ok { Ok(()) } else { Err(answered(NOT_HELD, "some cases failed")) }
+    if tested.ok { Ok(()) } else { Err(answered(CHECK_FAILED, "some cases failed")) }
 }
 
 /// The scenario that raised a flag.

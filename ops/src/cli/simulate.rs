@@ -52,7 +52,7 @@ pub(super) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
     }
     let harmed = report.stories.len();
     Err(exit::answered(
-        exit::NOT_HELD,
+        exit::CHECK_FAILED,
         format!("{harmed} times an honest fleet was harmed: a defect of muster"),
     ))
 }

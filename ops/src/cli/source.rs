@@ -30,10 +30,10 @@ pub(crate) enum SourceCommand {
         /// The source
         source: SourceName,
         #[command(flatten)]
-        place: Place,
+        place: FolderArgument,
     },
     /// List the sources
-    List(Place),
+    List(FolderArgument),
     /// Refuse a source everywhere, and cut its connections
     Ban(bans::BanArguments),
     /// Let a banned source in again
@@ -43,7 +43,7 @@ pub(crate) enum SourceCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Place {
+pub(crate) struct FolderArgument {
     /// Folder of sources.json, nats.conf and the password files
     #[arg(long, value_name = "DIR", default_value = "nats", env = "MUSTER_SOURCES")]
     dir: PathBuf,
@@ -54,7 +54,7 @@ pub(crate) struct Place {
 #[derive(Args)]
 pub(crate) struct InitArguments {
     #[command(flatten)]
-    place: Place,
+    place: FolderArgument,
     /// Region that the server serves
     #[arg(long, value_name = "NAME", default_value = "home")]
     region: RegionName,
@@ -82,7 +82,7 @@ struct Tls {
 #[derive(Args)]
 pub(crate) struct CertifyArguments {
     #[command(flatten)]
-    place: Place,
+    place: FolderArgument,
     #[command(flatten)]
     tls: Tls,
 }
@@ -96,9 +96,9 @@ pub(crate) struct AddArguments {
     /// Name of the source
     source: SourceName,
     #[command(flatten)]
-    place: Place,
+    place: FolderArgument,
     #[command(flatten)]
-    who: Who,
+    who: InboxArguments,
     /// Add it to the server's configuration, so that it can log in while no node answers. This needs a reload, which
     /// with a gate disconnects every terminal
     #[arg(long = "static")]
@@ -107,7 +107,7 @@ pub(crate) struct AddArguments {
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-struct Who {
+struct InboxArguments {
     /// The one terminal of this source
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
@@ -120,7 +120,7 @@ struct Who {
 }
 
 #[derive(Serialize)]
-struct Said {
+struct SourceOutput {
     source: String,
     password_file: PathBuf,
     config: PathBuf,
@@ -131,7 +131,7 @@ struct Said {
 }
 
 #[derive(Serialize)]
-struct Listed<'a> {
+struct SourceRow<'a> {
     source: &'a SourceName,
     hears: &'a Inbox,
     /// The nodes check its login; otherwise it is a static user of the server.
@@ -170,8 +170,14 @@ fn init(global: &Global, arguments: InitArguments) -> Result<()> {
     })
 }
 
-fn said(source: String, password_file: PathBuf, registry: &Registry, reload: bool) -> Said {
-    Said { source, password_file, config: registry.config_file(), encrypted: registry.is_encrypted(), reload }
+fn said(source: String, password_file: PathBuf, registry: &Registry, reload: bool) -> SourceOutput {
+    SourceOutput {
+        source,
+        password_file,
+        config: registry.config_file(),
+        encrypted: registry.is_encrypted(),
+        reload,
+    }
 }
 
 fn server_tls(given: &Tls) -> Result<Option<ServerTls>> {
@@ -243,9 +249,9 @@ fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
 
 fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     let inbox = match arguments.who {
-        Who { device: Some(device), .. } => Inbox::Device(device),
-        Who { lot: Some(lot), .. } => Inbox::Lot(lot),
-        Who { token: Some(token), .. } => Inbox::Token(checked(token)?),
+        InboxArguments { device: Some(device), .. } => Inbox::Device(device),
+        InboxArguments { lot: Some(lot), .. } => Inbox::Lot(lot),
+        InboxArguments { token: Some(token), .. } => Inbox::Token(checked(token)?),
         _ => return Err(coded(USAGE, "give the terminals of the source: --device, --lot or --token")),
     };
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
@@ -310,7 +316,7 @@ fn list(global: &Global, dir: &Path) -> Result<()> {
     let registry = Registry::load(dir)?;
     let listed: Vec<_> = registry
         .sources()
-        .map(|(source, entry)| Listed { source, hears: &entry.inbox, by_gate: entry.by_gate })
+        .map(|(source, entry)| SourceRow { source, hears: &entry.inbox, by_gate: entry.by_gate })
         .collect();
     global.format().print(&listed, |listed| {
         let mut table = Table::with_head(&["source", "speaks for", "let in by"]);

@@ -6,7 +6,7 @@ use super::{Global, factory_dir, factory_public, now};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::views::counted::counted;
 use events::identity::certificate::CertifiedStation;
 use events::identity::key::PublicKey;
@@ -336,7 +336,11 @@ fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
         let why = list(&given, "differ") + &list(&missing, "not given (--component)");
         format!("unit {} of {} is {}: {result}{why}", said.unit, said.station, said.device)
     })?;
-    if said.passes { Ok(()) } else { Err(answered(NOT_HELD, "the terminal's boot check will be restricted")) }
+    if said.passes {
+        Ok(())
+    } else {
+        Err(answered(CHECK_FAILED, "the terminal's boot check will be restricted"))
+    }
 }
 
 #[derive(Serialize)]

@@ -4,7 +4,7 @@ use super::Global;
 use anyhow::Result;
 use clap::Args;
 use control::output::Format;
-use control::views::now::Reader;
+use control::views::overview::OverviewReader;
 use std::time::Duration;
 
 /// The time between two readings, from which the rate of heartbeats is computed.
@@ -17,7 +17,7 @@ const BETWEEN_READINGS: Duration = Duration::from_millis(1_100);
 pub(crate) struct TopArguments {}
 
 pub(crate) async fn run(global: &Global, _: TopArguments) -> Result<()> {
-    let mut reader = Reader::new(global.api()?.for_pages());
+    let mut reader = OverviewReader::new(global.api()?.for_pages());
     if global.format() == Format::Human {
         return control::top::run(reader).await;
     }

@@ -3,7 +3,7 @@
 use super::Global;
 use anyhow::Result;
 use clap::Subcommand;
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::output::Table;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::{NodeConfig, WebhookConfig};
@@ -75,7 +75,7 @@ fn secret(global: &Global, out: Option<PathBuf>) -> Result<()> {
 }
 
 #[derive(Serialize)]
-struct Tested {
+struct DeliveryResult {
     webhook: String,
     taken: bool,
     answer: String,
@@ -103,11 +103,11 @@ async fn test(global: &Global, config: &std::path::Path, name: Option<&str>) -> 
         }
         table.to_string()
     })?;
-    if held { Ok(()) } else { Err(answered(NOT_HELD, "not every receiver accepted the test event")) }
+    if held { Ok(()) } else { Err(answered(CHECK_FAILED, "not every receiver accepted the test event")) }
 }
 
-async fn attempt(cluster: events::ids::ClusterId, hook: &WebhookConfig) -> Tested {
-    let said = |taken, answer: String| Tested { webhook: hook.name.clone(), taken, answer };
+async fn attempt(cluster: events::ids::ClusterId, hook: &WebhookConfig) -> DeliveryResult {
+    let said = |taken, answer: String| DeliveryResult { webhook: hook.name.clone(), taken, answer };
     let receiver = match Receiver::open(hook) {
         Ok(receiver) => receiver,
         Err(error) => return said(false, error.to_string()),

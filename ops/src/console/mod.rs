@@ -2,18 +2,18 @@
 //!
 //! ```text
 //!   browser ─▶ guard (host, origin, token) ─▶ pages/  reads the operators' API, draws HTML and SVG
-//!                                         ├─▶ actions, begin  a form ─▶ the operators' API ─▶ back to its page
+//!                                         ├─▶ actions, start_rollout  a form ─▶ the operators' API ─▶ back to its page
 //!                                         └─▶ live     says when something changed
 //! ```
 //!
 //! The templates escape all text that people wrote. The pages load nothing from other servers.
 
 mod actions;
-mod begin;
 mod form;
 mod guard;
 mod live;
 mod pages;
+mod start_rollout;
 
 pub use guard::Guard;
 
@@ -25,7 +25,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use control::api::Api;
-use control::views::now::Reader;
+use control::views::overview::OverviewReader;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
@@ -38,13 +38,13 @@ pub struct Console {
     /// The name for orders, besides that of the token.
     by: String,
     guard: Guard,
-    reader: tokio::sync::Mutex<Reader>,
+    reader: tokio::sync::Mutex<OverviewReader>,
     /// The result of the last form, which the next page shows.
-    said: parking_lot::Mutex<Option<Said>>,
+    said: parking_lot::Mutex<Option<Notice>>,
 }
 
 /// The result of a form.
-struct Said {
+struct Notice {
     text: String,
     is_error: bool,
 }
@@ -55,15 +55,15 @@ impl Console {
     #[must_use]
     pub fn new(api: Api, by: String, guard: Guard) -> Arc<Self> {
         let api = api.for_pages();
-        let reader = tokio::sync::Mutex::new(Reader::new(api.clone()));
+        let reader = tokio::sync::Mutex::new(OverviewReader::new(api.clone()));
         Arc::new(Console { api, by, guard, reader, said: parking_lot::Mutex::default() })
     }
 
     /// Keeps the result of a form for the next page.
     fn say(&self, done: Result<String>) {
         let said = match done {
-            Ok(text) => Said { text, is_error: false },
-            Err(error) => Said { text: format!("{error:#}"), is_error: true },
+            Ok(text) => Notice { text, is_error: false },
+            Err(error) => Notice { text: format!("{error:#}"), is_error: true },
         };
         *self.said.lock() = Some(said);
     }
@@ -82,7 +82,7 @@ impl Console {
             .route("/device", get(pages::devices::show))
             .route("/device/{id}", get(pages::device::show))
             .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
-            .route("/rollouts", get(pages::rollouts::show).post(begin::begin))
+            .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))
             .route("/rollouts/{id}", get(pages::rollout::show))
             .route("/find", post(pages::find::show))
             .route("/act/{what}", post(actions::act))

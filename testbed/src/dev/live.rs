@@ -5,8 +5,8 @@ use super::programs::Programs;
 use super::ready::PATIENCE;
 use super::stage::{Stage, set_up};
 use anyhow::{Context as _, Result};
-use control::top::Below;
-use control::views::now::Reader;
+use control::top::InlineScreen;
+use control::views::overview::OverviewReader;
 use nodes::api::shapes::{Role, Status};
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -44,9 +44,9 @@ pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
 /// cannot be drawn in, until a node ends.
 async fn show(stage: &mut Stage) -> Result<()> {
     if std::io::stdout().is_terminal() && std::io::stdin().is_terminal() {
-        match Below::open() {
+        match InlineScreen::open() {
             Ok(below) => {
-                let reader = Reader::new(stage.cluster.api.clone());
+                let reader = OverviewReader::new(stage.cluster.api.clone());
                 return below.run(reader, || stage.cluster.still_running()).await;
             }
             Err(error) => control::output::line(&format!("{error:#}: the state follows line by line"))?,

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use control::exit::{USAGE, coded};
-use control::unfinished::Begun;
+use control::unfinished::UnfinishedPath;
 use events::keyring::Keyring;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 /// A temporary folder beside the final one, which is deleted when this is dropped.
 pub(super) struct Unfinished {
     folder: TempDir,
-    _begun: Begun,
+    _begun: UnfinishedPath,
     data: PathBuf,
     keyring: PathBuf,
 }
@@ -38,7 +38,7 @@ impl Unfinished {
             .suffix(".unfinished")
             .tempdir_in(parent)
             .map_err(|error| coded(USAGE, format!("making a folder in {}: {error}", parent.display())))?;
-        let begun = Begun::at(folder.path().to_owned());
+        let begun = UnfinishedPath::at(folder.path().to_owned());
         Ok(Unfinished { folder, _begun: begun, data: data.to_owned(), keyring: keyring.to_owned() })
     }
 

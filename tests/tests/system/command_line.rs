@@ -64,7 +64,7 @@ fn every_noun_and_verb_has_a_help_text_besides_its_name() {
 #[test]
 fn the_help_names_every_noun_that_this_test_looks_at_and_every_exit_code() {
     let help = muster(here(), &["--help"]).stdout;
-    for code in ["0  it held", "1  ", "2  ", "3  ", "4  ", "5  ", "6  ", "7  ", "130  "] {
+    for code in ["0  success", "1  ", "2  ", "3  ", "4  ", "5  ", "6  ", "7  ", "130  "] {
         assert!(help.lines().any(|line| line.trim_start().starts_with(code)), "`{code}` is missing:\n{help}");
     }
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);

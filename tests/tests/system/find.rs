@@ -38,7 +38,7 @@ async fn a_box_is_found_by_what_a_customer_reads_out_until_that_is_erased() {
     let owner = found("4711")["device"]["device"].as_str().unwrap().to_owned();
     assert_eq!(found(&owner)["license"]["reference"], "order 4711", "a device is found with its license");
 
-    assert_eq!(nothing("0070-13"), 5, "nothing is called so");
+    assert_eq!(nothing("0070-13"), 5, "nothing has this name");
     let similar = |words: &str| -> serde_json::Value {
         let ran = muster(dir, &["--context", &context, "find", words, "--json"]);
         assert_eq!(ran.code, 5, "{}", ran.stderr);
@@ -53,7 +53,7 @@ async fn a_box_is_found_by_what_a_customer_reads_out_until_that_is_erased() {
     let wrong = if code.starts_with('7') { "8" } else { "7" };
     assert_eq!(similar(&format!("{wrong}{}", &code[1..]))[0]["license"]["license"], license.as_str());
     let half = muster(dir, &["--context", &context, "find", &code[..11]]).stderr;
-    assert!(half.contains("10 letters and digits of 21") || half.contains("nothing is called so"), "{half}");
+    assert!(half.contains("10 letters and digits of 21") || half.contains("nothing has this name"), "{half}");
     let _ = with(&["device", "label", &devices[0], "--erase"]);
     let _ = with(&["license", "reference", &license, "--erase"]);
     assert_eq!((nothing("0070-11"), nothing("4711")), (5, 5));

@@ -1,6 +1,6 @@
 //! A file that appears under its name only when it is complete. After an error nothing is left.
 
-use crate::unfinished::Begun;
+use crate::unfinished::UnfinishedPath;
 use anyhow::{Context as _, Result};
 use std::fs::File;
 use std::io::BufWriter;
@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 pub(super) struct WholeFile {
     temporary: NamedTempFile,
     path: PathBuf,
-    _begun: Begun,
+    _begun: UnfinishedPath,
 }
 
 impl WholeFile {
@@ -26,7 +26,7 @@ impl WholeFile {
             .suffix(".unfinished")
             .tempfile_in(folder)
             .with_context(why)?;
-        let begun = Begun::at(temporary.path().to_owned());
+        let begun = UnfinishedPath::at(temporary.path().to_owned());
         Ok(WholeFile { temporary, path: path.to_owned(), _begun: begun })
     }
 

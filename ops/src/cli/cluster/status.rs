@@ -3,7 +3,7 @@
 use super::regions::{RegionStatus, by_region, human_regions, misfits};
 use crate::cli::Global;
 use anyhow::{Context, Result};
-use control::exit::{NOT_HELD, REFUSED, UNREACHABLE, answered, code_of, in_words};
+use control::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, answered, code_of, in_words};
 use control::output::Table;
 use control::views::leader::{agreed_leader, voters};
 use events::time::Timestamp;
@@ -64,7 +64,7 @@ pub(super) async fn status(global: &Global) -> Result<()> {
             .iter()
             .any(|status| status.archive.as_ref().is_some_and(|it| it.mixed.is_some())),
     };
-    let webhooks_equal = tell_the_same(reached.iter().copied().filter_map(told));
+    let webhooks_equal = have_same_receivers(reached.iter().copied().filter_map(receivers_of));
     let said = ClusterStatus { leader, digests_equal, webhooks_equal, regions, nodes };
     global.format().print(&said, human_status).context("printing the status")?;
     let Some((code, why)) = verdict.trouble() else { return Ok(()) };
@@ -103,11 +103,13 @@ impl Verdict {
             Verdict { leader: false, .. } => {
                 Some((UNREACHABLE, "there is no agreed leader: the cluster accepts no changes now"))
             }
-            Verdict { differ: true, .. } => Some((NOT_HELD, "state digests differ")),
-            Verdict { has_keys: false, .. } => Some((NOT_HELD, "a node lacks keys, and rejects terminals")),
-            Verdict { runs: false, .. } => Some((NOT_HELD, "automation stopped")),
-            Verdict { dark: true, .. } => Some((NOT_HELD, "a region is dark")),
-            Verdict { mixed_archive: true, .. } => Some((NOT_HELD, "an archive is mixed")),
+            Verdict { differ: true, .. } => Some((CHECK_FAILED, "state digests differ")),
+            Verdict { has_keys: false, .. } => {
+                Some((CHECK_FAILED, "a node lacks keys, and rejects terminals"))
+            }
+            Verdict { runs: false, .. } => Some((CHECK_FAILED, "automation stopped")),
+            Verdict { dark: true, .. } => Some((CHECK_FAILED, "a region is dark")),
+            Verdict { mixed_archive: true, .. } => Some((CHECK_FAILED, "an archive is mixed")),
             Verdict {
                 anybody: true,
                 leader: true,
@@ -146,8 +148,8 @@ fn differ<'a>(digests: impl Iterator<Item = &'a DigestAt> + Clone) -> bool {
     })
 }
 
-fn tell_the_same<'a>(told: impl Iterator<Item = (u32, &'a str)>) -> bool {
-    told.map(|(receivers, _)| receivers).collect::<BTreeSet<_>>().len() <= 1
+fn have_same_receivers<'a>(receivers_of: impl Iterator<Item = (u32, &'a str)>) -> bool {
+    receivers_of.map(|(receivers, _)| receivers).collect::<BTreeSet<_>>().len() <= 1
 }
 
 fn level_agrees(nodes: &[&Status]) -> bool {
@@ -214,7 +216,7 @@ fn human_status(said: &ClusterStatus) -> String {
         ]);
         for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
             trouble.push_str(&format!(
-                "{}: its keyring lacks {purpose} key {key}, under which {secrets} secrets lie: it refuses their terminals; give it \
+                "{}: its keyring lacks {purpose} key {key}, which encrypts {secrets} secrets: it refuses their terminals; give it \
                  the keyring that has the key, and restart it\n",
                 status.name
             ));
@@ -284,7 +286,9 @@ fn human_status(said: &ClusterStatus) -> String {
     };
     let webhooks = match said.webhooks_equal {
         true => String::new(),
-        false => human_receivers(said.nodes.iter().filter_map(|node| node.status.as_ref()).filter_map(told)),
+        false => human_receivers(
+            said.nodes.iter().filter_map(|node| node.status.as_ref()).filter_map(receivers_of),
+        ),
     };
     let counts =
         said.nodes.iter().find_map(|node| node.status.as_ref()).map_or_else(String::new, human_counts);
@@ -322,14 +326,14 @@ fn human_rules(reached: &[&Status]) -> String {
 }
 
 /// A node's receivers and its name; none from an older node, which does not report them.
-fn told(status: &Status) -> Option<(u32, &str)> {
+fn receivers_of(status: &Status) -> Option<(u32, &str)> {
     Some((status.webhook_receivers?, &status.name))
 }
 
 /// Groups nodes with the same receivers.
-fn human_receivers<'a>(told: impl Iterator<Item = (u32, &'a str)>) -> String {
+fn human_receivers<'a>(receivers_of: impl Iterator<Item = (u32, &'a str)>) -> String {
     let mut alike: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
-    for (receivers, node) in told {
+    for (receivers, node) in receivers_of {
         alike.entry(receivers).or_default().push(node);
     }
     let groups: Vec<String> = alike.values().map(|names| names.join(", ")).collect();
@@ -376,11 +380,11 @@ mod tests {
         };
         let code = |verdict: Verdict| verdict.trouble().map(|(code, _)| code);
         assert_eq!(code(well), None);
-        assert_eq!(code(Verdict { differ: true, ..well }), Some(NOT_HELD));
-        assert_eq!(code(Verdict { runs: false, ..well }), Some(NOT_HELD));
-        assert_eq!(code(Verdict { has_keys: false, ..well }), Some(NOT_HELD));
-        assert_eq!(code(Verdict { dark: true, ..well }), Some(NOT_HELD));
-        assert_eq!(code(Verdict { mixed_archive: true, ..well }), Some(NOT_HELD));
+        assert_eq!(code(Verdict { differ: true, ..well }), Some(CHECK_FAILED));
+        assert_eq!(code(Verdict { runs: false, ..well }), Some(CHECK_FAILED));
+        assert_eq!(code(Verdict { has_keys: false, ..well }), Some(CHECK_FAILED));
+        assert_eq!(code(Verdict { dark: true, ..well }), Some(CHECK_FAILED));
+        assert_eq!(code(Verdict { mixed_archive: true, ..well }), Some(CHECK_FAILED));
         assert_eq!(code(Verdict { leader: false, runs: false, ..well }), Some(UNREACHABLE));
         assert_eq!(code(Verdict { anybody: false, leader: false, ..well }), Some(UNREACHABLE));
     }
@@ -396,9 +400,9 @@ mod tests {
     #[test]
     fn nodes_that_would_tell_other_receivers_are_named_by_whom_they_agree_with() {
         let alike = [(7, "node-1"), (7, "node-2")];
-        assert!(tell_the_same(alike.into_iter()) && tell_the_same(std::iter::empty()));
+        assert!(have_same_receivers(alike.into_iter()) && have_same_receivers(std::iter::empty()));
         let differing = [(7, "node-1"), (0, "node-2"), (7, "node-3")];
-        assert!(!tell_the_same(differing.into_iter()));
+        assert!(!have_same_receivers(differing.into_iter()));
         let said = human_receivers(differing.into_iter());
         assert!(said.starts_with("WEBHOOKS DIFFER between node-2 and node-1, node-3:"), "{said}");
     }

@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Unsent {
+pub(super) struct UnsentNote {
     /// For a person who finds the note.
     pub(super) what_to_do: String,
     pub(super) batch: CodeBatchId,
     pub(super) reference: Option<String>,
 }
 
-impl Unsent {
+impl UnsentNote {
     /// The note beside this file of codes, if there is one.
-    pub(super) fn read(codes: &Path) -> Result<Option<Unsent>> {
+    pub(super) fn read(codes: &Path) -> Result<Option<UnsentNote>> {
         let note = beside(codes);
         if !note.exists() {
             return Ok(None);

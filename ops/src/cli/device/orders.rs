@@ -117,7 +117,7 @@ async fn post(api: &Api, device: DeviceId, order: &OrderOperation) -> Result<Ord
 
 /// Goes on after an election, during which no node can decide. An order that was given all the same is not given twice.
 /// Returns whether an earlier answer may be lost, too.
-async fn patiently<T>(ask: impl AsyncFn() -> Result<T>) -> Result<(T, bool)> {
+async fn with_retries<T>(ask: impl AsyncFn() -> Result<T>) -> Result<(T, bool)> {
     let mut again = false;
     for seconds in PAUSES {
         match ask().await {
@@ -185,7 +185,7 @@ fn in_one_line(
 
 /// What became of a list.
 #[derive(Default, Serialize)]
-struct Given {
+struct OrderTotals {
     ordered: usize,
     /// These stood so before.
     unchanged: usize,
@@ -200,33 +200,33 @@ struct RefusedLine {
 }
 
 /// A device of the list, and its line.
-type Listed = (usize, DeviceId);
+type ListedDevice = (usize, DeviceId);
 
 async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOperation) -> Result<()> {
     let (list, api) = (DeviceList::read(file)?, global.api()?);
     let mut named = BTreeSet::new();
-    let devices: Vec<Listed> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
+    let devices: Vec<ListedDevice> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
     let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
     if is_harmful || devices.len() > ROWS_UNASKED_MAX {
         let count = counted(devices.len() as u64, "device");
         consent
             .ask(global, &format!("{} lists {count}. Order `{}` for each?", file.display(), order.kind))?;
     }
-    let mut given = Given::default();
+    let mut totals = OrderTotals::default();
     let parts = Sending::begin(global, devices.len())?.of_parts(&devices, DEVICES_AT_ONCE);
     for some in parts {
-        let some = some.map_err(|error| interrupted(error, &given, devices.len()))?;
-        let done = match to_some(&api, some, order, &mut given).await {
+        let some = some.map_err(|error| interrupted(error, &totals, devices.len()))?;
+        let done = match to_some(&api, some, order, &mut totals).await {
             // A node of an earlier version takes orders for single devices only.
             Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
-                one_by_one(&api, some, order, &mut given).await
+                one_by_one(&api, some, order, &mut totals).await
             }
             done => done,
         };
-        done.map_err(|error| interrupted(error, &given, devices.len()))?;
+        done.map_err(|error| interrupted(error, &totals, devices.len()))?;
     }
-    global.format().print(&given, |given| in_lines(given, order.kind) + &lasts(order))?;
-    match given.refused.len() {
+    global.format().print(&totals, |totals| in_lines(totals, order.kind) + &lasts(order))?;
+    match totals.refused.len() {
         0 => Ok(()),
         some => {
             let of = counted(devices.len() as u64, "device");
@@ -236,36 +236,46 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
 }
 
 /// Gives the order to these devices with one request.
-async fn to_some(api: &Api, some: &[Listed], order: &OrderOperation, given: &mut Given) -> Result<()> {
+async fn to_some(
+    api: &Api,
+    some: &[ListedDevice],
+    order: &OrderOperation,
+    totals: &mut OrderTotals,
+) -> Result<()> {
     let devices = some.iter().map(|(_, device)| *device).collect();
     let request = OrderMany { devices, order: order.clone() };
     let ask = async || api.post("/v1/operations", &request).await;
-    let (answer, again): (OrderedMany, bool) = patiently(ask).await?;
+    let (answer, again): (OrderedMany, bool) = with_retries(ask).await?;
     for (&(line, device), OrderedDevice { done, refused, .. }) in some.iter().zip(answer.devices) {
-        given.note((line, device), done.ok_or_else(|| refused.unwrap_or_default()), again);
+        totals.note((line, device), done.ok_or_else(|| refused.unwrap_or_default()), again);
     }
     Ok(())
 }
 
-async fn one_by_one(api: &Api, some: &[Listed], order: &OrderOperation, given: &mut Given) -> Result<()> {
-    let one = |&(line, device): &Listed| async move {
-        ((line, device), patiently(async || post(api, device, order).await).await)
+async fn one_by_one(
+    api: &Api,
+    some: &[ListedDevice],
+    order: &OrderOperation,
+    totals: &mut OrderTotals,
+) -> Result<()> {
+    let one = |&(line, device): &ListedDevice| async move {
+        ((line, device), with_retries(async || post(api, device, order).await).await)
     };
     let mut answers = std::pin::pin!(iter(some).map(one).buffered(AT_ONCE));
     while let Some((listed, answer)) = answers.next().await {
         match answer {
-            Ok((ordered, again)) => given.note(listed, Ok(ordered), again),
-            Err(error) if code_of(&error) == REFUSED => given.note(listed, Err(in_words(&error)), false),
+            Ok((ordered, again)) => totals.note(listed, Ok(ordered), again),
+            Err(error) if code_of(&error) == REFUSED => totals.note(listed, Err(in_words(&error)), false),
             Err(error) => return Err(error),
         }
     }
     Ok(())
 }
 
-impl Given {
+impl OrderTotals {
     /// Counts the answer for one device, or why it was refused. If it was asked `again`, this command may have given the order
     /// itself the first time.
-    fn note(&mut self, (line, device): Listed, answer: Result<OrderAnswer, String>, again: bool) {
+    fn note(&mut self, (line, device): ListedDevice, answer: Result<OrderAnswer, String>, again: bool) {
         match answer {
             Ok(ordered) if ordered.duplicate && !again => self.unchanged += 1,
             Ok(_) => self.ordered += 1,
@@ -274,8 +284,8 @@ impl Given {
     }
 }
 
-fn interrupted(error: Error, given: &Given, devices: usize) -> Error {
-    let done = given.ordered + given.unchanged + given.refused.len();
+fn interrupted(error: Error, totals: &OrderTotals, devices: usize) -> Error {
+    let done = totals.ordered + totals.unchanged + totals.refused.len();
     error.context(format!(
         "{} of {} done; give the same list again: what was ordered is not ordered twice",
         thousands(done as u64),
@@ -283,8 +293,8 @@ fn interrupted(error: Error, given: &Given, devices: usize) -> Error {
     ))
 }
 
-fn in_lines(given: &Given, kind: OperationKind) -> String {
-    let Given { ordered, unchanged, refused } = given;
+fn in_lines(totals: &OrderTotals, kind: OperationKind) -> String {
+    let OrderTotals { ordered, unchanged, refused } = totals;
     let devices = |count: usize| counted(count as u64, "device");
     let first = match (ordered, unchanged) {
         (ordered, 0) => format!("{kind} ordered for {}", devices(*ordered)),
@@ -314,20 +324,20 @@ mod tests {
     fn an_order_for_many_is_summed_up_and_a_long_list_of_refusals_is_cut() {
         let device = DeviceId::from_bytes([7; 16]);
         let answer = |duplicate| Ok(OrderAnswer { index: 9, directive: None, duplicate });
-        let mut given = Given::default();
-        given.note((1, device), answer(true), false);
+        let mut totals = OrderTotals::default();
+        totals.note((1, device), answer(true), false);
         assert_eq!(
-            in_lines(&given, OperationKind::Restrict),
+            in_lines(&totals, OperationKind::Restrict),
             "restrict was done before for 1 device, so nothing changed"
         );
         // The first answer was lost.
-        given.note((2, device), answer(true), true);
+        totals.note((2, device), answer(true), true);
         let first = "restrict ordered for 1 device; it was done before for 1";
-        assert_eq!(in_lines(&given, OperationKind::Restrict), first);
+        assert_eq!(in_lines(&totals, OperationKind::Restrict), first);
         for line in 3..=REFUSED_SHOWN + 4 {
-            given.note((line, device), Err("it is revoked".to_owned()), false);
+            totals.note((line, device), Err("it is revoked".to_owned()), false);
         }
-        let text = in_lines(&given, OperationKind::Restrict);
+        let text = in_lines(&totals, OperationKind::Restrict);
         assert!(text.contains(&format!("\nline 3, {device}: it is revoked\n")), "{text}");
         assert!(text.ends_with("\n… and 2 more; --json lists all"), "{text}");
     }

@@ -4,7 +4,7 @@ use super::{open_checkpoint, open_note, public_key, read_document};
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{FAILED, NOT_HELD, USAGE, coded};
+use control::exit::{CHECK_FAILED, FAILED, USAGE, coded};
 use events::ids::{ClusterId, Generation, LogIndex, NodeId, Slot};
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::log::leaf::{BatchLeaf, Item};
@@ -88,7 +88,7 @@ fn judged(file: &Path, error: &ProofError) -> anyhow::Error {
         ProofError::Checkpoint(CheckpointError::UnknownKey | CheckpointError::Signature)
         | ProofError::NotInTheLog
         | ProofError::NotInTheBatch
-        | ProofError::NotGrown => coded(NOT_HELD, format!("THE PROOF IS NOT VALID: {error}")),
+        | ProofError::NotGrown => coded(CHECK_FAILED, format!("THE PROOF IS NOT VALID: {error}")),
     }
 }
 

@@ -5,7 +5,7 @@ use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{NOT_HELD, USAGE, coded};
+use control::exit::{CHECK_FAILED, USAGE, coded};
 use control::offline::audit::Audit;
 use control::offline::{Fold, Moment, items_about, open_logs, read_keyring};
 use events::ids::{DeviceId, LogIndex};
@@ -101,7 +101,7 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
     };
     let (head, note) = head_for(arguments, &keyring, ask, &mut progress)?;
     progress.pass_done(bytes);
-    let not_proven = |error: ProverError| coded(NOT_HELD, error.to_string());
+    let not_proven = |error: ProverError| coded(CHECK_FAILED, error.to_string());
     let mut prover = Prover::new(ask, head).map_err(not_proven)?;
     let mut fold = Fold::new(open_logs(&arguments.data, &keyring)?);
     while let Some(entry) = fold.read_up_to(Moment::END)? {
@@ -163,7 +163,7 @@ fn the_item(
         let items = items_about(&entry, device, fold.state())?;
         return match items[..] {
             [item] => Ok(item),
-            [] => Err(coded(NOT_HELD, format!("entry {index} has nothing about {device}"))),
+            [] => Err(coded(CHECK_FAILED, format!("entry {index} has nothing about {device}"))),
             _ => {
                 let numbers: Vec<_> = items.iter().map(ToString::to_string).collect();
                 let numbers = numbers.join(", ");
@@ -173,5 +173,5 @@ fn the_item(
             }
         };
     }
-    Err(coded(NOT_HELD, format!("the known committed part of the log has no entry {index}")))
+    Err(coded(CHECK_FAILED, format!("the known committed part of the log has no entry {index}")))
 }

@@ -1,6 +1,6 @@
 //! `muster flag clear`: closes one finding, or many at once.
 
-use super::{CLEAR, ListArguments, WhichArguments, flags, judge};
+use super::{CLEAR, FilterArguments, ListArguments, flags, judge};
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
@@ -26,7 +26,7 @@ pub(crate) struct ClearArguments {
     #[arg(value_name = "FLAG", conflicts_with_all = ["kind", "device", "source", "scenario"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
-    which: WhichArguments,
+    filter: FilterArguments,
     /// The reason; stored in the log
     #[arg(long, value_name = "TEXT")]
     reason: String,
@@ -46,19 +46,19 @@ struct Cleared {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ClearArguments) -> Result<()> {
-    let ClearArguments { flags: named, which, reason, by, yes } = arguments;
+    let ClearArguments { flags: named, filter, reason, by, yes } = arguments;
     let said = ClearFlag { by, reason };
     if let [flag] = named[..] {
         return judge(global, api, flag, said, CLEAR).await;
     }
-    let named = match (named.is_empty(), which.query().is_empty()) {
+    let named = match (named.is_empty(), filter.query().is_empty()) {
         (false, _) => named,
         (true, true) => {
             let why = "which flags? Give their ids (fla_…), or --kind, --device, --source or --scenario";
             return Err(coded(USAGE, why));
         }
         (true, false) => {
-            let open = flags::<FlagPage>(api, &ListArguments { all: false, which }, usize::MAX).await?;
+            let open = flags::<FlagPage>(api, &ListArguments { all: false, filter }, usize::MAX).await?;
             let question = format!("Close {}?", counted(open.len() as u64, "flag"));
             if !open.is_empty() && !yes && !agrees(&question)? {
                 return global.format().print(&Cleared::default(), |_| "nothing was changed".to_owned());

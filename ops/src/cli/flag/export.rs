@@ -7,9 +7,9 @@ use crate::ocsf::{Told, detection_findings, findings_of_unknown_kind};
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;
-use control::newer::read_known;
 use control::offline::Moment;
 use control::output::line;
+use control::unknown_kinds::read_known;
 use events::ids::{ClusterId, LogIndex};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Cursor, FlagPage};
@@ -36,14 +36,14 @@ pub(crate) struct ExportArguments {
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
     #[command(flatten)]
-    which: ListArguments,
+    filter: ListArguments,
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ExportArguments) -> Result<()> {
-    let ExportArguments { since, mut which, .. } = arguments;
+    let ExportArguments { since, mut filter, .. } = arguments;
     let cluster = global.context()?.cluster;
-    which.all |= since.is_some();
-    let mut query = which.query();
+    filter.all |= since.is_some();
+    let mut query = filter.query();
     query.extend(since.map(|since| match since {
         Moment::Index(index) => ("since_index", index.to_string()),
         Moment::Time(time) => ("since", time.as_millis().to_string()),

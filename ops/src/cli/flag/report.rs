@@ -7,9 +7,9 @@ use clap::Args;
 use control::api::Api;
 use control::offline::Moment;
 use control::output::thousands;
-use control::views::common::Common;
 use control::views::counted::counted;
-use control::views::report::{Found, Latest, Ordered, Report, Taken, read};
+use control::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
+use control::views::shared_properties::SharedProperty;
 use events::vocabulary::shared::OperationKind;
 
 /// Sum up what was found, what followed, and what people ordered
@@ -55,7 +55,7 @@ fn in_words(report: &Report) -> String {
             say("  asks", format!("people to allow a step in {cases}: `muster case list --asks`"));
         }
     }
-    for Ordered { operation, count, by, reason, first } in ordered {
+    for OrderSummary { operation, count, by, reason, first } in ordered {
         let noun = if *operation == OperationKind::BanSource { "source" } else { "device" };
         let whom = counted(*count as u64, noun);
         say("ordered", format!("{operation} for {whom}, {first}, by {by}: {reason}"));
@@ -63,8 +63,8 @@ fn in_words(report: &Report) -> String {
     text
 }
 
-fn of_kind(found: &Found) -> String {
-    let Found { kind, findings, open, first, last, devices, .. } = found;
+fn of_kind(found: &FindingSummary) -> String {
+    let FindingSummary { kind, findings, open, first, last, devices, .. } = found;
     let findings = counted(*findings as u64, "finding");
     let on =
         if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices as u64, "device")) };
@@ -72,16 +72,16 @@ fn of_kind(found: &Found) -> String {
     format!("{kind}: {findings}{on}, {when}; {} open", thousands(*open as u64))
 }
 
-fn one(Latest { flag, subject, says }: &Latest) -> String {
+fn one(LatestFinding { flag, subject, says }: &LatestFinding) -> String {
     format!("{flag}, {}", says.clone().unwrap_or_else(|| subject.to_string()))
 }
 
-fn in_common(Common { property, value, devices }: &Common) -> String {
+fn in_common(SharedProperty { property, value, devices }: &SharedProperty) -> String {
     format!("{property} {value}: {}", counted(*devices as u64, "device"))
 }
 
-fn done(step: OperationKind, taken: &Taken) -> String {
-    let Taken { cases, in_force, reversed } = taken;
+fn done(step: OperationKind, taken: &StepCounts) -> String {
+    let StepCounts { cases, in_force, reversed } = taken;
     format!(
         "{step} in {}: {in_force} in force, {reversed} reversed by people",
         counted(*cases as u64, "case")

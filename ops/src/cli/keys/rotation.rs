@@ -3,7 +3,7 @@
 use crate::cli::Global;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use control::exit::{NOT_HELD, UNREACHABLE, USAGE, coded};
+use control::exit::{CHECK_FAILED, UNREACHABLE, USAGE, coded};
 use control::files::write_secret;
 use control::offline::read_keyring;
 use control::output::Table;
@@ -68,7 +68,7 @@ pub(crate) struct StatusArguments {
 }
 
 #[derive(Serialize)]
-struct Rotated {
+struct KeyChange {
     purpose: &'static str,
     key: u32,
     keyring: PathBuf,
@@ -108,7 +108,7 @@ fn rotate(
     for &purpose in &arguments.purpose {
         let list = KeyList::from(purpose);
         let key = change(&mut keyring, list).map_err(|error| refused(list, error))?;
-        rotated.push(Rotated { purpose: list.as_str(), key, keyring: path.clone(), next });
+        rotated.push(KeyChange { purpose: list.as_str(), key, keyring: path.clone(), next });
     }
     write_secret(&path, keyring.to_json().as_bytes())?;
     global.format().print(&rotated, |rotated| {
@@ -142,13 +142,13 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
         }
         let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key);
         if let Some(kept) = kept.filter(|kept| kept.secrets > 0) {
-            return Err(coded(NOT_HELD, still_used(list, kept)));
+            return Err(coded(CHECK_FAILED, still_used(list, kept)));
         }
     }
     write_secret(&path, keyring.to_json().as_bytes())?;
     let next =
         "Give every node this file and restart one after the other; then destroy all copies of the old one";
-    let said = Rotated { purpose: list.as_str(), key, keyring: path, next };
+    let said = KeyChange { purpose: list.as_str(), key, keyring: path, next };
     global.format().print(&said, |said| {
         format!("{} key {} is no longer in {}\n{next}", said.purpose, said.key, said.keyring.display())
     })
@@ -171,7 +171,7 @@ fn still_used(list: KeyList, kept: &KeyUse) -> String {
 }
 
 #[derive(Serialize)]
-struct Held {
+struct KeyStatus {
     purpose: &'static str,
     key: u32,
     /// `seals`, `opens` or `staged`.
@@ -187,7 +187,7 @@ pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Resu
         Ok(api) => api.get("/v1/keys").await.ok(),
         Err(_) => None,
     };
-    let mut held = Vec::new();
+    let mut keys = Vec::new();
     for list in KeyList::ALL {
         let (numbers, staged) = keyring.key_numbers(list);
         for (at, key) in numbers.iter().copied().enumerate() {
@@ -199,12 +199,12 @@ pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Resu
             let of_key = |one: &&KeyUse| one.purpose == list.as_str() && one.key == key;
             let count = |uses: &Vec<KeyUse>| uses.iter().filter(of_key).map(|one| one.secrets).sum();
             let secrets = uses.as_ref().filter(|_| list != KeyList::Segment).map(count);
-            held.push(Held { purpose: list.as_str(), key, role, secrets });
+            keys.push(KeyStatus { purpose: list.as_str(), key, role, secrets });
         }
     }
-    global.format().print(&held, |held| {
+    global.format().print(&keys, |keys| {
         let mut table = Table::with_head(&["purpose", "key", "role", "secrets under it"]);
-        for one in held {
+        for one in keys {
             let secrets = one.secrets.map_or_else(|| "-".to_owned(), |count| count.to_string());
             table.row([one.purpose.to_owned(), one.key.to_string(), one.role.to_owned(), secrets]);
         }

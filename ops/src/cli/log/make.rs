@@ -6,7 +6,7 @@ use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{USAGE, coded};
-use control::times::{self, Sense, TimeError};
+use control::times::{self, TimeError, TimeRole};
 use events::time::Timestamp;
 use std::path::PathBuf;
 use testbed::made::{BEGIN, LogPlan, MadeLog, PlanError, Written, make};
@@ -109,7 +109,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
 }
 
 fn time(text: &str) -> Result<Timestamp, TimeError> {
-    times::time(text, control::times::now(), Sense::Since)
+    times::time(text, control::times::now(), TimeRole::Since)
 }
 
 fn human(made: &MadeLog) -> String {

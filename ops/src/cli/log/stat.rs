@@ -4,7 +4,7 @@ use super::LogArguments;
 use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::{Context as _, Result};
-use control::exit::{NOT_HELD, answered};
+use control::exit::{CHECK_FAILED, answered};
 use control::offline::{Mended, entries_end, read_keyring, refusal};
 use control::output::Table;
 use events::batch::{access, split_stamp};
@@ -76,7 +76,7 @@ pub(super) fn run(global: &Global, arguments: LogArguments) -> Result<()> {
     stat.end(&reader.report(), fault.as_ref());
     global.format().print(&stat, human)?;
     match fault {
-        Some(fault) => Err(answered(NOT_HELD, fault.to_string())),
+        Some(fault) => Err(answered(CHECK_FAILED, fault.to_string())),
         None => Ok(()),
     }
 }

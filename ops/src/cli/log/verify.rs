@@ -14,7 +14,7 @@ use crate::cli::evidence::open_checkpoint;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{NOT_HELD, answered, coded};
+use control::exit::{CHECK_FAILED, answered, coded};
 use control::offline::audit::{Audit, Expected, Judged, sizes_in};
 use control::offline::{Fold, Moment, Passed, open_folders, open_logs, read_keyring};
 use data_encoding::BASE64;
@@ -213,7 +213,7 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
         snapshot_faults,
     };
     global.format().print(&said, human::human)?;
-    said.fault.map_or(Ok(()), |why| Err(answered(NOT_HELD, why)))
+    said.fault.map_or(Ok(()), |why| Err(answered(CHECK_FAILED, why)))
 }
 
 /// Where the oldest entries are, and what could not be checked without them.
@@ -248,7 +248,7 @@ fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Ve
         let Checkpoint { cluster, size, root, .. } = open_checkpoint(path, &keyring.checkpoint_key.public())?;
         match cluster == keyring.cluster {
             true => Ok(Expected { from, size, root }),
-            false => Err(coded(NOT_HELD, format!("{from} is a checkpoint of cluster {cluster}"))),
+            false => Err(coded(CHECK_FAILED, format!("{from} is a checkpoint of cluster {cluster}"))),
         }
     };
     arguments.checkpoint.iter().map(open).collect()

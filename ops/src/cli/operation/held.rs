@@ -19,7 +19,7 @@ const PATH: &str = "/v1/operations/held";
 const FLAGS_AT_ONCE: usize = 1_000;
 
 #[derive(Args)]
-pub(super) struct WhichArguments {
+pub(super) struct FilterArguments {
     /// Only steps of this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
@@ -34,8 +34,8 @@ pub(super) struct WhichArguments {
 #[derive(Args)]
 pub(crate) struct HeldArguments {
     #[command(flatten)]
-    which: WhichArguments,
-    /// At most so many
+    filter: FilterArguments,
+    /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
 }
@@ -46,7 +46,7 @@ pub(crate) struct AnswerHeldArguments {
     #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "kind", "scenario", "all"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
-    which: WhichArguments,
+    filter: FilterArguments,
     /// All steps that are held now
     #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
     all: bool,
@@ -54,7 +54,7 @@ pub(crate) struct AnswerHeldArguments {
     said: SayArguments,
 }
 
-impl WhichArguments {
+impl FilterArguments {
     fn query(&self) -> Vec<(&'static str, String)> {
         let conditions = [
             self.policy.clone().map(|policy| ("policy", policy)),
@@ -66,9 +66,9 @@ impl WhichArguments {
 }
 
 pub(super) async fn list(global: &Global, arguments: &HeldArguments) -> Result<()> {
-    let HeldArguments { which, limit } = arguments;
+    let HeldArguments { filter, limit } = arguments;
     let listing = Listing::new(global.format(), COLUMNS);
-    listing.print::<HeldPage>(&global.api()?, PATH, &which.query(), *limit, "held step").await
+    listing.print::<HeldPage>(&global.api()?, PATH, &filter.query(), *limit, "held step").await
 }
 
 /// Which findings' steps were answered, and which ones were refused, with the reason.
@@ -80,7 +80,7 @@ struct Said {
 
 /// Lets automation take held steps: those of one policy if the conditions name one.
 pub(super) async fn release(global: &Global, arguments: AnswerHeldArguments) -> Result<()> {
-    let (policy, SayArguments { by, reason }) = (&arguments.which.policy, &arguments.said);
+    let (policy, SayArguments { by, reason }) = (&arguments.filter.policy, &arguments.said);
     let request = |flags| {
         let (policy, by, reason) = (policy.clone(), by.clone(), reason.clone());
         ReleaseHeld { flags, policy, by, reason }
@@ -103,13 +103,13 @@ async fn answer<T: Serialize>(
     request: impl Fn(Vec<FlagId>) -> T,
 ) -> Result<()> {
     let mut flags = arguments.flags.clone();
-    if flags.is_empty() && !arguments.all && arguments.which.query().is_empty() {
+    if flags.is_empty() && !arguments.all && arguments.filter.query().is_empty() {
         let why = "which steps? Give their findings (fla_…), or --policy, --kind, --scenario or --all";
         return Err(coded(USAGE, why));
     }
     let api = global.api()?;
     if flags.is_empty() {
-        let held = pages::all::<HeldPage>(&api, PATH, &arguments.which.query()).await?;
+        let held = pages::all::<HeldPage>(&api, PATH, &arguments.filter.query()).await?;
         flags = held.into_iter().map(|held| held.flag).collect();
     }
     let mut said = Said::default();

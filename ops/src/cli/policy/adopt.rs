@@ -2,13 +2,13 @@
 
 use super::{human_policies, human_policy, human_when, read};
 use crate::cli::Global;
-use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, human_preview};
+use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
 use crate::cli::{lot, scenario};
 use crate::scenarios::at;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::api::Api;
-use control::exit::{NOT_HELD, answered};
+use control::exit::{CHECK_FAILED, answered};
 use control::output::{Format, line};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText};
@@ -40,7 +40,7 @@ pub(crate) struct AdoptArguments {
 
 /// What a file of policies would change, and what it would do at once.
 #[derive(Default, Serialize)]
-struct Planned {
+struct PolicyPlan {
     policies: Vec<Policy>,
     changes: Vec<RuleChange>,
     /// Kinds of findings that have a policy now, and would have none.
@@ -55,11 +55,11 @@ struct Planned {
 pub(super) async fn check(global: &Global, file: &Path, offline: bool) -> Result<()> {
     let (text, policies) = read(file)?;
     if offline {
-        let planned = Planned { policies, ..Planned::default() };
+        let planned = PolicyPlan { policies, ..PolicyPlan::default() };
         return global.format().print(&planned, |planned| human_policies(&planned.policies));
     }
     let api = global.api().context("without a cluster, --offline checks the file alone")?;
-    let planned = plan(&api, &InForce::read(&api).await?, file, text).await?;
+    let planned = plan(&api, &RulesInForce::read(&api).await?, file, text).await?;
     let too_much = planned.preview.devices > planned.preview.allowed;
     global.format().print(&planned, |planned| {
         // The plan shows new ones whole.
@@ -71,13 +71,13 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool) -> Result
         known + &human_plan(planned)
     })?;
     match too_much {
-        true => Err(answered(NOT_HELD, "these policies would do more at once than the breaker allows")),
+        true => Err(answered(CHECK_FAILED, "these policies would do more at once than the breaker allows")),
         false => Ok(()),
     }
 }
 
 /// Compares a file of policies with those in force. Nothing is changed.
-async fn plan(api: &Api, in_force: &InForce, file: &Path, text: String) -> Result<Planned> {
+async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> Result<PolicyPlan> {
     let scenarios = scenario::set_of(&in_force.scenarios)?;
     refuse_idle(api, &scenarios, file, &text).await?;
     let PolicyReport { policies, preview } = api.look_up("/v1/policies/check", &PolicyText { text }).await?;
@@ -90,7 +90,7 @@ fn planned(
     policies: Vec<Policy>,
     scenarios: &ScenarioSet,
     preview: AdoptionPreview,
-) -> Planned {
+) -> PolicyPlan {
     let changes = changes(&fields(before), &fields(&policies));
     let answers = |policies: &[Policy], kind: &FlagKind| {
         policies
@@ -105,7 +105,7 @@ fn planned(
         !policy.simulate && policy.scenarios.as_ref().is_some_and(|names| names.iter().all(is_on_trial))
     };
     let on_trial = policies.iter().filter(waits).map(|policy| policy.name.clone()).collect();
-    Planned { policies, changes, unanswered, on_trial, preview, adopted: None }
+    PolicyPlan { policies, changes, unanswered, on_trial, preview, adopted: None }
 }
 
 /// Refuses policies for scenarios or lots that do not exist, with file and line. Nodes refuse them, too.
@@ -144,8 +144,8 @@ fn fields(policies: &[Policy]) -> BTreeMap<String, Fields> {
     policies.iter().map(|policy| (policy.name.clone(), fields(policy))).collect()
 }
 
-fn human_plan(planned: &Planned) -> String {
-    let Planned { policies, changes, unanswered, on_trial, preview, .. } = planned;
+fn human_plan(planned: &PolicyPlan) -> String {
+    let PolicyPlan { policies, changes, unanswered, on_trial, preview, .. } = planned;
     let mut text = String::new();
     for RuleChange { name, change, fields } in changes {
         let fields: Vec<_> = fields.iter().map(|field| format!("\n         {field}")).collect();
@@ -177,7 +177,7 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
     let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;
     let planned = loop {
-        let in_force = InForce::read(&api).await?;
+        let in_force = RulesInForce::read(&api).await?;
         let planned = plan(&api, &in_force, &file, request.text.clone()).await?;
         if !is_json {
             line(&format!("{}\n", human_plan(&planned)))?;
@@ -189,7 +189,7 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
         }
         let adopted = in_force.replace(&api, "/v1/policies", &request, in_force.policies_since()).await?;
         if adopted.is_some() {
-            break Planned { adopted, ..planned };
+            break PolicyPlan { adopted, ..planned };
         }
     };
     global.format().print(&planned, |planned| match planned.adopted {

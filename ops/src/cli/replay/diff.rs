@@ -6,7 +6,7 @@ use crate::cli::Global;
 use crate::cli::device::{human_flag, when};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{NOT_HELD, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::files::read_toml;
 use control::offline::differences::{Differences, FactChange, Standpoint, between, of_logs};
 use control::offline::what_if::of_settings;
@@ -71,9 +71,9 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
     // The state does not contain everything in the log, for example reasons, signatures and leaders.
     let other_entry = differences.first_other_entry.as_ref().map(|other| other.index);
     match (folders && differences.from.digest != differences.to.digest, other_entry.filter(|_| folders)) {
-        (true, _) => Err(answered(NOT_HELD, "the two logs give different states")),
+        (true, _) => Err(answered(CHECK_FAILED, "the two logs give different states")),
         (false, Some(index)) => Err(answered(
-            NOT_HELD,
+            CHECK_FAILED,
             format!("the two logs differ from entry {index} on, although both states are equal"),
         )),
         (false, None) => Ok(()),

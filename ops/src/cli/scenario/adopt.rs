@@ -2,7 +2,7 @@
 //! tells something new, and adopts them.
 
 use crate::cli::Global;
-use crate::cli::adoption::{Fields, InForce, RuleChange, changes, confirmed, human_preview};
+use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::Files;
 use crate::cli::replay::what_if::{Kept, back_test};
@@ -26,7 +26,7 @@ use std::path::PathBuf;
 const FOUND_SHOWN: usize = 3;
 
 #[derive(Args)]
-pub(crate) struct HowArguments {
+pub(crate) struct AdoptionArguments {
     /// Do not test them on history first
     #[arg(long)]
     blind: bool,
@@ -52,7 +52,7 @@ pub(crate) struct HowArguments {
 }
 
 #[derive(Serialize)]
-struct Adopted {
+struct ScenarioPlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     back_test: Option<BackTestReport>,
     /// Why no node tested them.
@@ -67,12 +67,12 @@ struct Adopted {
 /// Puts the set in force that `change` makes of the present one. It begins again if somebody adopts other rules meanwhile.
 pub(super) async fn adopt(
     global: &Global,
-    how: &HowArguments,
+    how: &AdoptionArguments,
     change: impl Fn(ScenarioSet) -> Result<ScenarioSet>,
 ) -> Result<()> {
     let api = global.api()?;
     loop {
-        let in_force = InForce::read(&api).await?;
+        let in_force = RulesInForce::read(&api).await?;
         let set = change(super::set_of(&in_force.scenarios)?)?;
         let Some(said) = show_and_adopt(global, &api, &in_force, &set, how).await? else { continue };
         return global.format().print(&said, |said| match said.adopted {
@@ -91,10 +91,10 @@ pub(super) async fn adopt(
 async fn show_and_adopt(
     global: &Global,
     api: &Api,
-    in_force: &InForce,
+    in_force: &RulesInForce,
     set: &ScenarioSet,
-    how: &HowArguments,
-) -> Result<Option<Adopted>> {
+    how: &AdoptionArguments,
+) -> Result<Option<ScenarioPlan>> {
     let known = &in_force.scenarios;
     let (before, text) = (super::set_of(known)?, set.text());
     let report: ScenarioReport =
@@ -104,7 +104,7 @@ async fn show_and_adopt(
         None => (None, None),
     };
     let changes = changes(&fields(&before), &fields(set));
-    let said = Adopted { back_test, not_tested, changes, report, adopted: None };
+    let said = ScenarioPlan { back_test, not_tested, changes, report, adopted: None };
     let is_json = global.format() == Format::Json;
     if !is_json {
         if let Some(report) = said.back_test.as_ref().filter(|_| how.dry_run) {
@@ -117,12 +117,12 @@ async fn show_and_adopt(
     }
     let request = AdoptScenarios { text, by: how.by.clone(), reason: how.reason.clone() };
     let adopted = in_force.replace(api, "/v1/scenarios", &request, in_force.scenarios_since()).await?;
-    Ok(adopted.map(|done| Adopted { adopted: Some(done), ..said }))
+    Ok(adopted.map(|done| ScenarioPlan { adopted: Some(done), ..said }))
 }
 
 /// Whether a test on history tells something new, and if so, whether there must be one. What is removed, demoted or counts
 /// less needs none. What is or was on trial can be adopted without one: it leads to nothing yet, or its flags tell more.
-fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &HowArguments) -> Option<bool> {
+fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) -> Option<bool> {
     if how.blind {
         return None;
     }
@@ -138,7 +138,7 @@ async fn test(
     global: &Global,
     api: &Api,
     set: &ScenarioSet,
-    how: &HowArguments,
+    how: &AdoptionArguments,
     must: bool,
 ) -> Result<(Option<BackTestReport>, Option<String>)> {
     if !how.data.is_empty() {
@@ -178,8 +178,8 @@ fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
 }
 
 /// All that decides whether to adopt the set.
-fn human_plan(said: &Adopted, known: &ScenariosInForce, set: &ScenarioSet) -> String {
-    let Adopted { back_test, not_tested, changes, report, .. } = said;
+fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) -> String {
+    let ScenarioPlan { back_test, not_tested, changes, report, .. } = said;
     let mut text = String::new();
     for change in changes {
         text.push_str(&human_change(change, set.get(&change.name), known, said));
@@ -210,7 +210,7 @@ fn human_change(
     RuleChange { name, change, fields }: &RuleChange,
     now: Option<&Scenario>,
     known: &ScenariosInForce,
-    said: &Adopted,
+    said: &ScenarioPlan,
 ) -> String {
     let mut text = format!("{change:<8} {name}");
     if let Some(now) = now {
@@ -276,8 +276,8 @@ mod tests {
         ScenarioSet::read(&rules.iter().map(rule).collect::<String>()).unwrap()
     }
 
-    fn how() -> HowArguments {
-        HowArguments {
+    fn how() -> AdoptionArguments {
+        AdoptionArguments {
             blind: false,
             dry_run: false,
             data: Vec::new(),
@@ -303,9 +303,9 @@ mod tests {
             ("a new rule is stable", &[("a", "stable"), ("b", "experimental"), ("c", "stable")], Some(true)),
         ] {
             assert_eq!(needs_test(&before, &set(rules), &how()), needed, "{what}");
-            assert_eq!(needs_test(&before, &set(rules), &HowArguments { blind: true, ..how() }), None);
+            assert_eq!(needs_test(&before, &set(rules), &AdoptionArguments { blind: true, ..how() }), None);
         }
-        let asked = HowArguments { dry_run: true, ..how() };
+        let asked = AdoptionArguments { dry_run: true, ..how() };
         assert_eq!(needs_test(&before, &set(&[("a", "stable")]), &asked), Some(false), "somebody wants one");
     }
 
@@ -339,7 +339,7 @@ mod tests {
             preview: AdoptionPreview::default(),
         };
         let changes = changes(&fields(&before), &fields(&now));
-        let said = Adopted { back_test: None, not_tested: None, changes, report, adopted: None };
+        let said = ScenarioPlan { back_test: None, not_tested: None, changes, report, adopted: None };
         let text = human_plan(&said, &known, &now);
         for says in [
             "changed  a: experimental, raises code_bruteforce, nothing follows\n",

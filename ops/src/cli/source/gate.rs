@@ -1,6 +1,6 @@
 //! `muster source gate`: makes the NATS servers ask the nodes who may connect.
 
-use super::Place;
+use super::FolderArgument;
 use crate::cli::{Global, keyring_path};
 use anyhow::Result;
 use clap::Args;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 #[derive(Args)]
 pub(crate) struct GateArguments {
     #[command(flatten)]
-    place: Place,
+    place: FolderArgument,
     /// The cluster's keyring, from which the gate's keys are derived [default: that of the context]
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,

@@ -5,7 +5,7 @@ use super::windows::{minute, read_windows};
 use crate::device_list::DeviceList;
 use anyhow::Result;
 use clap::Args;
-use control::times::{self, Sense, Unit};
+use control::times::{self, TimeRole, Unit};
 use events::ids::DeviceId;
 use events::text::is_dash;
 use events::time::Timestamp;
@@ -69,7 +69,7 @@ impl PlanArguments {
 }
 
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let time = times::time(text, now(), Sense::Since).map_err(|error| error.to_string())?;
+    let time = times::time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
     let is_past = now().millis_since(time) > 60_000;
     if is_past { Err(format!("{time} has passed; `in 3h` is three hours from now")) } else { Ok(time) }
 }

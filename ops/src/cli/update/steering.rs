@@ -191,7 +191,7 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
     if view.standing == RolloutStanding::Ended(RolloutEnding::Aborted) {
         let again = format!(
             "go on      muster update retry {id} --reason … offers it again to those that failed; if the artifact is at fault, \
-                 sign a mended one with a higher --firmware"
+                 sign a corrected one with a higher --firmware"
         );
         return Some(again);
     }

@@ -1,14 +1,14 @@
 //! The attacks on the first screen: what happens, who is hit, what muster did, what comes next, and where to decide.
 
+use super::bulk::in_words;
 use super::cases::subject;
 use super::finding::{attack, standing_on};
 use super::labels::Labels;
-use super::many::in_words;
 use super::parts::{number, since, words};
 use control::api::{Api, Query};
 use control::listing::pages::{self, Page as ListPage};
-use control::views::common::{Common, in_common};
 use control::views::series::DAY_MILLIS;
+use control::views::shared_properties::{SharedProperty, in_common};
 use events::ids::{DeviceId, FlagId};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -45,7 +45,7 @@ pub(super) struct Attack {
     /// Where the latest subject without a case stands.
     ladder: Option<LadderView>,
     /// What the latest devices have in common, if there are many, and how many of them were looked at.
-    common: Option<(usize, Vec<Common>)>,
+    common: Option<(usize, Vec<SharedProperty>)>,
 }
 
 /// Reads what is behind the open flags. `open` has the number of each kind, `now` is the log's time.
@@ -61,7 +61,7 @@ pub(super) async fn read(api: &Api, open: &BTreeMap<FlagKind, u32>, now: Timesta
     );
     let attack = |(&kind, &count): (&FlagKind, &u32)| {
         let held = held.iter().filter(|step| step.kind == kind).count();
-        (Attack { held, ..told(kind, count, &flags, &cases) }, without_case(kind, &flags, &cases))
+        (Attack { held, ..attack_of(kind, count, &flags, &cases) }, without_case(kind, &flags, &cases))
     };
     let mut attacks: Vec<_> = open.iter().filter(|(_, count)| **count > 0).map(attack).collect();
     attacks.sort_by_key(|(attack, _)| (attack.is_over(now), attack.weight()));
@@ -102,7 +102,7 @@ async fn latest<P: ListPage>(api: &Api, path: &str, query: Query<'_>) -> Vec<P::
     found
 }
 
-fn told(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
+fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
     let (flags, cases): (Vec<_>, Vec<_>) = (
         flags.iter().filter(|flag| flag.kind == kind).collect(),
         cases.iter().filter(|case| case.kind == kind).collect(),
@@ -265,7 +265,7 @@ mod tests {
             ladder: None,
             common: Some((
                 200,
-                vec![Common { property: "source", value: "eu.<b>".to_owned(), devices: 190 }],
+                vec![SharedProperty { property: "source", value: "eu.<b>".to_owned(), devices: 190 }],
             )),
         }
     }

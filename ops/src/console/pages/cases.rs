@@ -1,17 +1,17 @@
 //! The page of cases that wait for a decision, the worst first, with their evidence. Several can be decided at once.
 
+use super::bulk::{self, overview};
 use super::finding::{attack, title};
 use super::held::{held_form, read_held};
 use super::labels::{Labels, named};
 use super::lanes::lanes;
-use super::many::{self, overview};
 use super::parts::{
-    brief, happening, participant, prose, reason, sentence, since, standing, time, times, words,
+    brief, event_text, participant, prose, reason, sentence, since, standing, time, times, words,
 };
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
-use control::views::cases::{Told, Waiting, decided, waiting};
+use control::views::cases::{PendingDecisions, WithHistory, decided, waiting};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
@@ -46,8 +46,8 @@ pub(in crate::console) async fn show(State(console): Shared, Query(conditions): 
     let main = if conditions.decided.is_empty() {
         let waiting = waiting(&console.api, kind).await?;
         let held = read_held(&console.api, kind).await?;
-        let without_story = waiting.findings.iter().take(SHOWN).filter(|told| told.story.is_none());
-        let findings = without_story.map(|told| &told.what.subject);
+        let without_story = waiting.findings.iter().take(SHOWN).filter(|item| item.story.is_none());
+        let findings = without_story.map(|item| &item.what.subject);
         let unnamed = findings.chain(held.steps.iter().map(|step| &step.subject));
         let unnamed = unnamed.filter_map(FlagSubject::device).collect();
         let (overview, labels) =
@@ -95,14 +95,14 @@ fn name_of(kind: &str) -> String {
 }
 
 fn open(
-    waiting: &Waiting,
+    waiting: &PendingDecisions,
     held: &HeldPage,
     labels: &Labels,
     conditions: &Conditions,
     now: Timestamp,
 ) -> Markup {
     let (asking, taken): (Vec<_>, Vec<_>) =
-        waiting.cases.iter().partition(|told| told.what.standing == CaseStanding::Asks);
+        waiting.cases.iter().partition(|item| item.what.standing == CaseStanding::Asks);
     let is_chosen = |list: &str| conditions.all == list;
     let choose = |list: &'static str, count: usize| {
         let mut query = form_urlencoded::Serializer::new(String::new());
@@ -111,16 +111,16 @@ fn open(
         let words = if is_chosen(list) {
             "Select none".to_owned()
         } else {
-            format!("Select all {}", many::count(count))
+            format!("Select all {}", bulk::count(count))
         };
         html! { @if count > 1 { a href={ "/cases?" (query.finish()) "#" (list) } { (words) } } }
     };
     let every = |list: &str, count: usize, newest: Option<LogIndex>| {
         let all =
-            || many::every((list, is_chosen(list)), count, &conditions.kind, newest.unwrap_or_default());
+            || bulk::every((list, is_chosen(list)), count, &conditions.kind, newest.unwrap_or_default());
         (count > SHOWN).then(all)
     };
-    let newest_of = |cases: &[&Told<CaseView>]| cases.iter().map(|told| told.what.opened).max();
+    let newest_of = |cases: &[&WithHistory<CaseView>]| cases.iter().map(|item| item.what.opened).max();
     html! {
         @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() {
             div.nothing { h2 { "No open cases" } p.quiet { "Here you see devices that automation restricted, and steps that need your approval." } }
@@ -129,7 +129,7 @@ fn open(
             form.decide #asking method="post" action="/act/decide" {
                 (list_head("Approval needed", asking.len(), &choose("asking", asking.len())))
                 (ways_back(&asking))
-                @for told in asking.iter().take(SHOWN) { (one(told, is_chosen("asking"), now)) }
+                @for item in asking.iter().take(SHOWN) { (one(item, is_chosen("asking"), now)) }
                 div.bar {
                     @if let Some(every) = every("asking", asking.len(), newest_of(&asking)) { (every) }
                     (reason())
@@ -144,7 +144,7 @@ fn open(
                 (list_head("Restrictions to review", taken.len(), &choose("taken", taken.len())))
                 (ways_back(&taken))
                 p.ways { (CONFIRM) " To keep a device restricted, open its page and use “Restrict without end”." }
-                @for told in taken.iter().take(SHOWN) { (one(told, is_chosen("taken"), now)) }
+                @for item in taken.iter().take(SHOWN) { (one(item, is_chosen("taken"), now)) }
                 div.bar {
                     @if let Some(every) = every("taken", taken.len(), newest_of(&taken)) { (every) }
                     (reason())
@@ -157,9 +157,9 @@ fn open(
             form.decide #findings method="post" action="/act/decide" {
                 (list_head("Other open flags", waiting.findings.len(), &choose("findings", waiting.findings.len())))
                 p.ways { "Confirm what is right and close what is over: automation stops then. “Close as wrong” counts against the rule." }
-                @for told in waiting.findings.iter().take(SHOWN) { (finding(told, labels, is_chosen("findings"), now)) }
+                @for item in waiting.findings.iter().take(SHOWN) { (finding(item, labels, is_chosen("findings"), now)) }
                 div.bar {
-                    @if let Some(every) = every("findings", waiting.findings.len(), waiting.findings.iter().map(|told| told.what.raised).max()) { (every) }
+                    @if let Some(every) = every("findings", waiting.findings.len(), waiting.findings.iter().map(|item| item.what.raised).max()) { (every) }
                     (reason())
                     button name="decision" value="settle" { "Confirm and close" }
                     button.plain name="decision" value="clear" { "Close as wrong" }
@@ -172,7 +172,7 @@ fn open(
 fn list_head(words: &str, count: usize, choose: &Markup) -> Markup {
     html! {
         div.listhead {
-            h2 { (words) " " span.count { (many::count(count)) } }
+            h2 { (words) " " span.count { (bulk::count(count)) } }
             @if count > SHOWN { span.quiet { "showing the first " (SHOWN) } }
             (choose)
         }
@@ -180,8 +180,8 @@ fn list_head(words: &str, count: usize, choose: &Markup) -> Markup {
 }
 
 /// How service is restored, once for all cases of a list.
-fn ways_back(cases: &[&Told<CaseView>]) -> Markup {
-    let ways = cases.iter().take(SHOWN).map(|told| (told.what.kind, told.what.way_back.as_str()));
+fn ways_back(cases: &[&WithHistory<CaseView>]) -> Markup {
+    let ways = cases.iter().take(SHOWN).map(|item| (item.what.kind, item.what.way_back.as_str()));
     let ways: BTreeSet<_> = ways.filter(|(_, way)| !way.is_empty()).collect();
     html! {
         @if !ways.is_empty() {
@@ -190,8 +190,8 @@ fn ways_back(cases: &[&Told<CaseView>]) -> Markup {
     }
 }
 
-fn one(told: &Told<CaseView>, is_chosen: bool, now: Timestamp) -> Markup {
-    let Told { what: case, story } = told;
+fn one(item: &WithHistory<CaseView>, is_chosen: bool, now: Timestamp) -> Markup {
+    let WithHistory { what: case, story } = item;
     let id = format!("case-{}", case.case);
     html! {
         article.case.asks[case.standing == CaseStanding::Asks] {
@@ -208,7 +208,7 @@ fn one(told: &Told<CaseView>, is_chosen: bool, now: Timestamp) -> Markup {
                 }
                 @if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
                 @if let Some(ask) = case.asks.as_ref().filter(|ask| !ask.settled) { (asked(ask)) }
-                (evidence(told, &case.evidence))
+                (evidence(item, &case.evidence))
             }
         }
     }
@@ -229,13 +229,13 @@ fn asked(ask: &AskView) -> Markup {
 }
 
 /// The history at these log indices, and the terminals that use the identity if there are several.
-fn evidence<T>(told: &Told<T>, indices: &[LogIndex]) -> Markup {
-    let lines: Vec<_> = told.lines_at(indices).take(EVIDENCE_SHOWN).collect();
-    let holders = told.story.as_ref().and_then(|story| story.explanation.as_ref()).map(|why| &why.holders);
+fn evidence<T>(item: &WithHistory<T>, indices: &[LogIndex]) -> Markup {
+    let lines: Vec<_> = item.lines_at(indices).take(EVIDENCE_SHOWN).collect();
+    let holders = item.story.as_ref().and_then(|story| story.explanation.as_ref()).map(|why| &why.holders);
     html! {
         @if !lines.is_empty() {
             ol.evidence {
-                @for line in &lines { li { (time(line.stamp)) span { (happening(&line.what)) } small { "log index " (line.index) } } }
+                @for line in &lines { li { (time(line.stamp)) span { (event_text(&line.what)) } small { "log index " (line.index) } } }
             }
         } @else { p.quiet { "Evidence at log index " (list(indices)) "." } }
         @if let Some(holders) = holders.filter(|holders| !holders.is_empty()) { (lanes(holders)) }
@@ -260,9 +260,9 @@ pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
     }
 }
 
-fn finding(told: &Told<FlagView>, labels: &Labels, is_chosen: bool, now: Timestamp) -> Markup {
-    let flag = &told.what;
-    let label = told.story.as_ref().and_then(|story| story.summary.label.as_deref());
+fn finding(item: &WithHistory<FlagView>, labels: &Labels, is_chosen: bool, now: Timestamp) -> Markup {
+    let flag = &item.what;
+    let label = item.story.as_ref().and_then(|story| story.summary.label.as_deref());
     let label = label.or_else(|| labels.get(flag.subject.device()));
     let id = format!("flag-{}", flag.id);
     let found = flag.found.as_ref();
@@ -273,7 +273,7 @@ fn finding(told: &Told<FlagView>, labels: &Labels, is_chosen: bool, now: Timesta
                 h3 { label for=(id) { (title(flag, label)) } }
                 p.facts {
                     (subject(&flag.subject, label))
-                    @if let Some(story) = &told.story { (standing(story.summary.legitimacy)) }
+                    @if let Some(story) = &item.story { (standing(story.summary.legitimacy)) }
                     span { (words(flag.kind.as_str())) }
                     span { (times(flag.count)) }
                     span { (since(flag.raised_at, now)) }
@@ -286,7 +286,7 @@ fn finding(told: &Told<FlagView>, labels: &Labels, is_chosen: bool, now: Timesta
                 @if let Some(found) = found.filter(|found| !found.honest.is_empty()) {
                     p.quiet { "Possible innocent causes: " (found.honest.join("; ")) "." }
                 }
-                (evidence(told, &flag.evidence))
+                (evidence(item, &flag.evidence))
             }
         }
     }

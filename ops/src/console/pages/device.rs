@@ -4,8 +4,8 @@ use super::cases::{CONFIRM, ends, verdict};
 use super::device_acts::{acts, license};
 use super::lanes::lanes;
 use super::parts::{
-    cause, happening, headline, number, prose, reason, refusal, sentence, since, source_link, standing, time,
-    times, words,
+    cause, event_text, headline, number, prose, reason, refusal, sentence, since, source_link, standing,
+    time, times, words,
 };
 use super::{Page, page};
 use crate::console::Shared;
@@ -47,7 +47,7 @@ fn screen(detail: &DeviceDetail, story: &Story, now: Timestamp) -> Markup {
             @for case in open.into_iter().rev() { (open_case(summary.device, case)) }
             div.beside {
                 div {
-                    (told(story, &detail.flags))
+                    (history(story, &detail.flags))
                     (acts(summary, ends))
                 }
                 div {
@@ -138,14 +138,14 @@ fn ended_cases(cases: &[CaseView]) -> Markup {
 }
 
 /// The latest first. Consecutive lines of routine are folded into one.
-fn told(story: &Story, flags: &[FlagView]) -> Markup {
+fn history(story: &Story, flags: &[FlagView]) -> Markup {
     let is_evidence = |line: &StoryLine| flags.iter().any(|flag| flag.evidence.contains(&line.index));
     let is_routine = |line: &StoryLine| line.routine && !is_evidence(line);
     let lines: Vec<_> = story.lines.iter().rev().collect();
     let one = |line: &StoryLine| {
         html! {
             li.evidence[is_evidence(line)].gap[line.left_out.is_some()].routine[is_routine(line)] {
-                p { (happening(&line.what)) @if is_evidence(line) { span.state.suspect { "evidence" } } }
+                p { (event_text(&line.what)) @if is_evidence(line) { span.state.suspect { "evidence" } } }
                 @if line.left_out.is_none() { small { (time(line.stamp)) " · log index " (line.index) } }
             }
         }

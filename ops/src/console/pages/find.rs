@@ -25,7 +25,7 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
             Some(device) => Redirect::to(&place(device, &answer)).into_response(),
             None => screen(&console, words, &answer).into_response(),
         },
-        Err(error) => super::Broken::from(error).into_response(),
+        Err(error) => super::PageError::from(error).into_response(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The screens. This file has the parts that all of them share.
 
 mod attacks;
+mod bulk;
 pub(super) mod cases;
 mod chart;
 pub(super) mod device;
@@ -12,7 +13,6 @@ mod held;
 mod icons;
 mod labels;
 mod lanes;
-mod many;
 mod new_rollout;
 pub(super) mod now;
 pub(super) mod orders;
@@ -24,7 +24,7 @@ pub(super) mod scenarios;
 mod source;
 
 use super::guard::IS_REFRESH;
-use super::{Console, Said};
+use super::{Console, Notice};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use control::exit::{UNREACHABLE, code_of};
@@ -32,18 +32,18 @@ use icons::{icon, mark};
 use maud::{DOCTYPE, Markup, html};
 
 /// A page, or an error.
-pub(super) type Page = Result<Html<String>, Broken>;
+pub(super) type Page = Result<Html<String>, PageError>;
 
 /// A page that could not be made, because no node answers or the role is not sufficient.
-pub(super) struct Broken(anyhow::Error);
+pub(super) struct PageError(anyhow::Error);
 
-impl From<anyhow::Error> for Broken {
+impl From<anyhow::Error> for PageError {
     fn from(error: anyhow::Error) -> Self {
-        Broken(error)
+        PageError(error)
     }
 }
 
-impl IntoResponse for Broken {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         let status =
             if code_of(&self.0) == UNREACHABLE { StatusCode::BAD_GATEWAY } else { StatusCode::NOT_FOUND };
@@ -74,7 +74,7 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
         &navigation(path, words),
         &html! {
             (silent_nodes(console, path))
-            @if let Some(Said { text, is_error }) = said {
+            @if let Some(Notice { text, is_error }) = said {
                 p.said.bad[is_error] role=(if is_error { "alert" } else { "status" }) { (parts::sentence(&text)) }
             }
             (main)
@@ -97,7 +97,7 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
                     " did not answer in time. This page comes from another node."
                 }
             }
-            @for kind in control::newer::left_out().keys() {
+            @for kind in control::unknown_kinds::left_out().keys() {
                 p.said.warn { "The cluster is newer than this console, which leaves out all of the kind " strong { (kind) } "." }
             }
         }

@@ -7,7 +7,7 @@ use super::parts::{number, reason, sentence, standing, time, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::State;
-use control::views::now::{NodeNow, Now, region_name};
+use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -21,7 +21,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/", &title, &screen(&now, &attacks)))
 }
 
-fn screen(now: &Now, attacks: &[Attack]) -> Markup {
+fn screen(now: &Overview, attacks: &[Attack]) -> Markup {
     html! {
         div.live data-live="" {
             (state(now, &headline(now, attacks)))
@@ -40,7 +40,7 @@ fn screen(now: &Now, attacks: &[Attack]) -> Markup {
 }
 
 /// The state in a few words: problems of the cluster, kinds of attack, then what waits for people.
-fn headline(now: &Now, attacks: &[Attack]) -> String {
+fn headline(now: &Overview, attacks: &[Attack]) -> String {
     let count_of = |count: usize, one: &str, many: &str| {
         (count > 0).then(|| format!("{count} {}", if count == 1 { one } else { many }))
     };
@@ -55,7 +55,7 @@ fn headline(now: &Now, attacks: &[Attack]) -> String {
     now.work().or_else(flags).unwrap_or_else(|| "All is well".to_owned())
 }
 
-fn state(now: &Now, headline: &str) -> Markup {
+fn state(now: &Overview, headline: &str) -> Markup {
     let work = now.work().filter(|work| work != headline);
     let is_calm = now.undecided == 0 && now.flags.values().all(|count| *count == 0);
     let (sign, picture) = match (now.troubles.is_empty(), is_calm) {
@@ -80,7 +80,7 @@ fn state(now: &Now, headline: &str) -> Markup {
     }
 }
 
-fn devices(now: &Now) -> Markup {
+fn devices(now: &Overview) -> Markup {
     let counts = || now.legitimacy.iter().filter(|(_, count)| **count > 0);
     html! {
         section.tile {
@@ -99,7 +99,7 @@ fn devices(now: &Now) -> Markup {
     }
 }
 
-fn heartbeats(now: &Now) -> Markup {
+fn heartbeats(now: &Overview) -> Markup {
     let hour = now.charts.hours.last();
     html! {
         section.tile {
@@ -122,7 +122,7 @@ fn heartbeats(now: &Now) -> Markup {
     }
 }
 
-fn silent(now: &Now) -> Markup {
+fn silent(now: &Overview) -> Markup {
     let count: u64 = now.silent.values().copied().map(u64::from).sum();
     html! {
         section.tile {
@@ -141,7 +141,7 @@ fn silent(now: &Now) -> Markup {
     }
 }
 
-fn flags(now: &Now) -> Markup {
+fn flags(now: &Overview) -> Markup {
     let mut kinds: Vec<_> = now.flags.iter().filter(|(_, count)| **count > 0).collect();
     kinds.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let count: u64 = kinds.iter().map(|(_, count)| u64::from(**count)).sum();
@@ -163,7 +163,7 @@ fn flags(now: &Now) -> Markup {
 }
 
 /// Automation stops by itself if it restricts too many devices. A person can stop it, too, and let it go on.
-fn automation(now: &Now) -> Markup {
+fn automation(now: &Overview) -> Markup {
     let BreakerView { open, tripped, period, until, .. } = now.breaker;
     let is_stopped = open || tripped;
     let parts: Vec<_> = now.stopped_parts.iter().map(|stopped| stopped.part.to_string()).collect();
@@ -192,7 +192,7 @@ fn automation(now: &Now) -> Markup {
     }
 }
 
-fn nodes(now: &Now) -> Markup {
+fn nodes(now: &Overview) -> Markup {
     html! {
         section.panel {
             h2 { "Nodes" }
@@ -207,7 +207,7 @@ fn nodes(now: &Now) -> Markup {
     }
 }
 
-fn row(node: &NodeNow, newest: u64) -> Markup {
+fn row(node: &NodeState, newest: u64) -> Markup {
     html! {
         tr {
             td { strong { (node.name) } }

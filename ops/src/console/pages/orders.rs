@@ -17,11 +17,14 @@ const SHOWN: usize = 50;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(in crate::console) struct Begin {
+pub(in crate::console) struct PageStart {
     after: String,
 }
 
-pub(in crate::console) async fn show(State(console): Shared, Query(Begin { after }): Query<Begin>) -> Page {
+pub(in crate::console) async fn show(
+    State(console): Shared,
+    Query(PageStart { after }): Query<PageStart>,
+) -> Page {
     let mut query = vec![("limit", SHOWN.to_string())];
     query.extend((!after.is_empty()).then_some(("after", after)));
     let orders: OperationPage = console.api.get_where("/v1/operations", &query).await?;

@@ -173,7 +173,7 @@ pub(super) fn prose(text: &str) -> Markup {
 }
 
 /// What happened to a device, without ids and log indices, which stand beside it.
-pub(super) fn happening(what: &str) -> Markup {
+pub(super) fn event_text(what: &str) -> Markup {
     let ends = [", evidence at log index", " (fla_", ", because of flag fla_"];
     let end = ends.iter().filter_map(|words| what.find(words)).min().unwrap_or(what.len());
     prose(&what[..end])
@@ -285,7 +285,7 @@ mod tests {
         let held = prose("then `muster operation release` or `drop` it").into_string();
         assert_eq!(held, "then <strong>Release</strong> or <strong>Drop</strong> it");
         let ordered =
-            happening("restrict ordered by policy, because of flag fla_ds5aj2bqw4sz2").into_string();
+            event_text("restrict ordered by policy, because of flag fla_ds5aj2bqw4sz2").into_string();
         assert_eq!(ordered, "restrict ordered by policy");
     }
 }

@@ -23,25 +23,25 @@ const DAYS: usize = 30;
 const FINDINGS_SHOWN: usize = 20;
 
 /// The edited set, and the result of its test.
-struct Tried<'a> {
+struct Draft<'a> {
     text: &'a str,
     /// The log index of the adoption that was in force when the person last saw this page.
     since: Option<LogIndex>,
-    report: Result<BackTest, Untested>,
+    report: Result<BackTest, TestFailure>,
 }
 
 /// Why there is no result.
-struct Untested {
+struct TestFailure {
     why: String,
     /// The set is sound, but no node can test it.
     may_be_adopted: bool,
 }
 
-impl Untested {
+impl TestFailure {
     fn of(error: &anyhow::Error) -> Self {
         let refusal = refusal_of(error);
         let may_be_adopted = matches!(refusal, Some(RefusalCode::Declined | RefusalCode::TimedOut));
-        Untested { why: format!("{error:#}"), may_be_adopted }
+        TestFailure { why: format!("{error:#}"), may_be_adopted }
     }
 }
 
@@ -71,29 +71,29 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
         back_test(&console.api, text)
     );
     let none = || InForce { adopted: None, scenarios: Vec::new(), proven: Vec::new(), allowed: Vec::new() };
-    let tried = Tried {
+    let draft = Draft {
         text,
         since: form.get("since").parse().ok(),
-        report: report.map_err(|error| Untested::of(&error)),
+        report: report.map_err(|error| TestFailure::of(&error)),
     };
-    let main = screen(&known?.unwrap_or_else(none), &charts.unwrap_or_default(), Some(&tried));
+    let main = screen(&known?.unwrap_or_else(none), &charts.unwrap_or_default(), Some(&draft));
     Ok(page(&console, "/scenarios", "Scenarios", &main))
 }
 
-fn screen(known: &InForce, charts: &Charts, tried: Option<&Tried<'_>>) -> Markup {
+fn screen(known: &InForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
     let adopted = known.adopted.as_ref();
     let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, scenario.status.as_str()));
     let mut scenarios: Vec<_> =
         of_scenarios.chain(known.proven.iter().map(|proof| (proof, "proven"))).collect();
     // What found something comes first.
     scenarios.sort_by_key(|(scenario, _)| std::cmp::Reverse((scenario.open, scenario.raised)));
-    let text = tried.map(|tried| tried.text).or(adopted.map(|adopted| adopted.text.as_str()));
+    let text = draft.map(|draft| draft.text).or(adopted.map(|adopted| adopted.text.as_str()));
     html! {
         div.title {
             h1 { "Scenarios" }
             @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " (prose(&adopted.reason)) } }
         }
-        @if let Some(newer) = adopted.filter(|_| tried.and_then(|tried| tried.since).is_some_and(|since| since < known.since())) {
+        @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < known.since())) {
             p.said.warn role="alert" {
                 "Other scenarios were adopted while you edited yours, by " bdi { (newer.by) } ". Nothing of yours is adopted yet. "
                 "If you adopt your text as it is, you undo that change."
@@ -103,8 +103,8 @@ fn screen(known: &InForce, charts: &Charts, tried: Option<&Tried<'_>>) -> Markup
                 textarea readonly rows="22" aria-label="The scenarios in force now" { (newer.text) }
             }
         }
-        @match tried.map(|tried| (tried.text, &tried.report)) {
-            Some((text, Ok(report))) => (told(report, text, known.since())),
+        @match draft.map(|draft| (draft.text, &draft.report)) {
+            Some((text, Ok(report))) => (test_result(report, text, known.since())),
             Some((text, Err(untested))) => {
                 p.said.bad role="alert" { (sentence(&untested.why)) }
                 @if untested.may_be_adopted { section.panel { (adoption(text, known.since(), "Adopt it without a test")) } }
@@ -121,7 +121,7 @@ fn screen(known: &InForce, charts: &Charts, tried: Option<&Tried<'_>>) -> Markup
                 }
             }
         }
-        details.panel.edit open[tried.is_some()] {
+        details.panel.edit open[draft.is_some()] {
             summary { "Edit scenarios" }
             form method="post" action="/scenarios" {
                 input type="hidden" name="since" value=(known.since());
@@ -174,7 +174,7 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
 }
 
 /// The result of the test, and the button that adopts the same text.
-fn told(report: &BackTest, text: &str, since: LogIndex) -> Markup {
+fn test_result(report: &BackTest, text: &str, since: LogIndex) -> Markup {
     let findings = |head: &str, count: u32, findings: &[Finding]| {
         html! {
             @if count > 0 {

@@ -28,12 +28,12 @@ const NOTHING_WAITS: &str = "look at what it restricted: `muster case list`; the
 
 /// Everything that the first screen shows.
 #[derive(Clone, Debug, Serialize)]
-pub struct Now {
+pub struct Overview {
     pub cluster: ClusterId,
     pub log_time: Timestamp,
     pub applied: LogIndex,
     /// The problems; empty if there are none.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<Problem>,
     pub devices: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub heartbeats: u64,
@@ -48,20 +48,20 @@ pub struct Now {
     pub breaker: BreakerView,
     /// Lots and regions for which the breaker stopped automation.
     pub stopped_parts: Vec<PartView>,
-    pub nodes: Vec<NodeNow>,
+    pub nodes: Vec<NodeState>,
     pub charts: Charts,
 }
 
 /// A problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Trouble {
+pub struct Problem {
     pub what: String,
     pub next_step: String,
 }
 
 /// The state of one node.
 #[derive(Clone, Debug, Serialize)]
-pub struct NodeNow {
+pub struct NodeState {
     pub name: String,
     pub region: String,
     /// None while it does not answer.
@@ -71,19 +71,19 @@ pub struct NodeNow {
 }
 
 /// Reads one cluster repeatedly, and remembers the previous reading.
-pub struct Reader {
+pub struct OverviewReader {
     api: Api,
     last: Option<(Timestamp, u64)>,
     rate: Option<f64>,
 }
 
-impl Reader {
+impl OverviewReader {
     #[must_use]
     pub fn new(api: Api) -> Self {
-        Reader { api, last: None, rate: None }
+        OverviewReader { api, last: None, rate: None }
     }
 
-    pub async fn read(&mut self) -> Result<Now> {
+    pub async fn read(&mut self) -> Result<Overview> {
         let (answers, charts, undecided) = tokio::join!(
             self.api.get_from_each::<Status>("/v1/status"),
             self.api.get::<Charts>("/v1/charts"),
@@ -104,7 +104,7 @@ impl Reader {
         let mut now = now_of(newest, &answered, &silent_nodes, charts, undecided, self.rate);
         if let Some(old) = self.api.old_state() {
             let next_step = "`muster cluster status` shows which nodes reach each other".to_owned();
-            now.troubles.insert(0, Trouble { what: old.to_string(), next_step });
+            now.troubles.insert(0, Problem { what: old.to_string(), next_step });
         }
         Ok(now)
     }
@@ -134,9 +134,9 @@ fn now_of(
     charts: Charts,
     undecided: usize,
     heartbeats_per_second: Option<f64>,
-) -> Now {
+) -> Overview {
     let counts = &newest.counts;
-    Now {
+    Overview {
         cluster: newest.cluster,
         log_time: newest.stamp,
         applied: newest.applied,
@@ -156,10 +156,10 @@ fn now_of(
 }
 
 /// All members, from the node with the newest state, with the statuses of those that answered.
-fn nodes(newest: &Status, answered: &[Status]) -> Vec<NodeNow> {
+fn nodes(newest: &Status, answered: &[Status]) -> Vec<NodeState> {
     let members = newest.members.iter().map(|member| {
         let own = answered.iter().find(|status| status.node == member.id);
-        NodeNow {
+        NodeState {
             name: member.name.clone(),
             region: member.region.clone(),
             role: own.map(|status| status.role),
@@ -175,10 +175,10 @@ fn troubles(
     answered: &[Status],
     silent_nodes: &[(String, String)],
     charts: &Charts,
-) -> Vec<Trouble> {
+) -> Vec<Problem> {
     let mut found = Vec::new();
     let mut say = |what: String, next_step: &str| {
-        let trouble = Trouble { what, next_step: next_step.to_owned() };
+        let trouble = Problem { what, next_step: next_step.to_owned() };
         if !found.contains(&trouble) {
             found.push(trouble);
         }
@@ -196,7 +196,7 @@ fn troubles(
         let address = url.trim_start_matches("https://");
         say(format!("node {address} does not answer: {why}"), "check that machine and the node's log");
     }
-    for part in crate::newer::left_out().into_values() {
+    for part in crate::unknown_kinds::left_out().into_values() {
         say(part, "upgrade this program, which leaves out what has this kind");
     }
     for status in answered {
@@ -214,7 +214,7 @@ fn troubles(
             say(format!("{} is cut off from the other nodes", status.name), "check the network of that node");
         }
         if let ClockView::Off { by_millis } = status.clock {
-            say(format!("the clock of {} is off by {by_millis} ms", status.name), "mend its time service");
+            say(format!("the clock of {} is off by {by_millis} ms", status.name), "repair its time service");
         }
         if status.archive.as_ref().is_some_and(|archive| archive.mixed.is_some() || archive.failure.is_some())
         {
@@ -331,7 +331,7 @@ fn unusually_silent(charts: &Charts) -> BTreeMap<&str, u64> {
     more.filter(|(_, count)| *count > 0).collect()
 }
 
-impl Now {
+impl Overview {
     /// How many cases need a decision; none if there are no such cases.
     #[must_use]
     pub fn work(&self) -> Option<String> {

@@ -10,9 +10,9 @@ const AVOIDED_FOR: Duration = Duration::from_secs(30);
 
 /// The URLs of silent nodes, and since when.
 #[derive(Clone, Default)]
-pub(super) struct Silent(Arc<Mutex<BTreeMap<String, Instant>>>);
+pub(super) struct AvoidedNodes(Arc<Mutex<BTreeMap<String, Instant>>>);
 
-impl Silent {
+impl AvoidedNodes {
     pub(super) fn note(&self, url: &str, is_silent: bool) {
         let mut silent = self.0.lock();
         if is_silent {

@@ -4,18 +4,18 @@
 use super::finding::attack;
 use super::parts::number;
 use control::api::Api;
-use control::views::cases::{PAGE, Waiting};
-use control::views::common::{Common, in_common};
+use control::views::cases::{PAGE, PendingDecisions};
+use control::views::shared_properties::{SharedProperty, in_common};
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use projector::view::FlagSubject;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Nothing if there are few cases, or all are different.
-pub(super) async fn overview(api: &Api, waiting: &Waiting, kind: Option<&str>) -> Markup {
+pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, kind: Option<&str>) -> Markup {
     let items = || {
-        let cases = waiting.cases.iter().map(|told| (told.what.kind, &told.what.subject));
-        cases.chain(waiting.findings.iter().map(|told| (told.what.kind, &told.what.subject)))
+        let cases = waiting.cases.iter().map(|item| (item.what.kind, &item.what.subject));
+        cases.chain(waiting.findings.iter().map(|item| (item.what.kind, &item.what.subject)))
     };
     let mut kinds = BTreeMap::<FlagKind, usize>::new();
     items().for_each(|(kind, _)| *kinds.entry(kind).or_default() += 1);
@@ -35,7 +35,7 @@ pub(super) async fn overview(api: &Api, waiting: &Waiting, kind: Option<&str>) -
     }
 }
 
-fn shared(kind: FlagKind, looked_at: usize, common: &[Common]) -> Markup {
+fn shared(kind: FlagKind, looked_at: usize, common: &[SharedProperty]) -> Markup {
     html! {
         section.panel.common {
             h2 { (attack(kind)) ": what " (number(looked_at as u64)) " devices have in common" }
@@ -49,7 +49,7 @@ fn shared(kind: FlagKind, looked_at: usize, common: &[Common]) -> Markup {
 }
 
 /// A property and the number of devices that share it.
-pub(super) fn in_words(Common { property, value, devices }: &Common) -> Markup {
+pub(super) fn in_words(SharedProperty { property, value, devices }: &SharedProperty) -> Markup {
     html! {
         strong { (number(*devices as u64)) } " "
         @match *property {

@@ -7,10 +7,10 @@
 //! - A dash before a flag counts as two hyphens, because some programs replace them.
 //! - A guessed command works if it has only one meaning and changes nothing (`muster status`, `device get`, `code
 //!   list`). For any other unknown command the error lists the commands with this verb.
-//! - An id may be shortened, and a name may have capitals ([`super::typed_values`]).
+//! - An id may be shortened, and a name may have capitals ([`super::value_parsers`]).
 
 use super::short_ids::{self, ShortIds};
-use super::typed_values::with_readers;
+use super::value_parsers::with_readers;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
 use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
@@ -40,14 +40,14 @@ pub(super) fn parse<P: Parser>(arguments: impl IntoIterator<Item = OsString>) ->
             Ok(parsed) => return parsed,
             Err(error) => error,
         };
-        match meant(&P::command(), &error, &arguments) {
-            Meant::This(instead) => arguments = instead,
-            Meant::OneOf(commands) => {
+        match guess(&P::command(), &error, &arguments) {
+            Guess::This(instead) => arguments = instead,
+            Guess::OneOf(commands) => {
                 let _ = error.print();
                 let _ = writeln!(std::io::stderr(), "There is {}.", commands.join(" and "));
                 std::process::exit(error.exit_code());
             }
-            Meant::Nothing => error.exit(),
+            Guess::Nothing => error.exit(),
         }
     }
     P::parse_from(arguments)
@@ -89,26 +89,26 @@ fn id_in(word: &str) -> Option<String> {
     is_id.then_some(id)
 }
 
-enum Meant {
+enum Guess {
     This(Vec<OsString>),
     /// Complete commands.
     OneOf(Vec<String>),
     Nothing,
 }
 
-fn meant(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Meant {
+fn guess(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Guess {
     let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(unknown))) =
         (error.kind(), error.get(ContextKind::InvalidSubcommand))
     else {
-        return Meant::Nothing;
+        return Guess::Nothing;
     };
     let Some(at) = arguments.iter().skip(1).position(|argument| argument == unknown.as_str()) else {
-        return Meant::Nothing;
+        return Guess::Nothing;
     };
     let at = at + 1;
     let instead = |words: &[&str]| {
         let words = words.iter().map(OsString::from);
-        Meant::This([&arguments[..at], &words.collect::<Vec<_>>(), &arguments[at + 1..]].concat())
+        Guess::This([&arguments[..at], &words.collect::<Vec<_>>(), &arguments[at + 1..]].concat())
     };
     let parent = arguments[1..at].iter().filter_map(|word| word.to_str());
     let parent = parent.fold(root, |within, word| within.find_subcommand(word).unwrap_or(within));
@@ -128,7 +128,7 @@ fn meant(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Meant {
         return instead(&[verb]);
     }
     let commands = with_verb(root, &unknown);
-    if commands.is_empty() { Meant::Nothing } else { Meant::OneOf(commands) }
+    if commands.is_empty() { Guess::Nothing } else { Guess::OneOf(commands) }
 }
 
 /// Every noun that has this verb.
@@ -165,10 +165,10 @@ mod tests {
         let mut words: Vec<OsString> = line.split(' ').map(Into::into).collect();
         for _ in 0..GUESSES_MAX {
             let Err(error) = crate::cli::Cli::try_parse_from(&words) else { break };
-            match meant(&<crate::cli::Cli as clap::CommandFactory>::command(), &error, &words) {
-                Meant::This(instead) => words = instead,
-                Meant::OneOf(commands) => return Err(commands),
-                Meant::Nothing => return Err(vec![error.to_string()]),
+            match guess(&<crate::cli::Cli as clap::CommandFactory>::command(), &error, &words) {
+                Guess::This(instead) => words = instead,
+                Guess::OneOf(commands) => return Err(commands),
+                Guess::Nothing => return Err(vec![error.to_string()]),
             }
         }
         let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();

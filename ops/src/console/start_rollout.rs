@@ -18,7 +18,7 @@ const FIRST_SECONDS: u32 = 86_400;
 /// The fields of the form, by name.
 struct Fields(BTreeMap<String, Bytes>);
 
-pub(super) async fn begin(State(console): Shared, parts: Multipart) -> Redirect {
+pub(super) async fn submit(State(console): Shared, parts: Multipart) -> Redirect {
     let started = async { start_as_asked(&console, &Fields::read(parts).await?).await }.await;
     let page = match &started {
         Ok((rollout, _)) => format!("/rollouts/{rollout}"),

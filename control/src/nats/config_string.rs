@@ -3,9 +3,9 @@
 use std::fmt::{Display, Formatter, Result, Write as _};
 
 /// Writes any text as a string of the server's configuration.
-pub(super) struct Quoted<T>(pub(super) T);
+pub(super) struct ConfigString<T>(pub(super) T);
 
-impl<T: Display> Display for Quoted<T> {
+impl<T: Display> Display for ConfigString<T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.write_char('"')?;
         for letter in self.0.to_string().chars() {

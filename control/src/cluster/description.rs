@@ -1,7 +1,7 @@
 //! Reads and changes the cluster's description when something is added: a new region with its nats-servers, or a
 //! longer round trip, which changes the timers of existing nodes.
 
-use super::certificates::{Authority, Certified};
+use super::certificates::{Authority, CertificateWithKey};
 use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
 use super::regions::{NatsHost, Regions, round_trip};
 use crate::exit::{USAGE, coded};
@@ -18,31 +18,31 @@ use zeroize::Zeroizing;
 
 /// What the command line says about a new region.
 #[derive(Clone, Debug, Default)]
-pub struct NewPlaces {
+pub struct RegionAdditions {
     pub nats_servers: Vec<NatsHost>,
     /// The values of `--round-trip`.
     pub round_trips: Vec<String>,
 }
 
 /// The description, and its pending changes.
-pub(super) struct Described {
+pub(super) struct ClusterDescription {
     regions: Regions,
     voters: BTreeSet<RegionName>,
     before_ms: u64,
     new_region: Option<RegionName>,
 }
 
-impl Described {
+impl ClusterDescription {
     /// Without a description, uses the configuration of the model node.
-    pub fn load(dir: &Path, like: &NodeConfig) -> Result<Described> {
+    pub fn load(dir: &Path, like: &NodeConfig) -> Result<ClusterDescription> {
         let mut regions = Regions::load(dir)?;
         like.raft.leader_regions.iter().for_each(|region| regions.add(region));
         like.members.iter().for_each(|member| regions.add(&member.region));
         let voters = like.members.iter().map(|member| member.region.clone()).collect();
-        Ok(Described { regions, voters, before_ms: like.raft.round_trip_ms, new_region: None })
+        Ok(ClusterDescription { regions, voters, before_ms: like.raft.round_trip_ms, new_region: None })
     }
 
-    pub fn learn(&mut self, region: &RegionName, places: &NewPlaces, votes: bool) -> Result<()> {
+    pub fn learn(&mut self, region: &RegionName, places: &RegionAdditions, votes: bool) -> Result<()> {
         self.regions.add(region);
         for server in &places.nats_servers {
             if self.regions.nats_regions().any(|known| *known == server.region) {
@@ -130,7 +130,8 @@ impl Described {
         }
         let lacks = |error: anyhow::Error| coded(USAGE, format!("a new region's nats-servers: {error:#}"));
         let read = |file| read_text(&dir.join(file)).map(Zeroizing::new).map_err(lacks);
-        let own = Certified { certificate: read("nats-ca.pem")?.to_string(), key: read("nats-ca.key")? };
+        let own =
+            CertificateWithKey { certificate: read("nats-ca.pem")?.to_string(), key: read("nats-ca.key")? };
         Ok(Some(ServerKeys {
             cluster: like.cluster,
             authority: Authority::load_for_nats(like.cluster, own, this_year)?,

@@ -16,7 +16,7 @@ const DEVICES_MIN: usize = 20;
 
 /// A property that more than half of the devices share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Common {
+pub struct SharedProperty {
     /// Its name in the filter of the device list.
     pub property: &'static str,
     pub value: String,
@@ -25,7 +25,11 @@ pub struct Common {
 
 /// The common properties of these devices, all with an open flag of this kind, and the number of devices that were
 /// looked at. None if there are few devices.
-pub async fn in_common(api: &Api, kind: &str, devices: &BTreeSet<DeviceId>) -> Option<(usize, Vec<Common>)> {
+pub async fn in_common(
+    api: &Api,
+    kind: &str,
+    devices: &BTreeSet<DeviceId>,
+) -> Option<(usize, Vec<SharedProperty>)> {
     if devices.len() < DEVICES_MIN {
         return None;
     }
@@ -50,7 +54,7 @@ pub async fn flagged(
 }
 
 /// What more than half of the devices have in common.
-pub fn shared(devices: &[DeviceSummary]) -> Vec<Common> {
+pub fn shared(devices: &[DeviceSummary]) -> Vec<SharedProperty> {
     type Property = fn(&DeviceSummary) -> Option<String>;
     let properties: [(&str, Property); 3] = [
         ("source", |device| device.source.as_ref().map(ToString::to_string)),
@@ -61,7 +65,7 @@ pub fn shared(devices: &[DeviceSummary]) -> Vec<Common> {
         let mut counts = BTreeMap::new();
         devices.iter().filter_map(of).for_each(|value| *counts.entry(value).or_insert(0) += 1);
         let (value, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-        (count * 2 > devices.len()).then_some(Common { property, value, devices: count })
+        (count * 2 > devices.len()).then_some(SharedProperty { property, value, devices: count })
     };
     properties.into_iter().filter_map(most).collect()
 }
