@@ -7,11 +7,12 @@ use super::refusal::Refused;
 use super::shapes::{AddMember, DeclareRestore, Done, Refusal, RefusalCode, RemoveMember};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
+use crate::leader::after_restore::new_generation;
 use crate::peers::watch::PeerReport;
 use axum::Json;
 use axum::extract::State;
 use events::ids::NodeId;
-use events::vocabulary::{ClusterCreated, MemberAdded, MemberPlace, MemberRemoved};
+use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
 
 /// The level of state with which members know [`MemberAdded`] and [`MemberRemoved`].
 const LEVEL_THAT_KNOWS_MEMBERS: u16 = 9;
@@ -80,10 +81,8 @@ pub(super) async fn restored(
     State(state): State<ApiState>,
     Write { key, body: DeclareRestore {}, .. }: Write<DeclareRestore>,
 ) -> Result<Json<Done>, Refused> {
-    let (generation, heartbeat_millis) =
-        state.deps.projector.read(|fold| (fold.generation() + 1, fold.heartbeat_millis()));
-    let cluster = state.deps.config.cluster;
-    commit(&state, key, ClusterCreated { cluster, generation, heartbeat_millis }.into()).await
+    let (cluster, now) = (state.deps.config.cluster, state.deps.clock_guard.now());
+    commit(&state, key, state.deps.projector.read(|fold| new_generation(fold, cluster, now))).await
 }
 
 /// A member that does not know an event halts at it. Only members that answer are asked, since these events are

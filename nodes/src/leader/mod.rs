@@ -14,6 +14,7 @@
 //!   keyring ───────────────▶ rewrap        wrap secrets again under a newer key
 //! ```
 
+pub mod after_restore;
 pub mod automation;
 pub mod checkpoint_signer;
 pub mod distance;

@@ -12,6 +12,7 @@ use events::ids::LogIndex;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,6 +21,8 @@ use tokio::time::Instant;
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 pub struct ServingMonitor {
+    /// The node was restored, and the new generation has not started yet.
+    pub restore_is_pending: Arc<AtomicBool>,
     pub raft: MusterRaft,
     pub leadership: LeadershipWatch,
     pub clock_guard: Arc<ClockGuard>,
@@ -54,7 +57,8 @@ impl ServingMonitor {
     }
 
     fn judge(&self, metrics: &RaftMetrics<TypeConfig>, lag: &mut Lag) -> bool {
-        if metrics.running_state.is_err() || !self.disk_space.borrow().is_enough() {
+        let is_restoring = self.restore_is_pending.load(Ordering::Relaxed);
+        if is_restoring || metrics.running_state.is_err() || !self.disk_space.borrow().is_enough() {
             return false;
         }
         match Leadership::of(metrics) {

@@ -16,6 +16,7 @@ use crate::clock_guard::ClockGuard;
 use crate::config::NodeConfig;
 use crate::entropy::Entropy;
 use crate::history::PastChanges;
+use crate::leader::after_restore::AfterRestore;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::duties::Duties;
@@ -36,6 +37,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::purging::{PurgeTask, Transfers};
 use crate::raft::snapshotting::{LogGrowth, SnapshotTask};
 use crate::shared_projector::SharedProjector;
+use crate::storage::backup::RESTORED_FILE;
 use crate::storage::disk::Disk;
 use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
 use crate::storage::error::PoisonError;
@@ -105,8 +107,14 @@ pub struct Core {
 impl Core {
     /// Starts raft and the tasks around it.
     pub fn run(&self) {
-        self.raft.run();
         let mut tasks = self.tasks.lock();
+        let after_restore = self.after_restore();
+        let restore_is_pending =
+            after_restore.as_ref().map(|task| task.is_pending.clone()).unwrap_or_default();
+        self.raft.run();
+        if let Some(task) = after_restore {
+            tasks.spawn(task.run());
+        }
         tasks.spawn(form_cluster(self.raft.clone(), self.config.clone(), self.reports()));
         let report_monitor = ReportMonitor {
             raft: self.raft.clone(),
@@ -128,6 +136,7 @@ impl Core {
         };
         tasks.spawn(self.must_not_end("membership", keeper.run()));
         let serving = ServingMonitor {
+            restore_is_pending,
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             clock_guard: self.clock_guard.clone(),
@@ -215,6 +224,26 @@ impl Core {
         if let Some(retaining) = self.retaining.lock().take() {
             tasks.spawn(self.must_not_end("retention", retaining.run()));
         }
+    }
+
+    /// The task of a node that was just restored. Such a node begins without standing for election.
+    fn after_restore(&self) -> Option<AfterRestore> {
+        let file = self.config.data_directory.join(RESTORED_FILE);
+        self.disk.open_read(&file).ok()?;
+        self.raft.runtime_config().elect(false);
+        Some(AfterRestore {
+            file,
+            is_pending: Arc::new(true.into()),
+            cluster: self.config.cluster,
+            node: self.config.node,
+            raft: self.raft.clone(),
+            roster: self.roster.clone(),
+            transport: self.transport.clone(),
+            proposer: self.proposer.clone(),
+            projector: self.projector.clone(),
+            clock_guard: self.clock_guard.clone(),
+            disk: self.disk.clone(),
+        })
     }
 
     /// A task that ends or panics ends the node, since a leader without its duties would look healthy.

@@ -45,6 +45,8 @@ pub enum NodeError {
     Telemetry(#[from] TelemetryError),
     #[error(transparent)]
     Webhook(#[from] ReceiverError),
+    #[error("the restore of {} was interrupted or refused; run `muster cluster restore` again", data.display())]
+    RestoreUnfinished { data: PathBuf },
     #[error("raft's timers contradict each other: {0}")]
     Timers(String),
     #[error("cannot recover the state from disk: {0}")]

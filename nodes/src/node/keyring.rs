@@ -4,6 +4,7 @@ use super::NodeError;
 use crate::config::NodeConfig;
 use crate::text_file::read_text;
 use events::keyring::Keyring;
+use events::log::keys::SegmentKeys;
 
 pub(super) fn load(config: &NodeConfig) -> Result<Keyring, NodeError> {
     let file = &config.keyring;
@@ -15,4 +16,9 @@ pub(super) fn load(config: &NodeConfig) -> Result<Keyring, NodeError> {
         return Ok(keyring);
     }
     Err(NodeError::OtherKeyring { file: file.clone(), found: keyring.cluster, expected: config.cluster })
+}
+
+/// The keys of the node's log, for commands that work on its files.
+pub fn load_segment_keys(config: &NodeConfig) -> Result<SegmentKeys, NodeError> {
+    super::opening::segment_keys(config, &load(config)?)
 }

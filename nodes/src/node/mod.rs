@@ -27,6 +27,7 @@ mod ranges;
 mod recent_changes;
 mod refold;
 pub mod repair;
+mod restore_check;
 pub mod retention;
 mod running;
 mod scrubbing;
@@ -36,6 +37,8 @@ mod task_end;
 
 pub use check::check;
 pub use error::NodeError;
+pub use keyring::load_segment_keys;
+pub use restore_check::working_leader;
 pub use running::{Node, NodeDeps};
 
 use crate::config::NodeConfig;

@@ -16,6 +16,7 @@ use crate::gate::{self, Gate, GateDeps, Networks};
 use crate::ingress::{Ingress, IngressDeps, IngressHandle, IngressLimits};
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster, TonicTransport};
+use crate::storage::backup::RESTORING_FILE;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
 use futures::future::BoxFuture;
@@ -75,6 +76,9 @@ impl Node {
 
     async fn start_parts(config: NodeConfig, deps: NodeDeps) -> Result<Self, NodeError> {
         let config = Arc::new(config);
+        if deps.disk.open_read(&config.data_directory.join(RESTORING_FILE)).is_ok() {
+            return Err(NodeError::RestoreUnfinished { data: config.data_directory.clone() });
+        }
         let keyring = Arc::new(keyring::load(&config)?);
         let tls = PeerTls::load(&config.peers)?;
         let peers_listener = listen("peers", config.peers.listen).await?;

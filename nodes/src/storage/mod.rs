@@ -17,12 +17,14 @@
 //!   a snapshot came ─▶ gaps.rs             what the log lacks since; backfill.rs keeps what peers gave for it
 //!                        └─▶ proven_tree.rs     how much of it a signed checkpoint vouched for
 //!   a segment is old ▶ retention/          copied to the archive, and removed where an operator said so
+//!   cluster backup ──▶ backup/             copies all of it beside a running node, and puts it back
 //! ```
 //!
 //! Written data is never overwritten: a segment only grows, a truncation begins a new one, a purge moves a floor, and
 //! segments that retention removes are unchanged in the archive. The formats are in `events::log`.
 
 pub mod backfill;
+pub mod backup;
 pub mod birth;
 pub mod damage_note;
 pub mod disk;

@@ -195,6 +195,9 @@ async fn a_cluster_that_was_restored_takes_a_new_generation() {
     let served = served_among(1, |_| {}).await;
     let fold = served.members.core(1).projector();
     let before = fold.read(|fold| (fold.generation(), fold.heartbeat_millis()));
+    let now = nodes::storage::backup::generation_at(served.members.core(1).clock_guard().now());
     let _: Done = served.done("/v1/restored", &json!({})).await;
-    assert_eq!(fold.read(|fold| (fold.generation(), fold.heartbeat_millis())), (before.0 + 1, before.1));
+    let after = fold.read(|fold| (fold.generation(), fold.heartbeat_millis()));
+    assert!(after.0 > before.0 && after.1 == before.1, "{before:?} {after:?}");
+    assert!(after.0 >= now, "a later restore of the same backup gets a higher one: {after:?}");
 }

@@ -1,5 +1,6 @@
 //! `muster cluster`: creates the files of a cluster, and shows the state of a running one.
 
+mod backup;
 mod regions;
 mod status;
 mod transfer;
@@ -31,12 +32,14 @@ pub(crate) enum ClusterCommand {
     Init(InitArguments),
     /// Create the files of another node: for a region, or to replace a lost one
     Extend(ExtendArguments),
+    Backup(backup::BackupArguments),
+    Restore(backup::RestoreArguments),
     /// Report that the nodes' data was restored from a backup, so that terminals with newer data do not count as
     /// copies
     ///
     /// The cluster starts a new generation. Terminals learn it with their next ticket, and resume or re-key by
     /// themselves; for ten minutes refusals do not count as signs of an attack. Run this once, as soon as there is a
-    /// leader again.
+    /// leader again. After `muster cluster restore` it is not needed.
     Restored,
     /// Create a new certificate and key for a member, signed by the cluster's own authority: before the old one ends,
     /// or for another host
@@ -174,6 +177,8 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
     match command {
         ClusterCommand::Init(arguments) => run_init(global, &arguments),
         ClusterCommand::Extend(arguments) => run_extend(global, &arguments),
+        ClusterCommand::Backup(arguments) => backup::run_backup(global, &arguments),
+        ClusterCommand::Restore(arguments) => backup::run_restore(global, arguments).await,
         ClusterCommand::Restored => {
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
             global.format().print(&done, |done| format!("a new generation began at log index {}", done.index))
