@@ -4,9 +4,11 @@ use crate::exit::{USAGE, coded};
 use anyhow::{Context, Result};
 use events::limits::{FILE_BYTES_MAX, LARGE_FILE_BYTES_MAX};
 use events::text::{TextError, decode, decode_guessing, pem, trim, with_plain_signs};
+use fileio::{atomic_file, text_file, toml_text};
+use serde::de::DeserializeOwned;
 use std::ffi::OsStr;
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -20,19 +22,8 @@ pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<()> {
     write(path, bytes, 0o600)
 }
 
-/// Temporary file, fsync, rename: a reader sees the old file or the new one.
 fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    let why = || format!("writing {}", path.display());
-    let temporary = path.with_added_extension("new");
-    let mut options = std::fs::OpenOptions::new();
-    let mut file =
-        options.write(true).create(true).truncate(true).mode(mode).open(&temporary).with_context(why)?;
-    file.set_permissions(std::fs::Permissions::from_mode(mode)).with_context(why)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).with_context(why)?;
-    std::fs::rename(&temporary, path).with_context(why)?;
-    // Syncs the folder, too, so that after a power cut a rotated keyring is not the old one again.
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    std::fs::File::open(dir).and_then(|dir| dir.sync_all()).with_context(why)
+    atomic_file::replace(path, bytes, mode).with_context(|| format!("writing {}", path.display()))
 }
 
 /// Creates a directory and its parents. Errors contain its path.
@@ -95,12 +86,17 @@ pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
 }
 
 fn read_up_to(path: &Path, most: usize) -> Result<Zeroizing<Vec<u8>>> {
-    let bytes = nodes::text_file::read_bytes(path, most);
+    let bytes = std::fs::File::open(path).and_then(|mut file| text_file::read_up_to(&mut file, most));
     bytes.map_err(|error| coded(USAGE, format!("reading {}: {error}", path.display())))
 }
 
 fn read(path: &Path, most: usize, decode: Decode) -> Result<Zeroizing<String>> {
     decode(&read_up_to(path, most)?).map_err(|why| coded(USAGE, format!("{}: {why}", path.display())))
+}
+
+/// The value in a TOML file. A mistake in it counts as a wrong file.
+pub fn load_toml<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    toml_text::parse(&read_text(path)?).map_err(|error| coded(USAGE, format!("{}: {error}", path.display())))
 }
 
 /// Reads a TOML file. Blanks and quotation marks that a word processor or a web page put there become plain ones, if the text is no
@@ -128,16 +124,6 @@ pub fn read_one_secret(path: &Path) -> Result<Zeroizing<String>> {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
-    #[test]
-    fn a_secret_is_readable_by_its_owner_only_even_over_an_older_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("secret");
-        write_public(&path, b"old").unwrap();
-        write_secret(&path, b"new").unwrap();
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(read_text(&path).unwrap(), "new");
-    }
 
     #[test]
     fn a_folder_can_be_copied_while_a_program_replaces_its_files() {

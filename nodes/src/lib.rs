@@ -13,7 +13,6 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`clock`], [`entropy`] | the only doors to time and randomness |
-//! | [`text_file`] | reads files that operators wrote, in any encoding that editors save |
 //! | [`reloadable`] | values from files that are renewed while the node runs |
 //! | [`crypto_engine`] | the P-384 arithmetic of nodes |
 //! | [`tls`] | certificates and keys, for every TLS of a node |
@@ -66,6 +65,5 @@ pub mod reloadable;
 pub mod shared_projector;
 pub mod storage;
 pub mod telemetry;
-pub mod text_file;
 pub mod tls;
 pub mod webhooks;

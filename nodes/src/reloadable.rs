@@ -1,7 +1,6 @@
 //! A value that is made from files, such as certificates, which people and programs renew while a node runs.
 
-use crate::text_file::read_bytes;
-use events::limits::FILE_BYTES_MAX;
+use fileio::text_file::read_bytes;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::fmt::Display;
@@ -55,7 +54,7 @@ impl<T: Clone> Reloadable<T> {
 fn digest_of(files: &[PathBuf]) -> [u8; 32] {
     let mut digest = Sha256::new();
     for file in files {
-        digest.update(&*read_bytes(file, FILE_BYTES_MAX).unwrap_or_default());
+        digest.update(&*read_bytes(file).unwrap_or_default());
     }
     digest.finalize().into()
 }

@@ -1,6 +1,6 @@
 //! Certificates, keys and the provider of cryptography for every TLS of a node.
 
-use crate::text_file::read_pem;
+use fileio::text_file::read_pem;
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;

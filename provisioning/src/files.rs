@@ -1,16 +1,17 @@
 //! Writes and reads the files of the factory and of sales.
 //!
 //! - A file of secrets has mode 0600 in a folder of mode 0700. It is refused if others could read it.
-//! - A file is complete or absent: a temporary file is written and synced, then renamed, and then the folder is
-//!   synced.
+//! - A file is complete or absent.
 //! - An existing file is never overwritten, except by functions called `replace`. Even then the old or the new file
 //!   exists at every moment.
 
 use events::limits::{FILE_BYTES_MAX, LARGE_FILE_BYTES_MAX};
-use events::text::{TextError, decode, read_whole};
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use events::text::{TextError, decode};
+use fileio::atomic_file::{NewFile, sync_folder_of};
+use fileio::text_file::read_up_to;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -52,8 +53,7 @@ pub fn secret_folder(path: &Path) -> Result<(), FileError> {
         }
         Err(e) if e.kind() == ErrorKind::NotFound => {
             let made = DirBuilder::new().recursive(true).mode(SECRET_FOLDER).create(path);
-            made.map_err(io_error("create folder", path))?;
-            sync_folder(&parent(path))
+            made.and_then(|()| sync_folder_of(path)).map_err(io_error("create folder", path))
         }
         Err(e) => Err(io_error("look at", path)(e)),
     }
@@ -74,8 +74,7 @@ pub fn check_new_public(path: &Path) -> Result<(), FileError> {
     if path.exists() {
         return Err(FileError::Exists { path: path.to_owned() });
     }
-    let beside = write_beside(path, b"", PUBLIC_FILE)?;
-    fs::remove_file(&beside).map_err(io_error("remove", &beside))
+    NewFile::beside_shared(path, PUBLIC_FILE).map(drop).map_err(io_error("create", path))
 }
 
 /// Writes a file of secrets (mode 0600) that replaces an older one. The caller must make sure that nothing in the
@@ -147,82 +146,32 @@ pub fn lock_folder(folder: &Path) -> Result<File, FileError> {
     Ok(opened)
 }
 
-/// Makes the file names in a folder durable.
-pub(crate) fn sync_folder(folder: &Path) -> Result<(), FileError> {
-    File::open(folder).and_then(|f| f.sync_all()).map_err(io_error("fsync folder", folder))
-}
-
 pub(crate) fn io_error<'a>(doing: &'static str, path: &'a Path) -> impl Fn(io::Error) -> FileError + 'a {
     move |source| FileError::Io { doing, path: path.to_owned(), source }
 }
 
-/// The folder that contains a path.
-pub fn parent(path: &Path) -> PathBuf {
-    match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder.to_owned(),
-        _ => PathBuf::from("."),
-    }
-}
-
 fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
-    let beside = write_beside(path, bytes, mode)?;
-    fs::rename(&beside, path).map_err(io_error("rename to", path))?;
-    sync_folder(&parent(path))
+    write_beside(path, bytes, mode)?.replace().map_err(io_error("write", path))
 }
 
 fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
     if path.exists() {
         return Err(FileError::Exists { path: path.to_owned() });
     }
-    let beside = write_beside(path, bytes, mode)?;
-    let named = give_name(&beside, path);
-    let _ = fs::remove_file(&beside);
-    named?;
-    sync_folder(&parent(path))
+    write_beside(path, bytes, mode)?.create().map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => FileError::Exists { path: path.to_owned() },
+        _ => io_error("write", path)(error),
+    })
 }
 
-/// Gives the finished file its name, unless another file has it. A hard link does both atomically. On file systems
-/// without hard links (memory sticks) an empty file reserves the name first.
-fn give_name(beside: &Path, path: &Path) -> Result<(), FileError> {
-    let exists = || FileError::Exists { path: path.to_owned() };
-    match fs::hard_link(beside, path) {
-        Ok(()) => Ok(()),
-        Err(e) if e.kind() == ErrorKind::AlreadyExists => Err(exists()),
-        Err(_) => {
-            OpenOptions::new().write(true).create_new(true).open(path).map_err(|e| match e.kind() {
-                ErrorKind::AlreadyExists => exists(),
-                _ => io_error("create", path)(e),
-            })?;
-            fs::rename(beside, path).map_err(io_error("rename to", path))
-        }
-    }
-}
-
-fn write_beside(path: &Path, bytes: &[u8], mode: u32) -> Result<PathBuf, FileError> {
-    let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
-    let beside = parent(path).join(format!(".{name}.{}.new", std::process::id()));
-    let _ = fs::remove_file(&beside);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&beside)
-        .map_err(io_error("create", &beside))?;
-    let written = file
-        .set_permissions(fs::Permissions::from_mode(mode))
-        .and_then(|()| file.write_all(bytes))
-        .and_then(|()| file.sync_all());
-    if let Err(e) = written {
-        let _ = fs::remove_file(&beside);
-        return Err(io_error("write", &beside)(e));
-    }
-    Ok(beside)
+fn write_beside(path: &Path, bytes: &[u8], mode: u32) -> Result<NewFile, FileError> {
+    let new = NewFile::beside_shared(path, mode).map_err(io_error("create", path))?;
+    new.with(bytes).map_err(io_error("write", path))
 }
 
 fn read(path: &Path, most: usize) -> Result<(File, Zeroizing<Vec<u8>>), FileError> {
     let mut file = File::open(path).map_err(open_error(path))?;
-    let size = file.metadata().map_err(io_error("look at", path))?.len();
-    let bytes = read_whole(&mut file, size, most).map_err(|source| match source.kind() {
+    let bytes = read_up_to(&mut file, most).map_err(|source| match source.kind() {
         ErrorKind::FileTooLarge => FileError::TooLarge { path: path.to_owned(), source },
         _ => io_error("read", path)(source),
     })?;
@@ -239,6 +188,7 @@ fn open_error(path: &Path) -> impl Fn(io::Error) -> FileError + '_ {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     fn mode(path: &Path) -> u32 {
         fs::metadata(path).unwrap().mode() & 0o777
@@ -264,16 +214,6 @@ mod tests {
         assert!(matches!(create_secret(&path, b"second"), Err(FileError::Exists { .. })));
         assert!(matches!(create_public(&path, b"third"), Err(FileError::Exists { .. })));
         assert_eq!(read_secret(&path).unwrap().as_slice(), b"first");
-    }
-
-    #[test]
-    fn of_two_writers_of_one_name_only_one_wins() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("keyring.json");
-        let beside = write_beside(&path, b"late", SECRET_FILE).unwrap();
-        fs::write(&path, b"early").unwrap();
-        assert!(matches!(give_name(&beside, &path), Err(FileError::Exists { .. })));
-        assert_eq!(fs::read(&path).unwrap(), b"early");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use events::identity::key::{FactoryKey, PublicKey};
 use events::identity::lot::{FirmwareError, LotFirmware, LotSecret};
 use events::ids::LotId;
 use events::time::Timestamp;
+use fileio::atomic_file::folder_of;
 use rand_core::CryptoRng;
 use std::path::{Path, PathBuf};
 
@@ -71,7 +72,7 @@ impl Lot {
 
     /// Opens a lot by its folder, or by the firmware file in it.
     pub fn open(place: &Path) -> Result<Self, LotError> {
-        let folder = if place.is_file() { files::parent(place) } else { place.to_owned() };
+        let folder = if place.is_file() { folder_of(place) } else { place }.to_owned();
         let firmware = load_firmware(&folder.join(FIRMWARE_FILE))?;
         Ok(Lot { folder, firmware })
     }

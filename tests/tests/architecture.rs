@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CRATES: [&str; 10] = [
+const CRATES: [&str; 11] = [
     "events",
+    "fileio",
     "projector",
     "nodes",
     "edge-agent",
@@ -25,13 +26,15 @@ const FILE_LINES_MAX: usize = 500;
 fn may_import(member: &str) -> &'static [&'static str] {
     match member {
         "events" => &[],
-        "projector" | "edge-agent" | "provisioning" => &["events"],
-        "nodes" => &["events", "projector"],
+        "fileio" | "projector" => &["events"],
+        "edge-agent" | "provisioning" => &["events", "fileio"],
+        "nodes" => &["events", "fileio", "projector"],
         "simulation" => &["events", "projector", "nodes", "edge-agent"],
-        "control" => &["events", "projector", "nodes", "provisioning"],
+        "control" => &["events", "fileio", "projector", "nodes", "provisioning"],
         "testbed" => &["events", "projector", "nodes", "edge-agent", "provisioning", "simulation", "control"],
         "ops" => &[
             "events",
+            "fileio",
             "projector",
             "nodes",
             "edge-agent",
@@ -149,7 +152,6 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 2] = [
         &[
             "clock",
             "entropy",
-            "text_file",
             "reloadable",
             "dial",
             "rare_log",

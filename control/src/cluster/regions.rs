@@ -2,7 +2,7 @@
 //! later commands use them.
 
 use crate::exit::{USAGE, coded};
-use crate::files::{read_toml, write_public};
+use crate::files::{load_toml, write_public};
 use anyhow::{Context as _, Result};
 use events::ids::RegionName;
 use events::span::{self, Unit};
@@ -58,8 +58,7 @@ impl Regions {
         if !file.exists() {
             return Ok(Regions::default());
         }
-        let description = toml::from_str(&read_toml(&file)?);
-        description.map_err(|error| coded(USAGE, format!("{}: {error}", file.display())))
+        load_toml(&file)
     }
 
     pub fn save(&self, dir: &Path) -> Result<()> {

@@ -8,7 +8,6 @@ mod status;
 mod update;
 
 use crate::doctor::{self, Level};
-use crate::platform::text_file::{read_from, read_text};
 use crate::shell::activate::{ActivateError, activate};
 use crate::shell::agent::AgentError;
 use crate::shell::boot;
@@ -21,6 +20,7 @@ use clap::{CommandFactory, Parser};
 use events::text::is_blank;
 use events::vocabulary::rejection::RejectionReason;
 use exit::Failure;
+use fileio::text_file::{read_from, read_text};
 use output::Output;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::Path;

@@ -76,7 +76,7 @@ pub(super) async fn install(config: &Config, file: &Path, output: Output) -> Res
         LockError::Io { .. } => Failure::new(exit::FAILED, error),
     })?;
     let usage = |why: String| Failure::new(exit::USAGE, why);
-    let bytes = crate::platform::text_file::read_bytes(file)
+    let bytes = fileio::text_file::read_bytes(file)
         .map_err(|error| usage(format!("cannot read `{}`: {error}", file.display())))?;
     let offer = offer_in_file(&bytes).map_err(|error| usage(format!("`{}`: {error}", file.display())))?;
     let signed =

@@ -2,7 +2,7 @@
 //! no restart.
 
 use super::certificate_clock::CertificateClock;
-use super::text_file::read_pem;
+use fileio::text_file::read_pem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};

@@ -3,8 +3,8 @@
 use super::config::Config;
 use crate::hooks::{HookQueue, Occasion, TerminalStanding};
 use crate::machine::AgentEvent;
-use crate::platform::replace::replace;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
+use fileio::atomic_file::replace;
 use std::io;
 use std::path::{Path, PathBuf};
 

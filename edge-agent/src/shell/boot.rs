@@ -3,11 +3,11 @@
 use super::config::Config;
 use super::hardware::{Hardware, HardwareError};
 use crate::machine::{BootCheck, boot_check};
-use crate::platform::replace::replace;
-use crate::platform::text_file::read_text;
 use events::identity::lot::LotFirmware;
 use events::json;
 use events::keyring::ClusterPublic;
+use fileio::atomic_file::replace;
+use fileio::text_file::read_text;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

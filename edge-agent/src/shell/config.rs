@@ -13,12 +13,12 @@ use crate::hooks::HooksConfig;
 use crate::license::LicenseConfig;
 use crate::machine::Settings;
 use crate::platform::Millis;
-use crate::platform::text_file::read_text;
 use crate::update::UpdateConfig;
 use events::envelope::SuiteSet;
 use events::ids::{GATE, RegionName, SourceName};
-use events::text::with_plain_signs;
 use events::vocabulary::shared::{ComponentKind, Suite};
+use fileio::text_file::read_text;
+use fileio::toml_text;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -146,10 +146,7 @@ impl Config {
         if text.chars().all(|c| c.is_whitespace() || c == '\0') {
             return Err(EMPTY.to_owned());
         }
-        // Text that was copied from a web page may have special blanks and quotation marks.
-        let read = toml::from_str(text)
-            .or_else(|error| toml::from_str(&with_plain_signs(text)).map_err(|_| explain(text, &error)));
-        let config: Config = read?;
+        let config: Config = toml_text::parse(text).map_err(|error| error.to_string())?;
         config.check().map_err(str::to_owned)?;
         Ok(config)
     }
@@ -239,22 +236,6 @@ impl Config {
 const EMPTY: &str =
     "the file is empty: perhaps the power was cut, or the disk was full, while it was written";
 
-/// `line L, column C: what was expected`. It does not repeat the file's text, which may contain a password.
-fn explain(text: &str, error: &toml::de::Error) -> String {
-    let message = error.message().trim().replace('\n', "; ");
-    let message = message.replace("expected u32", "expected a whole number such as 12, without quotes");
-    let Some(span) = error.span() else { return message };
-    let before = &text[..span.start.min(text.len())];
-    let line = before.matches('\n').count() + 1;
-    let whole_line = text.lines().nth(line - 1).unwrap_or_default();
-    let message = match whole_line.trim_end().ends_with(';') && !whole_line.contains('#') {
-        true => "a line of this file ends without `;`".to_owned(),
-        false => message,
-    };
-    let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-    format!("line {line}, column {column}: {message}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -297,12 +278,6 @@ reply_timeout_ms = 700
         assert_eq!(config.settings().reply_timeout, 700);
         assert_eq!(config.settings().rekey_interval, 3_600_000);
         assert!(!format!("{config:?}").contains("secret-word"));
-    }
-
-    #[test]
-    fn a_config_that_was_pasted_from_a_page_is_read() {
-        let pasted = GOOD.replace("region = \"eu-west\"", "region\u{a0}= \u{201c}eu-west\u{201d}");
-        assert_eq!(Config::parse(&pasted).unwrap().region.as_str(), "eu-west");
     }
 
     #[test]
@@ -416,24 +391,10 @@ reply_timeout_ms = 700
     }
 
     #[test]
-    fn a_version_with_points_and_a_line_with_a_semicolon_are_refused_in_plain_words() {
-        let said = refused(&GOOD.replace("firmware = 3", "firmware = \"1.2.3\""));
-        assert!(said.starts_with("line 3, ") && said.contains("a whole number such as 12"), "{said}");
-        let said = refused(&GOOD.replace("firmware = 3", "firmware = 3;"));
-        assert!(said.starts_with("line 3, ") && said.contains("without `;`"), "{said}");
-    }
-
-    #[test]
     fn who_cannot_read_the_config_is_told_as_whom_to_run_this_or_how_to_name_another() {
         let error = |kind: ErrorKind| ConfigError::Read { file: "agent.toml".into(), source: kind.into() };
         assert!(error(ErrorKind::PermissionDenied).to_string().contains("sudo -u muster"));
         let missing = error(ErrorKind::NotFound).to_string();
         assert!(missing.contains("--config") && !missing.contains("sudo"), "{missing}");
-    }
-
-    #[test]
-    fn a_missing_field_is_named() {
-        let said = refused(&GOOD.replace("region = \"eu-west\"", ""));
-        assert!(said.contains("missing field `region`"), "{said}");
     }
 }

@@ -2,11 +2,11 @@
 //! copies the files into an image, a slot or another terminal, the copy has another inode. This does not detect a
 //! copy of the whole partition.
 
-use crate::platform::replace::replace;
+use fileio::atomic_file::NewFile;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 const NAME: &str = "home";
@@ -32,8 +32,8 @@ struct OriginFile {
 #[must_use]
 pub fn look(state_dir: &Path) -> FolderOrigin {
     let file = state_dir.join(NAME);
-    let birth = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice::<OriginFile>(&bytes).ok());
-    match (birth, fs::metadata(&file)) {
+    let origin = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice::<OriginFile>(&bytes).ok());
+    match (origin, fs::metadata(&file)) {
         (Some(OriginFile { inode }), Ok(metadata)) if inode == metadata.ino() => FolderOrigin::Same,
         (Some(OriginFile { inode }), Ok(metadata)) => {
             FolderOrigin::Moved { born: inode, here: metadata.ino() }
@@ -48,15 +48,9 @@ pub fn settle(state_dir: &Path) -> io::Result<FolderOrigin> {
     if found != FolderOrigin::Unknown {
         return Ok(found);
     }
-    let temporary = state_dir.join("home.tmp");
-    replace(&temporary, b"", 0o600)?;
-    let mut file: File = OpenOptions::new().write(true).mode(0o600).open(&temporary)?;
-    let birth = OriginFile { inode: file.metadata()?.ino() };
-    file.write_all(&serde_json::to_vec(&birth).map_err(io::Error::other)?)?;
-    file.sync_all()?;
-    // A rename does not change the inode.
-    fs::rename(&temporary, state_dir.join(NAME))?;
-    File::open(state_dir)?.sync_all()?;
+    let new = NewFile::beside(&state_dir.join(NAME), 0o600)?;
+    let origin = OriginFile { inode: new.file().metadata()?.ino() };
+    new.with(&serde_json::to_vec(&origin)?)?.replace()?;
     Ok(FolderOrigin::Same)
 }
 

@@ -27,11 +27,11 @@ pub use signing_secret::{SigningSecret, UnfitSecret};
 pub use timers::Pace;
 pub use webhooks::WebhookConfig;
 
-use crate::text_file::read_text;
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId, RegionName};
 use events::span;
-use events::text::with_plain_signs;
+use fileio::text_file::read_text;
+use fileio::toml_text;
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -307,11 +307,7 @@ impl NodeConfig {
 
     /// Parses the text of the file at `path`; secrets are read from the files that it names.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        // Text that was copied from a web page may hold typographic blanks and quotation marks.
-        let read = toml::from_str(text).or_else(|error| {
-            toml::from_str(&with_plain_signs(text)).map_err(|_| ConfigError::from_toml(path, text, &error))
-        });
-        let file: file::NodeFile = read?;
+        let file = toml_text::parse(text).map_err(|error| ConfigError::from_toml(path, error))?;
         check::Checker { path, text }.check(file)
     }
 

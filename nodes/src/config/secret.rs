@@ -1,7 +1,7 @@
 //! A secret of the configuration: zeroized on drop, never printed.
 
-use crate::text_file::read_text;
 use events::text::trim;
+use fileio::text_file::read_text;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 

@@ -2,9 +2,9 @@
 
 use super::NodeError;
 use crate::config::NodeConfig;
-use crate::text_file::read_text;
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
+use fileio::text_file::read_text;
 
 pub(super) fn load(config: &NodeConfig) -> Result<Keyring, NodeError> {
     let file = &config.keyring;

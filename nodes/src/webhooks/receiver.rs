@@ -4,7 +4,7 @@ use super::retry_after::retry_after;
 use crate::config::SigningSecret;
 use crate::config::WebhookConfig;
 use crate::reloadable::Reloadable;
-use crate::text_file::read_pem;
+use fileio::text_file::read_pem;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! A file that behaves like fuses, for development: it can be burned once and is read-only afterwards.
 
 use super::{OtpMemory, OtpMemoryError, is_blank};
-use crate::files::parent;
+use fileio::atomic_file::{folder_of, sync_folder_of};
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -44,7 +44,7 @@ impl OtpMemory for FileOtp {
             Ok(file) => {
                 file.take(self.size as u64).read_to_end(&mut slot).map_err(self.failed("read"))?;
             }
-            Err(e) if e.kind() == ErrorKind::NotFound && parent(&self.path).is_dir() => {}
+            Err(e) if e.kind() == ErrorKind::NotFound && folder_of(&self.path).is_dir() => {}
             Err(e) => return Err(self.failed("open")(e)),
         }
         slot.resize(self.size, BLANK);
@@ -66,7 +66,7 @@ impl OtpMemory for FileOtp {
         file.write_all(&slot).map_err(self.failed("burn"))?;
         file.set_permissions(Permissions::from_mode(0o400)).map_err(self.failed("lock"))?;
         file.sync_all().map_err(self.failed("fsync"))?;
-        File::open(parent(&self.path)).and_then(|f| f.sync_all()).map_err(self.failed("fsync the folder of"))
+        sync_folder_of(&self.path).map_err(self.failed("fsync the folder of"))
     }
 
     fn size(&self) -> usize {

@@ -1,6 +1,7 @@
 //! Stores the journal's bytes. It is a trait so that tests can cut the power between any two writes.
 
-use crate::files::{FileError, io_error, parent, read_large, replace_secret, sync_folder};
+use crate::files::{FileError, io_error, read_large, replace_secret};
+use fileio::atomic_file::sync_folder_of;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -48,7 +49,7 @@ impl FileMedium {
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(e)) => return Err(io_error("lock", path)(e)),
         }
-        sync_folder(&parent(path))?;
+        sync_folder_of(path).map_err(io_error("fsync the folder of", path))?;
         Ok(Some(FileMedium { file, path: path.to_owned() }))
     }
 }

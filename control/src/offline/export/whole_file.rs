@@ -2,14 +2,14 @@
 
 use crate::unfinished::UnfinishedPath;
 use anyhow::{Context as _, Result};
+use fileio::atomic_file::NewFile;
 use std::fs::File;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
-use tempfile::NamedTempFile;
 
 /// Only its owner can read it, because it has data of terminals.
 pub(super) struct WholeFile {
-    temporary: NamedTempFile,
+    temporary: NewFile,
     path: PathBuf,
     _begun: UnfinishedPath,
 }
@@ -18,29 +18,19 @@ impl WholeFile {
     /// Begins a temporary file beside `path`, which is deleted when this is dropped.
     pub(super) fn beside(path: &Path) -> Result<Self> {
         let why = || format!("writing {}", path.display());
-        let name = path.file_name().context("the name of a file is missing").with_context(why)?;
-        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let prefix = format!(".{}.", name.to_string_lossy());
-        let temporary = tempfile::Builder::new()
-            .prefix(&prefix)
-            .suffix(".unfinished")
-            .tempfile_in(folder)
-            .with_context(why)?;
-        let begun = UnfinishedPath::at(temporary.path().to_owned());
+        let temporary = NewFile::beside_shared(path, 0o600).with_context(why)?;
+        let begun = UnfinishedPath::at(temporary.temporary_path().to_owned());
         Ok(WholeFile { temporary, path: path.to_owned(), _begun: begun })
     }
 
     pub(super) fn writer(&self) -> Result<BufWriter<File>> {
-        let file = self.temporary.as_file().try_clone();
+        let file = self.temporary.file().try_clone();
         Ok(BufWriter::new(file.with_context(|| format!("writing {}", self.path.display()))?))
     }
 
     /// Writes it to the disk and gives it its final name.
     pub(super) fn appear(self) -> Result<()> {
-        let why = || format!("writing {}", self.path.display());
-        self.temporary.as_file().sync_all().with_context(why)?;
-        self.temporary.persist(&self.path).map_err(|error| error.error).with_context(why)?;
-        Ok(())
+        self.temporary.replace().with_context(|| format!("writing {}", self.path.display()))
     }
 }
 
@@ -59,7 +49,7 @@ mod tests {
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
         // As a second Ctrl-C does, which runs no destructors.
         remove_all();
-        assert!(path("whole").exists() && !half.temporary.path().exists());
+        assert!(path("whole").exists() && !half.temporary.temporary_path().exists());
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

@@ -9,9 +9,10 @@ use control::offline::read_keyring;
 use control::output::Table;
 use events::keyring::Keyring;
 use events::keyring::rotation::{KeyList, RotationError};
+use fileio::atomic_file::folder_of;
 use nodes::api::shapes::KeyUse;
 use nodes::entropy::{EntropyRng, OsEntropy};
-use provisioning::files::{lock_folder, parent};
+use provisioning::files::lock_folder;
 use serde::Serialize;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -119,7 +120,7 @@ fn rotate(
 
 /// Another command that changes the keyring waits for the lock, so that neither loses the other's key.
 fn read_to_change(path: &Path) -> Result<(File, Keyring)> {
-    Ok((lock_folder(&parent(path))?, read_keyring(path)?))
+    Ok((lock_folder(folder_of(path))?, read_keyring(path)?))
 }
 
 fn refused(list: KeyList, error: RotationError) -> anyhow::Error {

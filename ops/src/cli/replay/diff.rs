@@ -7,7 +7,7 @@ use crate::cli::device::{human_flag, when};
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};
-use control::files::read_toml;
+use control::files::load_toml;
 use control::offline::differences::{Differences, FactChange, Standpoint, between, of_logs};
 use control::offline::what_if::of_settings;
 use control::offline::{Fold, Logs, Moment};
@@ -140,8 +140,7 @@ fn settings(path: &Path) -> Result<Settings> {
     if path == Path::new(DEFAULT_SETTINGS) && !path.exists() {
         return Ok(Settings::default());
     }
-    let text = read_toml(path)?;
-    toml::from_str(&text).map_err(|error| coded(USAGE, format!("{}: {error}", path.display())))
+    load_toml(path)
 }
 
 fn human(said: &Differences) -> String {

@@ -2,15 +2,20 @@
 
 use events::limits::FILE_BYTES_MAX;
 use events::text::{TextError, decode, decode_guessing, pem, read_whole};
+use std::fs::File;
 use std::io::{Error, ErrorKind, Read};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// The bytes of a file, as [`read_whole`] gives them.
+/// The bytes of a small file, as [`read_whole`] gives them.
 pub fn read_bytes(path: &Path) -> std::io::Result<Zeroizing<Vec<u8>>> {
-    let mut file = std::fs::File::open(path)?;
+    read_up_to(&mut File::open(path)?, FILE_BYTES_MAX)
+}
+
+/// The bytes of an open file, unless there are more than `most`.
+pub fn read_up_to(file: &mut File, most: usize) -> std::io::Result<Zeroizing<Vec<u8>>> {
     let size = file.metadata()?.len();
-    read_whole(&mut file, size, FILE_BYTES_MAX)
+    read_whole(file, size, most)
 }
 
 /// The text of a file, as [`decode`] gives it.

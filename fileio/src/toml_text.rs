@@ -1,0 +1,148 @@
+//! Parses a configuration that a person wrote in TOML. An error names line, column and field. It does not repeat the
+//! line, which may hold a password.
+
+use events::text::with_plain_signs;
+use serde::de::DeserializeOwned;
+
+/// Where a text is wrong, and what was expected. Lines and columns count from 1.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TomlError {
+    pub line: usize,
+    pub column: usize,
+    /// The dotted path of the field or table on that line, such as `raft.heartbeat_ms`.
+    pub field: Option<String>,
+    pub why: String,
+}
+
+/// The value in `text`. Blanks and quotation marks of a web page or a word processor count as plain ones.
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
+    toml::from_str(text)
+        .or_else(|error| toml::from_str(&with_plain_signs(text)).map_err(|_| TomlError::new(text, &error)))
+}
+
+/// The line of a field, of its table if the field is not written, or 1.
+pub fn line_of(text: &str, field: &str) -> usize {
+    let mut table_line = 1;
+    for (number, (table, line)) in (1..).zip(lines_in_tables(text)) {
+        if table_of(line).is_some() && field.starts_with(table) {
+            table_line = number;
+        }
+        if key_of(line).is_some_and(|key| dotted(table, key) == field) {
+            return number;
+        }
+    }
+    table_line
+}
+
+impl TomlError {
+    fn new(text: &str, error: &toml::de::Error) -> Self {
+        let before = &text[..text.floor_char_boundary(error.span().map_or(0, |span| span.start))];
+        let line = before.matches('\n').count() + 1;
+        let column = before.chars().rev().take_while(|letter| *letter != '\n').count() + 1;
+        let (table, written) = lines_in_tables(text).nth(line - 1).unwrap_or_default();
+        // What is missing outside of all tables is reported at the start of the text, where another field stands.
+        let is_whole_text = before.is_empty() && error.message().starts_with("missing field");
+        let field = key_of(written).map(|key| dotted(table, key));
+        let field = field.or_else(|| table_of(written).map(str::to_owned)).filter(|_| !is_whole_text);
+        let why = match written.trim_end().ends_with(';') && !written.contains('#') {
+            true => "a line of this file ends without `;`".to_owned(),
+            false => in_plain_words(error.message().trim()),
+        };
+        TomlError { line, column, field, why }
+    }
+}
+
+impl std::fmt::Display for TomlError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let TomlError { line, column, field, why } = self;
+        let is_named = |field: &str| why.contains(&format!("{}`", field.rsplit('.').next().unwrap_or(field)));
+        match field {
+            Some(field) if !is_named(field) => {
+                write!(f, "line {line}, column {column}: field `{field}`: {why}")
+            }
+            _ => write!(f, "line {line}, column {column}: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for TomlError {}
+
+fn in_plain_words(message: &str) -> String {
+    match message.rsplit_once(", expected ") {
+        Some((got, "u8" | "u16" | "u32" | "u64" | "usize")) if got.starts_with("invalid type") => {
+            format!("{got}, expected a whole number such as 12, without quotes")
+        }
+        _ if message == "duplicate key" => "it stands here a second time; once is enough".to_owned(),
+        _ => message.replace('\n', "; "),
+    }
+}
+
+/// Each line, with the table that it is in.
+fn lines_in_tables(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.lines().scan("", |table, line| {
+        *table = table_of(line).unwrap_or(table);
+        Some((*table, line))
+    })
+}
+
+/// The table that a line opens, if it opens one.
+fn table_of(line: &str) -> Option<&str> {
+    bare_name(line.trim().strip_prefix('[')?.trim_start_matches('[').split(']').next()?)
+}
+
+fn key_of(line: &str) -> Option<&str> {
+    bare_name(line.split_once('=')?.0)
+}
+
+/// A text is repeated only if it looks like a name: it may be a secret in the wrong place.
+fn bare_name(text: &str) -> Option<&str> {
+    let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+    Some(text.trim()).filter(|name| !name.is_empty() && name.bytes().all(is_bare))
+}
+
+fn dotted(table: &str, key: &str) -> String {
+    if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    const TEXT: &str = "node = 1\n\n[raft]\n# heartbeat_ms = 9\nheartbeat_ms = 5\n[[members]]\nid = 1\n";
+
+    #[derive(Debug, serde::Deserialize)]
+    struct Config {
+        node: u32,
+        raft: BTreeMap<String, u64>,
+        members: Vec<BTreeMap<String, u16>>,
+    }
+
+    #[test]
+    fn a_text_that_was_pasted_from_a_page_is_read() {
+        let config: Config = parse(&TEXT.replace(' ', "\u{a0}")).unwrap();
+        assert_eq!((config.node, config.raft["heartbeat_ms"], config.members[0]["id"]), (1, 5, 1));
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_place_and_without_its_line() {
+        for (right, wrong, place, why) in [
+            ("= 5", "= \"5\"", "line 5, column 16: field `raft.heartbeat_ms`: ", "whole number such as 12"),
+            ("id = 1", "id = 1;", "line 7, ", "field `members.id`: a line of this file ends without `;`"),
+            ("id = 1", "id = 1\nid = 2", "line 8, column 1: field `members.id`: ", "a second time"),
+            ("node = 1", "token = 1", "line 1, column 1: missing field", "`node`"),
+            ("node = 1", "token \"hunter=2\"", "line 1, ", "expected"),
+            ("node = 1", "[\"hunter\"", "line 1, ", "expected"),
+        ] {
+            let said = parse::<Config>(&TEXT.replace(right, wrong)).unwrap_err().to_string();
+            assert!(said.starts_with(place) && said.contains(why) && !said.contains("hunter"), "{said}");
+        }
+    }
+
+    #[test]
+    fn a_field_is_found_by_its_path() {
+        assert_eq!(line_of(TEXT, "node"), 1);
+        assert_eq!(line_of(TEXT, "raft.heartbeat_ms"), 5);
+        assert_eq!(line_of(TEXT, "raft.election_ms_min"), 3, "a field that is not written is its table's");
+    }
+}
