@@ -32,6 +32,7 @@ pub mod keyring;
 pub mod license;
 pub mod limits;
 pub mod log;
+mod reader;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod secret;

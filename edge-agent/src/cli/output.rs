@@ -26,7 +26,6 @@ impl Output {
         }
         match event {
             AgentEvent::Acknowledged { .. } => tracing::debug!(?event),
-            AgentEvent::Hinted { .. } => tracing::info!(?event),
             _ => tracing::info!(?event),
         }
     }

@@ -147,7 +147,7 @@ impl ConnectionHandler {
 
     async fn judge(&self, stream: &mut UnixStream, uid: u32) -> Result<HandedLicense, LicenseRefusal> {
         locked(&self.gate).enter(uid)?;
-        let _seat = ConnectionSlot { gate: &self.gate, uid };
+        let _slot = ConnectionSlot { gate: &self.gate, uid };
         let question = timeout(TIMEOUT, read_question(stream)).await.ok().flatten();
         let question = question.ok_or(LicenseRefusal::Malformed)?;
         locked(&self.gate).ask(uid, &question.app, self.clock.now().monotonic_millis)?;

@@ -1,12 +1,18 @@
 //! Randomness from the operating system, as the pure crates expect it.
 
-use rand_core::{TryCryptoRng, TryRng};
+use rand_core::{Rng, TryCryptoRng, TryRng};
 use std::convert::Infallible;
+use std::time::Duration;
 
 /// `getrandom(2)`. It fails only if the kernel has no random source. The process then ends, because it would
 /// otherwise reuse keys.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Entropy;
+
+/// A random pause below `bound`, so that terminals do not all act at once.
+pub fn jitter(bound: Duration) -> Duration {
+    Duration::from_millis(Entropy.next_u64() % (bound.as_millis() as u64).max(1))
+}
 
 impl TryRng for Entropy {
     type Error = Infallible;

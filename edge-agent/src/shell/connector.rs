@@ -6,11 +6,10 @@ use super::config::NatsConfig;
 use super::gate_login::GateLogin;
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
-use crate::platform::entropy::Entropy;
+use crate::platform::entropy::jitter;
 use async_nats::{Auth, AuthError, ConnectOptions};
 use events::text::is_blank;
 use fileio::text_file::{read_bytes, read_text};
-use rand_core::Rng;
 use rustls::ClientConfig;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -121,5 +120,5 @@ fn password(nats: &NatsConfig) -> Result<Option<Zeroizing<String>>, BusError> {
 /// Full jitter: uniform below 250 ms doubled with each attempt, at most 30 s.
 fn reconnect_delay(attempt: usize) -> Duration {
     let bound = (250_u64 << attempt.min(10)).min(30_000);
-    Duration::from_millis(Entropy.next_u64() % bound)
+    jitter(Duration::from_millis(bound))
 }

@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_code_that_comes_while_the_agent_starts_waits_until_it_listens() {
+    async fn a_code_that_comes_while_the_agent_starts_waits_until_it_listens_and_gets_its_outcome() {
         let folder = tempfile::tempdir().unwrap();
         let code = Zeroizing::new("abc".to_owned());
         let caller = hand_over(folder.path(), &code, Duration::from_secs(10));
@@ -265,26 +265,10 @@ mod tests {
             let Some(LoopRequest::Code(handed)) = socket.next().await else {
                 panic!("a code was handed over")
             };
+            assert_eq!(handed.code.as_str(), "abc");
             handed.outcome.send(ActivationOutcome::Granted { epoch: 1 }).unwrap();
         };
         assert_eq!(tokio::join!(caller, agent).0.unwrap(), ActivationOutcome::Granted { epoch: 1 });
-    }
-
-    #[tokio::test]
-    async fn a_code_reaches_the_running_agent_and_its_outcome_comes_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut socket = ControlSocket::listen(folder.path()).unwrap();
-        let code = Zeroizing::new("abc-def".to_owned());
-        let caller = hand_over(folder.path(), &code, Duration::from_secs(10));
-        let agent = async {
-            let Some(LoopRequest::Code(handed)) = socket.next().await else {
-                panic!("a code was handed over")
-            };
-            assert_eq!(handed.code.as_str(), "abc-def");
-            handed.outcome.send(ActivationOutcome::Granted { epoch: 7 }).unwrap();
-        };
-        let (outcome, ()) = tokio::join!(caller, agent);
-        assert_eq!(outcome.unwrap(), ActivationOutcome::Granted { epoch: 7 });
     }
 
     #[tokio::test]

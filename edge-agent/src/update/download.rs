@@ -13,9 +13,8 @@ use super::http::{HttpClient, HttpError, Response, host_of};
 use super::mirrors::{AttemptResult, Mirrors};
 use super::pace::{PACE_BYTES_MIN, Pace};
 use super::sink::{Sink, run_blocking};
-use crate::platform::entropy::Entropy;
+use crate::platform::entropy::jitter;
 use events::update::{Offer, UpdateFailure};
-use rand_core::Rng;
 use sha2::{Digest, Sha384};
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -178,7 +177,7 @@ impl<'a> Download<'a> {
             if met == AttemptResult::Something {
                 full = 0;
             }
-            sleep(self.jitter(mirrors.failed_attempts())).await;
+            sleep(self.pause(mirrors.failed_attempts())).await;
         }
     }
 
@@ -191,7 +190,7 @@ impl<'a> Download<'a> {
             return Err(UpdateFailure::NoSpace);
         }
         delete_artifact_if_full(self.folder).map_err(|error| storage(&error))?;
-        sleep(self.jitter(*full)).await;
+        sleep(self.pause(*full)).await;
         Ok(())
     }
 
@@ -296,10 +295,10 @@ impl<'a> Download<'a> {
         run_blocking(move || holds(&file, size, &digest)).await
     }
 
-    fn jitter(&self, failed_attempts: u32) -> Duration {
+    fn pause(&self, failed_attempts: u32) -> Duration {
         let most = self.retry_first.saturating_mul(BACKOFF_GROWS).min(BACKOFF_MAX);
         let bound = self.retry_first.saturating_mul(1 << failed_attempts.min(16)).min(most);
-        Duration::from_millis(Entropy.next_u64() % (bound.as_millis() as u64).max(1))
+        jitter(bound)
     }
 
     async fn discard(&self, failure: UpdateFailure) -> DownloadOutcome {

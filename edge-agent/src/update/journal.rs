@@ -76,15 +76,6 @@ struct StoredUpdateState {
     job: Option<Vec<u8>>,
 }
 
-/// A job of the earlier layout.
-#[derive(Deserialize)]
-struct JobWithoutPlan {
-    signed: Vec<u8>,
-    step: Step,
-    source: Source,
-    withheld: bool,
-}
-
 /// Two copies on flash, as for the agent's own state.
 pub struct Journal<F> {
     file: StateFile<F>,
@@ -222,18 +213,9 @@ fn decode(payload: &[u8]) -> Option<UpdateState> {
     let (layout, body) = payload.split_first().filter(|(layout, _)| **layout >= LAYOUT_WITHOUT_PLANS)?;
     let (StoredUpdateState { floor, failed, unsettled, installed, job }, rest) =
         postcard::take_from_bytes(body).ok()?;
-    if *layout == LAYOUT_WITHOUT_PLANS {
-        let job = job.and_then(|job| postcard::take_from_bytes(&job).ok().map(|(job, _)| job));
-        let job = job.map(|JobWithoutPlan { signed, step, source, withheld }| Job {
-            signed,
-            step,
-            source,
-            withheld,
-            plan: None,
-        });
-        return Some(UpdateState { floor, job, failed, unsettled, installed, said: ReportState::default() });
-    }
-    let job = job.and_then(|job| postcard::take_from_bytes(&job).ok().map(|(job, _)| job));
+    // A job of the earlier layout ends before its plan. No plan is one zero.
+    let missing: &[u8] = if *layout == LAYOUT_WITHOUT_PLANS { &[0] } else { &[] };
+    let job = job.and_then(|job| postcard::from_bytes(&[&job, missing].concat()).ok());
     let said = postcard::take_from_bytes(rest).map(|(said, _)| said).unwrap_or_default();
     Some(UpdateState { floor, job, failed, unsettled, installed, said })
 }

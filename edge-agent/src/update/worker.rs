@@ -11,7 +11,7 @@ use super::journal::{Journal, JournalError};
 use super::offer_time::OfferTime;
 use super::updater::{UpdateEffect, UpdateIdentity};
 use crate::machine::UpdateEvent;
-use crate::platform::entropy::Entropy;
+use crate::platform::entropy::jitter;
 use crate::platform::flash::Flash;
 use bytes::Bytes;
 use download_notes::{DownloadNotes, words_of};
@@ -22,7 +22,6 @@ use events::update::{
     Offer, REPORT_ACKNOWLEDGEMENT, TerminalPlan, UpdateAnswer, UpdateFailure, UpdateRequest, offer_in_file,
 };
 use events::vocabulary::shared::DirectiveId;
-use rand_core::Rng;
 use reporting::ReportBackoff;
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -440,8 +439,4 @@ async fn fetch_offer(http: &mut HttpClient, url: &str) -> Option<Vec<u8>> {
         }
     }
     offer_in_file(&offer).inspect_err(|error| tracing::info!(url, %error, "no offer")).ok()
-}
-
-fn jitter(bound: Duration) -> Duration {
-    Duration::from_millis(Entropy.next_u64() % (bound.as_millis() as u64).max(1))
 }

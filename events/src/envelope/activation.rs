@@ -18,7 +18,6 @@
 
 use super::EnvelopeError;
 use super::header::{Header, MessageKind, SuiteSet};
-use super::reader::Reader;
 use super::ticket::Ticket;
 use crate::identity::key::{DeviceKey, PreSharedKey, Signature};
 use crate::ids::{BootId, ClusterId, DeviceId, Epoch, RecordDigest};
@@ -26,6 +25,7 @@ use crate::keyring::hpke::ENCAPSULATED_BYTES;
 use crate::keyring::{ClusterPublic, HpkeError, hmac_sha384_mac};
 use crate::license::code::ActivationCode;
 use crate::limits::COMPONENTS_MAX;
+use crate::reader::Reader;
 use crate::secret::{derive, secret_bytes};
 use crate::vocabulary::provisioning::ComponentDigest;
 use crate::vocabulary::shared::ComponentKind;

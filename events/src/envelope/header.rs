@@ -6,8 +6,8 @@
 //! ```
 
 use super::EnvelopeError;
-use super::reader::Reader;
 use crate::ids::{DeviceId, Epoch, LogIndex, Sequence};
+use crate::reader::Reader;
 use crate::vocabulary::shared::{Suite, plain_enum};
 
 pub const PROTOCOL_VERSION: u8 = 1;

@@ -13,10 +13,10 @@
 use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
 use super::header::{Header, MessageKind};
-use super::reader::Reader;
 use super::session::SessionKeys;
 use crate::ids::{DeviceId, Epoch, LogIndex, Sequence};
 use crate::limits::SPOOLED_BODIES_MAX;
+use crate::reader::Reader;
 use crate::time::Timestamp;
 use crate::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use crate::vocabulary::shared::DirectiveId;

@@ -15,7 +15,6 @@ pub mod answer;
 mod cipher;
 pub mod header;
 pub mod heartbeat;
-mod reader;
 pub mod receive;
 pub mod refusal;
 pub mod resume;
@@ -40,6 +39,8 @@ pub use ticket::{Ticket, TicketError};
 pub use update_report::UpdateReport;
 pub use verdict::{Directive, HeartbeatStatus, UnknownDirective, VerdictBody};
 
+use crate::reader::LengthError;
+
 /// Why a message is refused before or while it is opened. The reasons are few on purpose: see
 /// [`EnvelopeError::reason`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +53,12 @@ pub enum EnvelopeError {
     Downgrade,
     #[error(transparent)]
     Ticket(#[from] TicketError),
+}
+
+impl From<LengthError> for EnvelopeError {
+    fn from(_: LengthError) -> Self {
+        EnvelopeError::Malformed
+    }
 }
 
 impl EnvelopeError {

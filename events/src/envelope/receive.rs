@@ -13,13 +13,13 @@ use super::activation::{
     KEY_ID_AT, MAC_BYTES, RENEWABLE_BYTES, gate, hpke_info, parse_body, signed,
 };
 use super::header::{Header, MessageKind, SuiteSet};
-use super::reader::Reader;
 use super::ticket::Ticket;
 use crate::identity::key::{PreSharedKey, PublicKey, Signature};
 use crate::ids::{DeviceId, Generation};
 use crate::keyring::engine::{P384Engine, PureEngine};
 use crate::keyring::hpke::{HpkeError, PskMessage, hpke_open_psk};
 use crate::keyring::{Keyring, TicketKey};
+use crate::reader::Reader;
 use crate::time::Timestamp;
 use hmac::Mac;
 use std::sync::Arc;

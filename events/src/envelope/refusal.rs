@@ -4,7 +4,7 @@
 
 use super::EnvelopeError;
 use super::header::{MessageKind, PROTOCOL_VERSION};
-use super::reader::Reader;
+use crate::reader::Reader;
 use crate::vocabulary::rejection::RejectionReason;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,11 +13,11 @@
 use super::EnvelopeError;
 use super::cipher::{Cipher, TAG_BYTES};
 use super::header::{Header, MessageKind, SuiteSet};
-use super::reader::Reader;
 use super::session::ResumptionSecret;
 use super::ticket::Ticket;
 use crate::ids::{BootId, DeviceId, Epoch, Generation};
 use crate::keyring::TicketKey;
+use crate::reader::Reader;
 use crate::secret::derive;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::Suite;

@@ -9,10 +9,10 @@
 
 use super::EnvelopeError;
 use super::header::{Header, MessageKind};
-use super::reader::Reader;
 use crate::identity::lot::TamperKey;
 use crate::ids::{DeviceId, LotId, RecordDigest};
 use crate::keyring::hmac_sha384_mac;
+use crate::reader::Reader;
 use crate::vocabulary::rejection::TamperReason;
 use hmac::Mac;
 

@@ -11,10 +11,10 @@
 
 use super::EnvelopeError;
 use super::header::{Header, MessageKind, PROTOCOL_VERSION};
-use super::reader::Reader;
 use crate::ids::{DeviceId, Generation, LogIndex};
 use crate::keyring::{TicketKey, hmac_sha384_mac};
 use crate::limits::TICKET_MILLIS_MAX;
+use crate::reader::Reader;
 use crate::time::Timestamp;
 use hmac::Mac;
 

@@ -18,10 +18,10 @@ use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
 use super::header::{DownHeader, MessageKind};
 use super::heartbeat::RequestDigest;
-use super::reader::Reader;
 use super::session::SessionKeys;
 use crate::case_notice::{CaseNotice, WORDS_BYTES_MAX, is_plain_line};
 use crate::ids::LogIndex;
+use crate::reader::Reader;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind, plain_enum};
 

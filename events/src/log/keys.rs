@@ -4,10 +4,9 @@
 //! HKDF-SHA384 with a fresh random salt, and an info that names the purpose and the file.
 
 use crate::keyring::hmac_sha384_mac;
-use aes_gcm::{Aes256Gcm, KeyInit};
-use hkdf::Hkdf;
+use crate::secret::derive;
+use aes_gcm::{Aes256Gcm, Key, KeyInit};
 use hmac::Mac;
-use sha2::Sha384;
 use zeroize::{Zeroize, Zeroizing};
 
 /// Bytes of a salt.
@@ -52,28 +51,19 @@ impl KeyEncryptionKey {
     /// The AES-256-GCM key for one file: HKDF-SHA384(salt, this key, the parts of `info` one after the other).
     #[must_use]
     pub fn derive(&self, salt: &[u8; SALT_BYTES], info: &[&[u8]]) -> Aes256Gcm {
-        let mut key = Zeroizing::new([0; 32]);
-        #[allow(clippy::expect_used, reason = "RFC 5869 allows up to 255 digests of output")]
-        Hkdf::<Sha384>::new(Some(salt), self.bytes.as_slice())
-            .expand_multi_info(info, key.as_mut_slice())
-            .expect("32 bytes are less than 255 digests");
-        let mut array = (*key).into();
-        let cipher = Aes256Gcm::new(&array);
-        array.zeroize();
+        let mut key = Key::<Aes256Gcm>::default();
+        derive(salt, self.bytes.as_slice(), info, &mut key);
+        let cipher = Aes256Gcm::new(&key);
+        key.zeroize();
         cipher
     }
-}
 
-impl KeyEncryptionKey {
     /// HMAC-SHA384 of a small file beside the segments, under a key of its own for that purpose. Each part is
     /// preceded by its length, so that bytes cannot move between parts.
     #[must_use]
     pub fn authenticate(&self, parts: &[&[u8]]) -> [u8; NOTE_TAG_BYTES] {
         let mut key = Zeroizing::new([0; NOTE_TAG_BYTES]);
-        #[allow(clippy::expect_used, reason = "RFC 5869 allows up to 255 digests of output")]
-        Hkdf::<Sha384>::new(None, self.bytes.as_slice())
-            .expand(NOTE_LABEL, key.as_mut_slice())
-            .expect("one digest is less than 255");
+        derive(&[], self.bytes.as_slice(), &[NOTE_LABEL], key.as_mut_slice());
         let mut mac = hmac_sha384_mac(key.as_slice(), &[]);
         for part in parts {
             mac.update(&(part.len() as u64).to_le_bytes());

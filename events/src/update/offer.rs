@@ -11,6 +11,7 @@ use super::scope::UpdateScope;
 use crate::identity::key::{PublicKey, Signature, SigningKey};
 use crate::ids::{LotId, RolloutId};
 use crate::limits::{UPDATE_KIND_BYTES_MAX, UPDATE_OFFER_BYTES_MAX, UPDATE_URL_BYTES_MAX, UPDATE_URLS_MAX};
+use crate::reader::{LengthError, Reader};
 use crate::time::Timestamp;
 
 /// Signs only offers; should be kept offline.
@@ -71,6 +72,12 @@ pub enum OfferError {
     Urls,
     #[error("the update key's signature on the offer does not hold")]
     Signature,
+}
+
+impl From<LengthError> for OfferError {
+    fn from(_: LengthError) -> Self {
+        OfferError::Malformed
+    }
 }
 
 impl Offer {
@@ -172,53 +179,40 @@ fn put_text(body: &mut Vec<u8>, text: &str) {
 }
 
 fn parse_body(body: &[u8]) -> Result<Offer, OfferError> {
-    let mut rest = body;
-    let [version] = take(&mut rest)?;
+    let mut reader = Reader::new(body);
+    let [version] = reader.array()?;
     if version != VERSION {
         return Err(OfferError::Version(version));
     }
     let offer = Offer {
-        rollout: RolloutId::from_bytes(take(&mut rest)?),
-        firmware: u32::from_le_bytes(take(&mut rest)?),
-        floor: u32::from_le_bytes(take(&mut rest)?),
-        not_after: Timestamp::from_millis(u64::from_le_bytes(take(&mut rest)?)),
-        size: u64::from_le_bytes(take(&mut rest)?),
-        digest: take(&mut rest)?,
-        scope: take_scope(&mut rest)?,
-        kind: take_text(&mut rest)?,
-        urls: take_urls(&mut rest)?,
+        rollout: RolloutId::from_bytes(reader.array()?),
+        firmware: reader.u32()?,
+        floor: reader.u32()?,
+        not_after: Timestamp::from_millis(reader.u64()?),
+        size: reader.u64()?,
+        digest: reader.array()?,
+        scope: take_scope(&mut reader)?,
+        kind: take_text(&mut reader)?,
+        urls: (0..reader.u8()?).map(|_| take_text(&mut reader)).collect::<Result<_, _>>()?,
     };
-    if rest.is_empty() { Ok(offer) } else { Err(OfferError::Malformed) }
+    reader.end()?;
+    Ok(offer)
 }
 
-fn take_scope(rest: &mut &[u8]) -> Result<UpdateScope, OfferError> {
-    match take(rest)? {
+fn take_scope(reader: &mut Reader<'_>) -> Result<UpdateScope, OfferError> {
+    match reader.array()? {
         [SCOPE_LOTS] => {
-            let [count] = take(rest)?;
-            let lots = (0..count).map(|_| take(rest).map(LotId::from_bytes));
+            let [count] = reader.array()?;
+            let lots = (0..count).map(|_| reader.array().map(LotId::from_bytes));
             Ok(UpdateScope::Lots(lots.collect::<Result<_, _>>()?))
         }
-        [SCOPE_SKU] => take_text(rest).map(UpdateScope::Sku),
+        [SCOPE_SKU] => take_text(reader).map(UpdateScope::Sku),
         [_] => Err(OfferError::Malformed),
     }
 }
 
-fn take_urls(rest: &mut &[u8]) -> Result<Vec<String>, OfferError> {
-    let [count] = take(rest)?;
-    (0..count).map(|_| take_text(rest)).collect()
-}
-
-fn take_text(rest: &mut &[u8]) -> Result<String, OfferError> {
-    let [length] = take(rest)?;
-    let (text, left) = rest.split_at_checked(usize::from(length)).ok_or(OfferError::Malformed)?;
-    *rest = left;
-    String::from_utf8(text.to_vec()).map_err(|_| OfferError::Malformed)
-}
-
-fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], OfferError> {
-    let (taken, left) = rest.split_first_chunk().ok_or(OfferError::Malformed)?;
-    *rest = left;
-    Ok(*taken)
+fn take_text(reader: &mut Reader<'_>) -> Result<String, OfferError> {
+    String::from_utf8(reader.counted_u8()?.to_vec()).map_err(|_| OfferError::Malformed)
 }
 
 #[cfg(test)]

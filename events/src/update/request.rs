@@ -13,6 +13,7 @@ use crate::envelope::header::PROTOCOL_VERSION;
 use crate::envelope::{EnvelopeError, Header, MessageKind};
 use crate::ids::{DeviceId, LotId, RecordDigest};
 use crate::limits::{UPDATE_OFFER_BYTES_MAX, UPDATE_WINDOWS_MAX};
+use crate::reader::Reader;
 use crate::vocabulary::rollout::UpdateWindow;
 
 pub const REQUEST_BYTES: usize = Header::BYTES + 4 + 16 + 4;
@@ -59,19 +60,11 @@ impl UpdateRequest {
 
     pub fn parse(message: &[u8]) -> Result<Self, EnvelopeError> {
         let header = Header::parse(message, MessageKind::Update)?;
-        let (_, rest) = message.split_at_checked(Header::BYTES).ok_or(EnvelopeError::Malformed)?;
-        let rest: &[u8; REQUEST_BYTES - Header::BYTES] =
-            rest.try_into().map_err(|_| EnvelopeError::Malformed)?;
-        let field = |from: usize| std::array::from_fn(|i| rest[from + i]);
-        let lot = LotId::from_bytes(std::array::from_fn(|i| rest[i]));
-        let subject = field(4);
+        let mut reader = Reader::new(message);
+        reader.slice(Header::BYTES)?;
+        let (lot, subject, firmware) = (LotId::from_bytes(reader.array()?), reader.array()?, reader.u32()?);
         let device = (header.device != lot_as_speaker(lot)).then_some(header.device);
-        let request = UpdateRequest {
-            device,
-            lot,
-            subject,
-            firmware: u32::from_le_bytes(std::array::from_fn(|i| rest[20 + i])),
-        };
+        let request = UpdateRequest { device, lot, subject, firmware };
         // Only one encoding is valid: no other header fields, and a device asks only for itself.
         let own = device.is_none_or(|device| *device.as_bytes() == subject);
         if own && request.encode() == message { Ok(request) } else { Err(EnvelopeError::Malformed) }
@@ -125,33 +118,32 @@ impl UpdateAnswer {
     }
 
     pub fn parse(message: &[u8]) -> Result<Self, EnvelopeError> {
-        let (head, offer) = message.split_first_chunk::<ANSWER_HEAD>().ok_or(EnvelopeError::Malformed)?;
-        let [version, kind, a, b, c, d] = *head;
+        let mut reader = Reader::new(message);
+        let (version, kind, ask_after_millis) = (reader.u8()?, reader.u8()?, reader.u32()?);
         let known = [MessageKind::UpdateAnswer, MessageKind::UpdatePlan].map(|kind| kind as u8);
         if version != PROTOCOL_VERSION || !known.contains(&kind) || message.len() > ANSWER_BYTES_MAX {
             return Err(EnvelopeError::Malformed);
         }
         let is_planned = kind == MessageKind::UpdatePlan as u8;
-        let (plan, offer) = if is_planned { take_plan(offer)? } else { (None, offer) };
-        let ask_after_millis = u32::from_le_bytes([a, b, c, d]);
-        Ok(UpdateAnswer { ask_after_millis, offer: offer.to_vec(), plan })
+        let plan = if is_planned { Some(take_plan(&mut reader)?) } else { None };
+        Ok(UpdateAnswer { ask_after_millis, offer: reader.rest().to_vec(), plan })
     }
 }
 
-fn take_plan(bytes: &[u8]) -> Result<(Option<TerminalPlan>, &[u8]), EnvelopeError> {
-    let ([low, high, count], rest) = bytes.split_first_chunk().ok_or(EnvelopeError::Malformed)?;
-    let count = usize::from(*count);
-    let (windows, offer) = rest.split_at_checked(count * WINDOW_BYTES).ok_or(EnvelopeError::Malformed)?;
-    if count > UPDATE_WINDOWS_MAX {
+fn take_plan(reader: &mut Reader<'_>) -> Result<TerminalPlan, EnvelopeError> {
+    let (attempt, count) = (reader.u16()?, reader.u8()?);
+    if usize::from(count) > UPDATE_WINDOWS_MAX {
         return Err(EnvelopeError::Malformed);
     }
-    let window = |bytes: &[u8]| UpdateWindow {
-        from_minute: u16::from_le_bytes([bytes[0], bytes[1]]),
-        until_minute: u16::from_le_bytes([bytes[2], bytes[3]]),
-        days: bytes[4],
-    };
-    let windows = windows.chunks_exact(WINDOW_BYTES).map(window).collect();
-    Ok((Some(TerminalPlan { attempt: u16::from_le_bytes([*low, *high]), windows }), offer))
+    let mut windows = Vec::new();
+    for _ in 0..count {
+        windows.push(UpdateWindow {
+            from_minute: reader.u16()?,
+            until_minute: reader.u16()?,
+            days: reader.u8()?,
+        });
+    }
+    Ok(TerminalPlan { attempt, windows })
 }
 
 #[cfg(test)]

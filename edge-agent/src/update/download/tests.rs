@@ -4,6 +4,7 @@ use super::super::mirrors::EMPTY_TRIES_MAX;
 use super::*;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::update::HttpClient;
+use ServerAction::{Cut, Firewall, HangsUp, Says, Serve, Status, Whole, WholeCut};
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
 use events::update::UpdateScope;
@@ -56,7 +57,7 @@ async fn server(acts: Vec<ServerAction>) -> Server {
             book.lock().unwrap().push(from);
             let is_named = head.contains(concat!("\r\nuser-agent: muster-agent/", env!("CARGO_PKG_VERSION")));
             let answer = match acts.get(n).or(acts.last()).unwrap() {
-                ServerAction::Firewall(_) if !is_named => answer(&ServerAction::Status(403), 0),
+                Firewall(_) if !is_named => answer(&Status(403), 0),
                 act => answer(act, from as usize),
             };
             let _cut = stream.write_all(&answer).await;
@@ -81,21 +82,19 @@ fn answer(act: &ServerAction, from: usize) -> Vec<u8> {
         [head.as_bytes(), &rest[..sent.min(rest.len())]].concat()
     };
     match act {
-        ServerAction::Serve(all) | ServerAction::Firewall(all) => part(all, usize::MAX),
-        ServerAction::Cut(all, after) => part(all, *after),
-        ServerAction::Whole(all) => {
+        Serve(all) | Firewall(all) => part(all, usize::MAX),
+        Cut(all, after) => part(all, *after),
+        Whole(all) => {
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
             [head.as_bytes(), all].concat()
         }
-        ServerAction::WholeCut(all, beyond) => {
+        WholeCut(all, beyond) => {
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", all.len());
             [head.as_bytes(), &all[..from.saturating_add_signed(*beyond).min(all.len())]].concat()
         }
-        ServerAction::Status(status) => {
-            format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n").into_bytes()
-        }
-        ServerAction::HangsUp => Vec::new(),
-        ServerAction::Says(status, head) => {
+        Status(status) => format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n").into_bytes(),
+        HangsUp => Vec::new(),
+        Says(status, head) => {
             format!("HTTP/1.1 {status} No\r\n{head}\r\nContent-Length: 0\r\n\r\n").into_bytes()
         }
     }
@@ -130,11 +129,22 @@ async fn fetch(folder: &TempDir, offer: &Offer) -> (DownloadOutcome, Option<Vec<
     (fetched, fs::read(artifact(folder.path())).ok())
 }
 
+async fn completes(folder: &TempDir, servers: &[&Server]) {
+    let bytes = artifact_bytes();
+    assert_eq!(fetch(folder, &offer(servers, &bytes)).await, (DownloadOutcome::Whole, Some(bytes)));
+}
+
+/// Also checks that nothing of the artifact stays.
+async fn fails(servers: &[&Server], failure: UpdateFailure) {
+    let fetched = fetch(&TempDir::new().unwrap(), &offer(servers, &artifact_bytes())).await;
+    assert_eq!(fetched, (DownloadOutcome::Failed(failure), None));
+}
+
 #[tokio::test]
 async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
     let bytes = artifact_bytes();
-    let firewall = server(vec![ServerAction::Firewall(bytes.clone())]).await;
-    let redirect = server(vec![ServerAction::Says(302, format!("Location: {}", firewall.url))]).await;
+    let firewall = server(vec![Firewall(bytes.clone())]).await;
+    let redirect = server(vec![Says(302, format!("Location: {}", firewall.url))]).await;
     for first in [&firewall, &redirect] {
         assert_eq!(fetch(&TempDir::new().unwrap(), &offer(&[first], &bytes)).await.0, DownloadOutcome::Whole);
     }
@@ -144,12 +154,12 @@ async fn a_web_firewall_lets_the_agent_through_also_after_a_redirect() {
 async fn a_download_that_does_not_get_on_names_the_host_the_share_that_came_and_the_cause() {
     let bytes = artifact_bytes();
     for (acts, expected) in [
-        (vec![ServerAction::Status(404)], "from 127.0.0.1: the server answered 404"),
+        (vec![Status(404)], "from 127.0.0.1: the server answered 404"),
         (
-            vec![ServerAction::Cut(bytes.clone(), 297_000), ServerAction::Cut(bytes.clone(), 0)],
+            vec![Cut(bytes.clone(), 297_000), Cut(bytes.clone(), 0)],
             "beyond 99 % from 127.0.0.1: the transfer broke",
         ),
-        (vec![ServerAction::Serve(vec![1; 10])], "from 127.0.0.1: the file has another size"),
+        (vec![Serve(vec![1; 10])], "from 127.0.0.1: the file has another size"),
     ] {
         let (folder, offer) = (TempDir::new().unwrap(), offer(&[&server(acts).await], &bytes));
         let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
@@ -169,10 +179,9 @@ fn an_artifact_that_an_updater_made_its_own_is_fetched_anew_and_a_disk_that_fail
 #[tokio::test]
 async fn a_connection_that_is_cut_goes_on_where_it_ended() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let cut = |after| ServerAction::Cut(artifact_bytes(), after);
-    let server = server(vec![cut(100_000), cut(50_000), ServerAction::Serve(bytes.clone())]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found.as_ref()), (DownloadOutcome::Whole, Some(&bytes)));
+    let cut = |after| Cut(artifact_bytes(), after);
+    let server = server(vec![cut(100_000), cut(50_000), Serve(bytes.clone())]).await;
+    completes(&folder, &[&server]).await;
     let asked = server.asked.lock().unwrap().clone();
     assert_eq!(asked.len(), 3, "{asked:?}");
     assert!(asked[1] > 0 && asked[2] > asked[1], "no byte that came is fetched again: {asked:?}");
@@ -182,9 +191,8 @@ async fn a_connection_that_is_cut_goes_on_where_it_ended() {
 async fn what_an_earlier_start_left_is_continued() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..123]).unwrap();
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    let server = server(vec![Serve(bytes.clone())]).await;
+    completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [123]);
 }
 
@@ -192,9 +200,8 @@ async fn what_an_earlier_start_left_is_continued() {
 async fn holes_that_a_power_cut_left_are_found_and_all_of_it_is_fetched_once_more() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), vec![0; 1000]).unwrap();
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    let server = server(vec![Serve(bytes.clone())]).await;
+    completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [1000, 0]);
 }
 
@@ -202,30 +209,24 @@ async fn holes_that_a_power_cut_left_are_found_and_all_of_it_is_fetched_once_mor
 async fn a_server_without_ranges_is_read_from_the_start() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
-    let server = server(vec![ServerAction::Whole(bytes.clone())]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    let server = server(vec![Whole(bytes.clone())]).await;
+    completes(&folder, &[&server]).await;
 }
 
 #[tokio::test]
 async fn the_next_place_is_tried_when_one_has_nothing() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let (gone, good) = (
-        server(vec![ServerAction::Status(404)]).await,
-        server(vec![ServerAction::Serve(bytes.clone())]).await,
-    );
-    let (fetched, found) = fetch(&folder, &offer(&[&gone, &good], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    let (gone, good) = (server(vec![Status(404)]).await, server(vec![Serve(bytes.clone())]).await);
+    completes(&folder, &[&gone, &good]).await;
 }
 
 #[tokio::test]
 async fn an_altered_artifact_is_refused_and_nothing_of_it_stays() {
-    let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
+    let bytes = artifact_bytes();
     let mut altered = bytes.clone();
     altered[299_999] ^= 1;
-    let server = server(vec![ServerAction::Serve(altered)]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Digest), None));
+    let server = server(vec![Serve(altered)]).await;
+    fails(&[&server], UpdateFailure::Digest).await;
 }
 
 #[tokio::test]
@@ -233,10 +234,8 @@ async fn an_artifact_of_another_size_is_refused_whether_truncated_or_longer() {
     let bytes = artifact_bytes();
     let longer = [&bytes[..], b"more"].concat();
     for other in [bytes[..bytes.len() - 1].to_vec(), longer] {
-        let folder = tempfile::tempdir().unwrap();
-        let server = server(vec![ServerAction::Serve(other)]).await;
-        let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-        assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Size), None));
+        let server = server(vec![Serve(other)]).await;
+        fails(&[&server], UpdateFailure::Size).await;
         assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize, "it may be a passing page");
     }
 }
@@ -246,50 +245,33 @@ async fn a_page_of_a_portal_costs_a_try_and_neither_the_offer_nor_what_lies_on_f
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     fs::write(artifact(folder.path()), &bytes[..5000]).unwrap();
     let page = b"<html>Accept our terms</html>".to_vec();
-    let acts = vec![
-        ServerAction::Whole(page.clone()),
-        ServerAction::Whole(page),
-        ServerAction::Serve(bytes.clone()),
-    ];
+    let acts = vec![Whole(page.clone()), Whole(page), Serve(bytes.clone())];
     let server = server(acts).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [5000, 5000, 5000]);
 }
 
 #[tokio::test]
 async fn a_place_that_has_something_else_and_one_that_is_gone_are_no_verdict_on_the_size() {
-    let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let (stale, gone) = (
-        server(vec![ServerAction::Whole(b"old".to_vec())]).await,
-        server(vec![ServerAction::Status(404)]).await,
-    );
-    let (fetched, found) = fetch(&folder, &offer(&[&stale, &gone], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
+    let (stale, gone) = (server(vec![Whole(b"old".to_vec())]).await, server(vec![Status(404)]).await);
+    fails(&[&stale, &gone], UpdateFailure::Download).await;
 }
 
 #[tokio::test]
 async fn what_lies_on_flash_is_not_written_again_by_a_server_that_begins_anew_each_time() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let begins_anew = |beyond| ServerAction::WholeCut(artifact_bytes(), beyond);
-    let acts = vec![
-        begins_anew(100_000),
-        begins_anew(-90_000),
-        begins_anew(50_000),
-        ServerAction::Serve(bytes.clone()),
-    ];
+    let begins_anew = |beyond| WholeCut(artifact_bytes(), beyond);
+    let acts = vec![begins_anew(100_000), begins_anew(-90_000), begins_anew(50_000), Serve(bytes.clone())];
     let server = server(acts).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    completes(&folder, &[&server]).await;
     assert_eq!(*server.asked.lock().unwrap(), [0, 100_000, 100_000, 150_000]);
 }
 
 #[tokio::test]
 async fn a_server_that_sends_all_of_it_for_a_little_more_each_time_is_given_up() {
-    let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![ServerAction::WholeCut(bytes.clone(), 5_000)]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
+    let bytes = artifact_bytes();
+    let server = server(vec![WholeCut(bytes.clone(), 5_000)]).await;
+    fails(&[&server], UpdateFailure::Download).await;
     let sent: u64 = server.asked.lock().unwrap().iter().map(|from| from + 5_000).sum();
     let most = bytes.len() as u64 * RECEIVED_MAX + RECEIVED_EXTRA_BYTES;
     assert!(sent >= most && sent < most + bytes.len() as u64, "{sent} bytes came, {most} are enough");
@@ -320,7 +302,7 @@ async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
             sleep(Duration::from_millis(1)).await;
         }
     });
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]).await;
     // A pipe cannot be synced, so the download ends as with failed flash.
     assert_eq!(
         fetch(&folder, &offer(&[&server], &bytes)).await.0,
@@ -332,10 +314,8 @@ async fn flash_that_takes_its_time_does_not_stop_the_agents_loop() {
 
 #[tokio::test]
 async fn a_place_that_never_has_it_is_given_up_after_some_tries() {
-    let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![ServerAction::Status(404)]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
+    let server = server(vec![Status(404)]).await;
+    fails(&[&server], UpdateFailure::Download).await;
     assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
 }
 
@@ -343,13 +323,12 @@ async fn a_place_that_never_has_it_is_given_up_after_some_tries() {
 #[tokio::test]
 async fn a_server_that_is_overloaded_restarts_or_limits_us_is_waited_for_however_often_it_says_so() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let later = [408, 425, 429, 500, 501, 502, 503, 504, 505].map(ServerAction::Status);
+    let later = [408, 425, 429, 500, 501, 502, 503, 504, 505].map(Status);
     let mut acts: Vec<ServerAction> = std::iter::repeat_n(later, 4).flatten().collect();
-    acts.extend(std::iter::repeat_n(ServerAction::HangsUp, EMPTY_TRIES_MAX as usize));
-    acts.push(ServerAction::Serve(bytes.clone()));
+    acts.extend(std::iter::repeat_n(HangsUp, EMPTY_TRIES_MAX as usize));
+    acts.push(Serve(bytes.clone()));
     let server = server(acts).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    completes(&folder, &[&server]).await;
     assert!(server.asked.lock().unwrap().len() > 3 * EMPTY_TRIES_MAX as usize);
 }
 
@@ -359,8 +338,7 @@ async fn retry_after_is_heeded_in_seconds_and_as_a_date_of_the_servers_own_clock
     let date = "Date: Tue, 15 Nov 1994 08:12:31 GMT\r\nRetry-After: Tue, 15 Nov 1994 08:12:32 GMT";
     for head in ["Retry-After: 1", date] {
         let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-        let server =
-            server(vec![ServerAction::Says(503, head.to_owned()), ServerAction::Serve(bytes.clone())]).await;
+        let server = server(vec![Says(503, head.to_owned()), Serve(bytes.clone())]).await;
         let began = Instant::now();
         assert_eq!(fetch(&folder, &offer(&[&server], &bytes)).await.0, DownloadOutcome::Whole);
         assert!(began.elapsed() >= Duration::from_secs(1), "{head}");
@@ -372,26 +350,21 @@ async fn a_place_that_serves_wrong_bytes_hides_no_other() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     let mut altered = bytes.clone();
     altered[7] ^= 1;
-    let (bad, good) = (
-        server(vec![ServerAction::Serve(altered)]).await,
-        server(vec![ServerAction::Serve(bytes.clone())]).await,
-    );
-    let (fetched, found) = fetch(&folder, &offer(&[&bad, &good], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
+    let (bad, good) = (server(vec![Serve(altered)]).await, server(vec![Serve(bytes.clone())]).await);
+    completes(&folder, &[&bad, &good]).await;
     assert_eq!(bad.asked.lock().unwrap().len(), 1);
 }
 
 #[tokio::test]
 async fn redirects_are_followed_and_one_that_leads_in_a_circle_is_not_followed_for_ever() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let good = server(vec![ServerAction::Serve(bytes.clone())]).await;
-    let moved = |status, to: &str| ServerAction::Says(status, format!("Location: {to}"));
+    let good = server(vec![Serve(bytes.clone())]).await;
+    let moved = |status, to: &str| Says(status, format!("Location: {to}"));
     let beside = moved(307, "other");
     let to_good = [301, 302, 303, 307, 308].map(|status| moved(status, &good.url));
     for act in to_good {
         let first = server(vec![beside.clone(), act]).await;
-        let (fetched, found) = fetch(&folder, &offer(&[&first], &bytes)).await;
-        assert_eq!((fetched, found.as_ref()), (DownloadOutcome::Whole, Some(&bytes)));
+        completes(&folder, &[&first]).await;
         fs::remove_file(artifact(folder.path())).unwrap();
     }
     let circle = server(vec![beside]).await;
@@ -404,23 +377,23 @@ async fn redirects_are_followed_and_one_that_leads_in_a_circle_is_not_followed_f
 async fn a_disk_that_is_full_for_a_moment_is_waited_for() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink("/dev/full", artifact(folder.path())).unwrap();
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]).await;
     let (asked, file) = (server.asked.clone(), artifact(folder.path()));
-    let free_space = tokio::spawn(async move {
+    let frees = tokio::spawn(async move {
         while asked.lock().unwrap().len() < 3 {
             sleep(Duration::from_millis(1)).await;
         }
         fs::remove_file(file).unwrap();
     });
     let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    free_space.await.unwrap();
+    frees.await.unwrap();
     assert_eq!((fetched, found), (DownloadOutcome::Whole, Some(bytes)));
 }
 
 #[tokio::test]
 async fn places_that_nobody_reaches_are_no_verdict_on_the_offer_however_often_they_are_tried() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]).await;
     let mut offer = offer(&[&server], &bytes);
     // Nothing listens on port 1.
     offer.urls.splice(0..0, vec!["http://127.0.0.1:1/artifact".to_owned(); 3 * EMPTY_TRIES_MAX as usize]);
@@ -432,7 +405,7 @@ async fn places_that_nobody_reaches_are_no_verdict_on_the_offer_however_often_th
 #[tokio::test]
 async fn an_artifact_that_does_not_fit_is_not_begun() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]).await;
     let huge = Offer { size: u64::MAX / 4, ..offer(&[&server], &bytes) };
     let (fetched, found) = fetch(&folder, &huge).await;
     assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::NoSpace), None));
@@ -442,7 +415,7 @@ async fn an_artifact_that_does_not_fit_is_not_begun() {
 #[tokio::test]
 async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
     let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![ServerAction::Serve(bytes.clone())]).await;
+    let server = server(vec![Serve(bytes.clone())]).await;
     let offer = offer(&[&server], &bytes);
     assert_eq!(fetch(&folder, &offer).await.0, DownloadOutcome::Whole);
     let download = Download::new(&offer, folder.path(), Duration::from_millis(1));
@@ -453,9 +426,8 @@ async fn a_file_that_was_changed_after_it_was_verified_does_not_verify_again() {
 
 #[tokio::test]
 async fn a_place_that_gives_a_byte_a_connection_is_given_up_as_one_that_gives_nothing() {
-    let (bytes, folder) = (artifact_bytes(), tempfile::tempdir().unwrap());
-    let server = server(vec![ServerAction::Cut(bytes.clone(), 1)]).await;
-    let (fetched, found) = fetch(&folder, &offer(&[&server], &bytes)).await;
-    assert_eq!((fetched, found), (DownloadOutcome::Failed(UpdateFailure::Download), None));
+    let bytes = artifact_bytes();
+    let server = server(vec![Cut(bytes.clone(), 1)]).await;
+    fails(&[&server], UpdateFailure::Download).await;
     assert_eq!(server.asked.lock().unwrap().len(), EMPTY_TRIES_MAX as usize);
 }

@@ -11,6 +11,7 @@ use crate::identity::fingerprint::{ComponentPolicy, PolicyError};
 use crate::identity::key::{FactoryKey, PublicKey, Signature};
 use crate::ids::LotId;
 use crate::limits::SKU_BYTES_MAX;
+use crate::reader::{LengthError, Reader};
 use crate::vocabulary::shared::ComponentKind;
 use sha2::{Digest, Sha384};
 use subtle::ConstantTimeEq;
@@ -41,6 +42,12 @@ pub enum DeclarationError {
     Policy(#[from] PolicyError),
     #[error("the factory's signature on the lot declaration does not hold")]
     Signature,
+}
+
+impl From<LengthError> for DeclarationError {
+    fn from(_: LengthError) -> Self {
+        DeclarationError::Malformed
+    }
 }
 
 impl LotDeclaration {
@@ -97,16 +104,16 @@ impl LotDeclaration {
     pub fn parse(bytes: &[u8]) -> Result<Self, DeclarationError> {
         let (body, signature) =
             bytes.split_last_chunk::<{ Signature::BYTES }>().ok_or(DeclarationError::Malformed)?;
-        let mut rest = body;
-        let [version] = take(&mut rest)?;
+        let mut reader = Reader::new(body);
+        let [version] = reader.array()?;
         if version != VERSION {
             return Err(DeclarationError::Version(version));
         }
         let (lot, tamper_key_digest, [threshold]) =
-            (LotId::from_bytes(take(&mut rest)?), take(&mut rest)?, take(&mut rest)?);
-        let (required, optional) = (take_kinds(&mut rest)?, take_kinds(&mut rest)?);
+            (LotId::from_bytes(reader.array()?), reader.array()?, reader.array()?);
+        let (required, optional) = (take_kinds(&mut reader)?, take_kinds(&mut reader)?);
         let policy = ComponentPolicy::new(required, optional, threshold)?;
-        let sku = take_counted(&mut rest)?;
+        let sku = reader.counted_u8()?;
         let sku = checked_sku(std::str::from_utf8(sku).map_err(|_| DeclarationError::Sku)?)?;
         let signature = Signature::from_bytes(*signature);
         let declaration = LotDeclaration { lot, sku, policy, tamper_key_digest, signature };
@@ -146,21 +153,8 @@ fn digest(key: &TamperKey) -> [u8; 16] {
     std::array::from_fn(|i| digest[i])
 }
 
-fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], DeclarationError> {
-    let (taken, left) = rest.split_first_chunk().ok_or(DeclarationError::Malformed)?;
-    *rest = left;
-    Ok(*taken)
-}
-
-fn take_counted<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], DeclarationError> {
-    let [count] = take(rest)?;
-    let (taken, left) = rest.split_at_checked(usize::from(count)).ok_or(DeclarationError::Malformed)?;
-    *rest = left;
-    Ok(taken)
-}
-
-fn take_kinds(rest: &mut &[u8]) -> Result<Vec<ComponentKind>, DeclarationError> {
-    let numbers = take_counted(rest)?;
+fn take_kinds(reader: &mut Reader<'_>) -> Result<Vec<ComponentKind>, DeclarationError> {
+    let numbers = reader.counted_u8()?;
     numbers
         .iter()
         .map(|number| ComponentKind::from_number(*number).ok_or(DeclarationError::Malformed))

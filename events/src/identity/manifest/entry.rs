@@ -8,13 +8,14 @@
 //!          ‖ burned at u64 (ms) ‖ count u8 ‖ count × (component kind u8 ‖ digest 8)
 //! ```
 
-use super::{ManifestError, Reader};
+use super::ManifestError;
 use crate::identity::fingerprint::Fingerprint;
 use crate::identity::key::{DeviceSeed, PreSharedKey, PublicKey};
 use crate::identity::otp::OtpRecord;
 use crate::ids::{ClusterId, DeviceId, LotId, RecordDigest, StationId};
 use crate::keyring::{HpkePublicKey, Keyring, hpke_open, hpke_seal};
 use crate::limits::COMPONENTS_MAX;
+use crate::reader::Reader;
 use crate::time::Timestamp;
 use crate::vocabulary::provisioning::ComponentDigest;
 use crate::vocabulary::shared::ComponentKind;
@@ -89,34 +90,34 @@ impl EntryBody {
     }
 
     fn decode(lot: LotId, station: StationId, unit: u32, plain: &[u8]) -> Option<Self> {
-        let mut reader = Reader(plain);
-        if reader.array()? != [VERSION] {
+        let mut reader = Reader::new(plain);
+        if reader.array().ok()? != [VERSION] {
             return None;
         }
         let body = EntryBody {
             lot,
             station,
             unit,
-            public_key: PublicKey::from_bytes(reader.bytes(97)?).ok()?,
-            pre_shared_key: PreSharedKey::from_bytes(reader.array()?),
-            nats_key: reader.array()?,
-            record: RecordDigest::from_bytes(reader.array()?),
-            burned_at: Timestamp::from_millis(u64::from_le_bytes(reader.array()?)),
+            public_key: PublicKey::from_bytes(reader.slice(97).ok()?).ok()?,
+            pre_shared_key: PreSharedKey::from_bytes(reader.array().ok()?),
+            nats_key: reader.array().ok()?,
+            record: RecordDigest::from_bytes(reader.array().ok()?),
+            burned_at: Timestamp::from_millis(reader.u64().ok()?),
             components: decode_components(&mut reader)?,
         };
-        reader.is_empty().then_some(body)
+        reader.end().is_ok().then_some(body)
     }
 }
 
 fn decode_components(reader: &mut Reader<'_>) -> Option<Vec<ComponentDigest>> {
-    let [count] = reader.array()?;
+    let [count] = reader.array().ok()?;
     let mut components: Vec<ComponentDigest> = Vec::new();
     for _ in 0..count {
-        let kind = ComponentKind::from_number(reader.array::<1>()?[0])?;
+        let kind = ComponentKind::from_number(reader.u8().ok()?)?;
         if components.last().is_some_and(|last| last.kind >= kind) {
             return None;
         }
-        components.push(ComponentDigest { kind, digest: reader.array()? });
+        components.push(ComponentDigest { kind, digest: reader.array().ok()? });
     }
     Some(components)
 }
@@ -136,7 +137,7 @@ pub fn seal_entry(
 
 /// The unit that a sealed entry names.
 pub(super) fn unit_of(sealed: &[u8]) -> Option<u32> {
-    Reader(sealed).array().map(u32::from_le_bytes)
+    Reader::new(sealed).u32().ok()
 }
 
 pub(super) fn open_entry(
@@ -145,13 +146,12 @@ pub(super) fn open_entry(
     station: StationId,
     sealed: &[u8],
 ) -> Result<EntryBody, ManifestError> {
-    let mut reader = Reader(sealed);
-    let (Some(unit), Some(key)) = (reader.array(), reader.array()) else {
+    let mut reader = Reader::new(sealed);
+    let (Ok(unit), Ok(key)) = (reader.u32(), reader.u32()) else {
         return Err(ManifestError::Malformed("entry"));
     };
-    let (unit, key) = (u32::from_le_bytes(unit), u32::from_le_bytes(key));
     let key = keyring.import_key(key).ok_or(ManifestError::ImportKey(key))?;
-    let plain = hpke_open(key, &info(keyring.cluster), &associated_data(lot, station, unit), reader.0)
+    let plain = hpke_open(key, &info(keyring.cluster), &associated_data(lot, station, unit), reader.rest())
         .map_err(|_| ManifestError::Entry { unit })?;
     EntryBody::decode(lot, station, unit, &plain).ok_or(ManifestError::Entry { unit })
 }

@@ -26,6 +26,7 @@ use super::lot::{DeclarationError, LotDeclaration, LotFirmware};
 use crate::ids::{ClusterId, DeviceId, LotId, StationId};
 use crate::keyring::{HpkePublicKey, hpke_seal};
 use crate::limits::MANIFEST_ENTRIES_MAX;
+use crate::reader::{LengthError, Reader};
 use crate::time::Timestamp;
 use rand_core::CryptoRng;
 
@@ -126,20 +127,17 @@ impl Manifest {
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         let signed = bytes.split_last_chunk::<{ Signature::BYTES }>();
         let (body, signature) = signed.ok_or(ManifestError::Malformed("it is too short"))?;
-        let mut reader = Reader(body);
-        let [version] = reader.array().ok_or(ManifestError::Malformed("it is empty"))?;
+        let mut reader = Reader::new(body);
+        let [version] = reader.array().map_err(malformed("it is empty"))?;
         if version != VERSION {
             return Err(ManifestError::Version(version));
         }
-        let cluster = reader.array().ok_or(ManifestError::Malformed("cluster"))?;
-        let declaration = reader.counted().ok_or(ManifestError::Malformed("lot declaration"))?;
-        let certificate =
-            reader.bytes(CERTIFICATE_BYTES).ok_or(ManifestError::Malformed("station certificate"))?;
-        let sealed_tamper_key = reader.counted().ok_or(ManifestError::Malformed("tamper key"))?.to_vec();
+        let cluster = reader.array().map_err(malformed("cluster"))?;
+        let declaration = reader.counted_u16().map_err(malformed("lot declaration"))?;
+        let certificate = reader.slice(CERTIFICATE_BYTES).map_err(malformed("station certificate"))?;
+        let sealed_tamper_key = reader.counted_u16().map_err(malformed("tamper key"))?.to_vec();
         let entries = parse_entries(&mut reader)?;
-        if !reader.is_empty() {
-            return Err(ManifestError::Malformed("bytes after the last entry"));
-        }
+        reader.end().map_err(malformed("bytes after the last entry"))?;
         Ok(Manifest {
             cluster: ClusterId::from_bytes(cluster),
             declaration: LotDeclaration::parse(declaration)?,
@@ -218,17 +216,21 @@ impl Manifest {
 }
 
 fn parse_entries(reader: &mut Reader<'_>) -> Result<Vec<Vec<u8>>, ManifestError> {
-    let count = reader.array().map(u32::from_le_bytes).ok_or(ManifestError::Malformed("count"))? as usize;
+    let count = reader.u32().map_err(malformed("count"))? as usize;
     check_count(count)?;
     let mut entries = Vec::new();
     for _ in 0..count {
-        let entry = reader.counted().ok_or(ManifestError::Malformed("entry"))?;
+        let entry = reader.counted_u16().map_err(malformed("entry"))?;
         if entry::unit_of(entry).is_none() || entry.len() > entry::SEALED_BYTES_MAX {
             return Err(ManifestError::Malformed("entry"));
         }
         entries.push(entry.to_vec());
     }
     Ok(entries)
+}
+
+fn malformed(part: &'static str) -> impl Fn(LengthError) -> ManifestError {
+    move |_| ManifestError::Malformed(part)
 }
 
 fn check_count(count: usize) -> Result<(), ManifestError> {
@@ -256,28 +258,4 @@ fn tamper_info(cluster: ClusterId) -> Vec<u8> {
 fn push_counted(body: &mut Vec<u8>, part: &[u8]) {
     body.extend_from_slice(&(part.len() as u16).to_le_bytes());
     body.extend_from_slice(part);
-}
-
-/// Takes bytes off the front; `None` when there are not enough.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn bytes(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, left) = self.0.split_at_checked(count)?;
-        self.0 = left;
-        Some(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.bytes(N)?.try_into().ok()
-    }
-
-    fn counted(&mut self) -> Option<&'a [u8]> {
-        let count = u16::from_le_bytes(self.array()?);
-        self.bytes(usize::from(count))
-    }
-
-    fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
 }

@@ -1,10 +1,11 @@
 //! A manifest with verified signatures, and its contents after decryption with the import key.
 
 use super::entry::open_entry;
-use super::{EntryBody, Manifest, ManifestError, Reader, tamper_info};
+use super::{EntryBody, Manifest, ManifestError, tamper_info};
 use crate::identity::certificate::CertifiedStation;
 use crate::identity::lot::{LotDeclaration, TamperKey};
 use crate::keyring::{Keyring, hpke_open};
+use crate::reader::Reader;
 use std::collections::BTreeSet;
 
 /// A manifest with valid signatures.
@@ -78,11 +79,11 @@ impl VerifiedManifest {
     }
 
     fn open_tamper_key(&self, keyring: &Keyring) -> Result<TamperKey, ManifestError> {
-        let mut reader = Reader(&self.manifest.sealed_tamper_key);
-        let id = reader.array().map(u32::from_le_bytes).ok_or(ManifestError::TamperKey)?;
+        let mut reader = Reader::new(&self.manifest.sealed_tamper_key);
+        let id = reader.u32().map_err(|_| ManifestError::TamperKey)?;
         let key = keyring.import_key(id).ok_or(ManifestError::ImportKey(id))?;
         let lot = self.station.lot();
-        let plain = hpke_open(key, &tamper_info(keyring.cluster), lot.as_bytes(), reader.0)
+        let plain = hpke_open(key, &tamper_info(keyring.cluster), lot.as_bytes(), reader.rest())
             .map_err(|_| ManifestError::TamperKey)?;
         let tamper_key = TamperKey::try_from(&plain[..]).map_err(|_| ManifestError::TamperKey)?;
         if self.manifest.declaration.names_tamper_key(&tamper_key) {
