@@ -4,7 +4,7 @@ use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{FAILED, NOT_HELD, REFUSED, USAGE, coded};
+use control::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded};
 use control::output::thousands;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::keys::SegmentKeys;
@@ -123,7 +123,7 @@ fn with_progress<T>(
 fn with_code(error: BackupError) -> anyhow::Error {
     let code = match &error {
         BackupError::Incomplete { .. } | BackupError::Damaged { .. } | BackupError::FailedCheck(_) => {
-            NOT_HELD
+            CHECK_FAILED
         }
         BackupError::NoBackup { .. }
         | BackupError::OtherCluster { .. }
