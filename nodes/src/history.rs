@@ -69,7 +69,7 @@ impl HistoryReader {
             let began = Instant::now();
             let entries = self.archive.range(next, READ_BYTES);
             if !entries.as_ref().is_ok_and(|entries| !entries.is_empty())
-                && let Some(absent) = self.archive.absent_from(next)
+                && let Some(absent) = self.archive.missing(&(next..=through))
             {
                 return Err(HistoryError::MovedAway { absent });
             }

@@ -6,7 +6,11 @@
 //! An archive directory is read like a log. Its manifest says which entries of the last segment were committed. Each
 //! file must be the one that its line names, and contain the named history.
 
+mod manifest_check;
+mod seek;
+
 pub use super::history::{History, HistoryEntry, LogReport, TornTail};
+pub use seek::EntryPlace;
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
@@ -31,6 +35,9 @@ pub struct LogReader {
     dir: PathBuf,
     owner: Owner,
     segment: u64,
+    /// The numbers of the files when the reader was opened.
+    present: Arc<[u64]>,
+    hint: Option<EntryPlace>,
     /// The first segment that is here.
     first_segment: u64,
     last_segment: u64,
@@ -41,7 +48,7 @@ pub struct LogReader {
     /// The last entry that was returned.
     given: Option<LogIndex>,
     /// For an archive: its manifest.
-    manifest: Option<Manifest>,
+    manifest: Option<Arc<Manifest>>,
     /// For an archive that is read from its first file on: the first and the last entry of each file.
     archived: Option<BTreeMap<u64, (LogIndex, LogIndex)>>,
     /// For an archive: entries up to this index were committed.
@@ -56,7 +63,7 @@ pub struct LogReader {
     past_damage: bool,
     /// The record of the newest segment must still be compared with what was read.
     checks_end: bool,
-    /// A damaged part of this segment was skipped, so the log's state is unknown until the next header.
+    /// A part of this segment was skipped, so the log's state is unknown until the next header.
     lost: bool,
 }
 
@@ -68,24 +75,41 @@ impl LogReader {
         let numbers = numbers_of_segments(&*disk, &dir)?;
         let manifest = Manifest::read(&*disk, &dir)?;
         let retired = RetiredSegments::read(&*disk, &dir, &owner)?;
-        let (mut first_segment, mut sure) = (retired.as_ref().map_or(1, |retired| retired.through + 1), None);
-        if let Some(manifest) = &manifest {
-            first_segment = numbers.first().copied().unwrap_or(1);
-            sure = manifest.last_of(&numbers);
+        let first_segment = match &manifest {
+            Some(_) => numbers.first().copied().unwrap_or(1),
+            None => retired.as_ref().map_or(1, |retired| retired.through + 1),
+        };
+        let mut reader =
+            LogReader::of(disk, dir, owner, numbers.into(), first_segment, manifest.map(Arc::new));
+        if first_segment > 1 {
+            reader.leave_out(retired.as_ref());
         }
-        let mut reader = LogReader {
+        Ok(reader)
+    }
+
+    fn of(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        owner: Owner,
+        present: Arc<[u64]>,
+        first_segment: u64,
+        manifest: Option<Arc<Manifest>>,
+    ) -> LogReader {
+        LogReader {
             disk,
             dir,
             owner,
             segment: first_segment - 1,
             first_segment,
-            last_segment: numbers.last().copied().unwrap_or(0).max(first_segment - 1),
+            last_segment: present.last().copied().unwrap_or(0).max(first_segment - 1),
             trusts_next: false,
             gap_from: None,
             given: None,
             archived: manifest.is_some().then(BTreeMap::new),
+            sure: manifest.as_ref().and_then(|manifest| manifest.last_of(&present)),
             manifest,
-            sure,
+            present,
+            hint: None,
             current: None,
             before: 0,
             pending: VecDeque::new(),
@@ -95,11 +119,7 @@ impl LogReader {
             past_damage: false,
             checks_end: false,
             lost: false,
-        };
-        if first_segment > 1 {
-            reader.leave_out(retired.as_ref());
         }
-        Ok(reader)
     }
 
     /// As [`LogReader::open`], but skips damage: it returns intact entries that were certainly committed. Only their
@@ -128,31 +148,17 @@ impl LogReader {
         }
     }
 
-    /// Begins at the last segment that can contain `index`, so that earlier ones are not read.
-    #[must_use]
-    pub fn starting_near(self, index: LogIndex) -> Self {
-        for segment in (self.first_segment + 1..=self.last_segment).rev() {
-            let path = segment_path(&self.dir, segment);
-            let Ok(file) = self.disk.open_read(&path) else { continue };
-            let Ok(Ok((_, header))) = SegmentFile::open(path, file, segment, &self.owner) else { continue };
-            if header.standing.last.is_none_or(|last| last.index < index) {
-                return self.beginning_with(segment);
-            }
-        }
-        self
-    }
-
-    /// Begins with `segment`, whatever lies before it.
-    #[must_use]
-    pub(super) fn beginning_with(self, segment: u64) -> Self {
-        LogReader { segment: segment - 1, trusts_next: true, gap_from: None, archived: None, ..self }
-    }
-
     /// Refuses another cluster's log by name.
     #[must_use]
     pub fn of_cluster(mut self, cluster: ClusterId) -> Self {
         self.owner.cluster = Some(cluster);
         self
+    }
+
+    /// The folder of the segments.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     #[must_use]
@@ -164,8 +170,7 @@ impl LogReader {
     /// log went. Reads the rest of the files.
     #[must_use]
     pub fn goes_on_to(&self) -> Option<LogIndex> {
-        let (disk, dir, keys) = (Arc::clone(&self.disk), self.dir.clone(), self.owner.keys.clone());
-        let mut rest = LogReader::open_past_damage(disk, dir, keys).ok()?.beginning_with(self.segment.max(1));
+        let mut rest = LogReader { past_damage: true, ..self.again() }.beginning_with(self.segment.max(1));
         let entries = rest.by_ref().map_while(Result::ok).filter_map(|history| match history {
             History::Entry(entry) => Some(entry.entry.at.index),
             History::Gap { .. } => None,
@@ -174,17 +179,21 @@ impl LogReader {
         given.max(rest.report.standing.committed.map(|at| at.index))
     }
 
-    /// Bytes of all segments that were there when the reader was opened: for a progress bar.
+    /// Bytes of the segments from the present one on: for a progress bar.
     pub fn bytes_total(&self) -> Result<u64, StorageError> {
-        let length = |segment| {
-            let path = segment_path(&self.dir, segment);
+        let length = |segment: &u64| {
+            if let Some(line) = self.manifest.as_ref().and_then(|manifest| manifest.find(*segment)) {
+                return Ok(line.bytes);
+            }
+            let path = segment_path(&self.dir, *segment);
             match self.disk.open_read(&path) {
                 Ok(file) => file.length().map_err(StorageError::io("reading the length of", &path)),
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
                 Err(error) => Err(StorageError::io("opening", &path)(error)),
             }
         };
-        (1..=self.last_segment).map(length).sum()
+        let first = self.segment + u64::from(self.current.is_none());
+        self.present.iter().filter(|segment| **segment >= first).map(length).sum()
     }
 
     /// Continues where the log ended when it was read last, to follow a running node. To be called once the iterator
@@ -223,10 +232,7 @@ impl LogReader {
             return None;
         }
         let path = segment_path(&self.dir, said.segment);
-        let file = self.disk.open_read(&path).ok();
-        let opened =
-            file.and_then(|file| SegmentFile::open(path.clone(), file, said.segment, &self.owner).ok());
-        let Some(Ok((file, header))) = opened else {
+        let Ok((file, header)) = SegmentFile::open_path(&*self.disk, &path, said.segment, &self.owner) else {
             return Some(StorageError::corrupt(&path, 0, CorruptionKind::Missing));
         };
         if let Err(what) = said.check(&header) {
@@ -291,48 +297,19 @@ impl LogReader {
     fn finish(&mut self, current: &SegmentStream) {
         self.before = u64::from(current.offset);
         self.report.bytes += self.before;
+        // The record that commits the last entries is in the next segment, which may be in cold storage.
+        if self.present.binary_search(&(self.segment + 1)).is_err()
+            && let Some(last) = self.manifest.as_ref().and_then(|manifest| manifest.find(self.segment)?.last)
+        {
+            self.release(last);
+        }
     }
 
     /// The end of the last segment so far; a node may continue to write it.
     fn pause(&mut self, current: SegmentStream) -> Result<(), StorageError> {
         self.report.bytes += u64::from(current.offset);
         self.current = Some(current);
-        let Some(sure) = self.sure else { return Ok(()) };
-        // The frames decide: if the line names more entries, it is of another file.
-        let pending = self.pending.iter().rev().map(|entry| entry.entry.at.index);
-        let reached = pending.into_iter().find(|index| *index <= sure).max(self.given);
-        if reached < Some(sure) && !self.past_damage {
-            return Err(self.other_than_the_manifest(self.segment, Some(sure), reached));
-        }
-        self.release(sure);
-        self.check_against_the_manifest()
-    }
-
-    /// No file may contain entries that its line does not name. It may contain fewer, since a later repair may have
-    /// written them to a later file.
-    fn check_against_the_manifest(&self) -> Result<(), StorageError> {
-        let (Some(manifest), Some(archived)) = (&self.manifest, &self.archived) else { return Ok(()) };
-        if self.past_damage {
-            return Ok(());
-        }
-        for (segment, (first, last)) in archived {
-            let Some(line) = manifest.find(*segment) else { continue };
-            let is_named = line.first.is_some_and(|named| named <= *first) && line.last >= Some(*last);
-            if !is_named {
-                return Err(self.other_than_the_manifest(*segment, line.last, Some(*last)));
-            }
-        }
-        Ok(())
-    }
-
-    fn other_than_the_manifest(
-        &self,
-        segment: u64,
-        said: Option<LogIndex>,
-        found: Option<LogIndex>,
-    ) -> StorageError {
-        let what = CorruptionKind::NotAsTheManifest { said, found };
-        StorageError::corrupt(&segment_path(&self.dir, segment), 0, what)
+        self.release_archived()
     }
 
     fn open_next(&mut self) -> Result<bool, StorageError> {
@@ -408,10 +385,14 @@ impl LogReader {
             self.lose_track();
             return Err(StorageError::corrupt(path, 0, CorruptionKind::Standpoint));
         }
+        self.note_owner(header);
+        Ok(())
+    }
+
+    fn note_owner(&mut self, header: &SegmentHeader) {
         let identity = header.identity;
         (self.owner.cluster, self.owner.node) = (Some(identity.cluster), Some(identity.node));
         (self.report.cluster, self.report.node) = (Some(identity.cluster), Some(identity.node));
-        Ok(())
     }
 
     fn take(

@@ -5,13 +5,14 @@ use super::disk::Disk;
 use super::error::StorageError;
 use super::log::DurableLog;
 use super::log_reader::{History, LogReader};
-use super::retention::{Manifest, MissingSegments};
+use super::retention::MissingSegments;
 use super::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::keys::SegmentKeys;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::Frontier;
 use parking_lot::Mutex;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -79,11 +80,10 @@ impl NodeHistory {
         if newest.is_empty() { failed.map_or(Ok(newest), Err) } else { Ok(newest) }
     }
 
-    /// The archived segments from the one with entry `index` on, if their files were moved away.
+    /// The archived segments with entries of `span` whose files were moved away.
     #[must_use]
-    pub fn absent_from(&self, index: LogIndex) -> Option<MissingSegments> {
-        let disk = &*self.disk;
-        self.dirs.iter().find_map(|dir| Manifest::read(disk, dir).ok()??.absent_from(disk, index).ok()?)
+    pub fn missing(&self, span: &RangeInclusive<LogIndex>) -> Option<MissingSegments> {
+        MissingSegments::find(&*self.disk, &self.dirs, span)
     }
 
     /// Committed entries of the running log from `from` on; none if they are purged there.

@@ -98,6 +98,21 @@ impl SegmentFile {
         }
     }
 
+    /// As [`SegmentFile::open`]; a missing file and a damaged header are corruption.
+    pub(super) fn open_path(
+        disk: &dyn Disk,
+        path: &Path,
+        segment: u64,
+        owner: &Owner,
+    ) -> Result<(SegmentFile, SegmentHeader), StorageError> {
+        let file = disk.open_read(path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => StorageError::corrupt(path, 0, CorruptionKind::Missing),
+            _ => StorageError::io("opening", path)(error),
+        })?;
+        let opened = SegmentFile::open(path.to_owned(), file, segment, owner)?;
+        opened.map_err(|damage| StorageError::corrupt(path, 0, damage))
+    }
+
     /// Everything in the file.
     pub(super) fn read_all(&self) -> Result<Vec<u8>, StorageError> {
         read_whole(&*self.file, &self.path, 0, self.length()? as usize)

@@ -45,6 +45,16 @@ impl SegmentStream {
         Ok(SegmentStream { file, path, length, window: BytesMut::new(), offset, counter })
     }
 
+    /// Begins with the frame at `offset`.
+    pub(super) fn open_at(file: SegmentFile, offset: u32) -> Result<Self, StorageError> {
+        let mut stream = SegmentStream { offset, ..SegmentStream::open(file)? };
+        stream.fill(FRAME_HEADER_BYTES)?;
+        stream.fill(Frame::claimed_length(&stream.window))?;
+        let frame = Frame::read(stream.file.cipher.identity(), offset, &stream.window);
+        stream.counter = frame.map_err(|damage| stream.file.corrupt(offset, damage))?.place.counter;
+        Ok(stream)
+    }
+
     /// Checks the file's length again, and reads an incomplete frame once more.
     pub(super) fn refresh(&mut self) -> Result<(), StorageError> {
         self.length = self.file.length()?;

@@ -7,9 +7,11 @@ use super::error::StorageError;
 use super::gaps::Gap;
 use super::segment_file::Place;
 use bytes::Bytes;
+use events::batch::split_stamp;
 use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition, PurgeFloor, Record, VoteRecord};
 use events::log::standing::{Standing, StandingError};
+use events::time::Timestamp;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -18,6 +20,15 @@ use std::ops::Range;
 pub struct LogEntry {
     pub at: LogPosition,
     pub body: EntryBody<Bytes>,
+}
+
+impl LogEntry {
+    /// The leader's time, if the entry has a batch.
+    #[must_use]
+    pub fn stamp(&self) -> Option<Timestamp> {
+        let EntryBody::Batch(payload) = &self.body else { return None };
+        split_stamp(payload).ok().map(|(stamp, _)| stamp)
+    }
 }
 
 /// Identifies one append, so that a late report of its place on disk is not applied to an entry that replaced it.

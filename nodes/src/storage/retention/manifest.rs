@@ -7,14 +7,16 @@
 use crate::storage::disk::Disk;
 use crate::storage::error::{CorruptionKind, StorageError};
 use crate::storage::json_file::remove_if_there;
-use crate::storage::segment_file::{Owner, numbers_of_segments, read_range};
+use crate::storage::segment_file::{Owner, read_range};
 use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::segment::SegmentHeader;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// The manifest's name within the archive directory.
@@ -55,32 +57,12 @@ impl ArchivedSegment {
     }
 }
 
-/// Consecutive segments that a manifest names, and that were moved to colder storage or lost.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MissingSegments {
-    archive: PathBuf,
-    first_file: String,
-    files: usize,
-    /// Their first and their last entry.
-    pub from: LogIndex,
-    pub through: LogIndex,
-}
-
-impl std::fmt::Display for MissingSegments {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the archive {} lacks {}", self.archive.display(), self.first_file)?;
-        match self.files.saturating_sub(1) {
-            0 => Ok(()),
-            1 => f.write_str(" and the segment after it"),
-            more => write!(f, " and the {more} segments after it"),
-        }
-    }
-}
-
 /// The lines, and where the next one goes.
 pub struct Manifest {
     path: PathBuf,
     lines: Vec<ArchivedSegment>,
+    /// The position of the newest line about each segment.
+    by_segment: BTreeMap<u64, usize>,
     /// Bytes of whole lines.
     length: u64,
 }
@@ -92,7 +74,7 @@ impl Manifest {
         let Some((manifest, found)) = Manifest::parse(disk, dir)? else {
             Manifest::prepare(disk, dir, std::iter::empty())?;
             Manifest::install(disk, dir)?;
-            return Ok(Manifest { path, lines: Vec::new(), length: 0 });
+            return Ok(Manifest { path, lines: Vec::new(), by_segment: BTreeMap::new(), length: 0 });
         };
         for line in &manifest.lines {
             owner.check(&path, line.cluster, line.node)?;
@@ -141,30 +123,13 @@ impl Manifest {
         &self.lines
     }
 
-    /// The first consecutive segments whose files are not in the archive, from the one with entry `index` on: a later one
-    /// may say that the entry is committed.
-    pub fn absent_from(
-        &self,
-        disk: &dyn Disk,
-        index: LogIndex,
-    ) -> Result<Option<MissingSegments>, StorageError> {
-        let archive = self.path.parent().unwrap_or(Path::new("."));
-        let present = numbers_of_segments(disk, archive)?;
-        let is_absent = |line: &&ArchivedSegment| present.binary_search(&line.segment).is_err();
-        let has_index = |line: &&ArchivedSegment| line.first <= Some(index) && Some(index) <= line.last;
-        let Some(holder) = self.lines.iter().rev().find(has_index) else { return Ok(None) };
-        let Some(first) = (holder.segment..).map_while(|segment| self.find(segment)).find(is_absent) else {
-            return Ok(None);
-        };
-        let run: Vec<_> =
-            (first.segment..).map_while(|segment| self.find(segment).filter(is_absent)).collect();
-        Ok(Some(MissingSegments {
-            archive: archive.to_owned(),
-            first_file: first.file.clone(),
-            files: run.len(),
-            from: run.iter().find_map(|line| line.first).unwrap_or(index + 1),
-            through: run.iter().filter_map(|line| line.last).max().unwrap_or(index),
-        }))
+    /// The lines from the first to the last segment with entries of `span`, in order.
+    pub(super) fn covering(&self, span: &RangeInclusive<LogIndex>) -> impl Iterator<Item = &ArchivedSegment> {
+        let lines = || self.by_segment.values().map(|at| &self.lines[*at]);
+        let overlaps =
+            |line: &&ArchivedSegment| line.last >= Some(*span.start()) && line.first <= Some(*span.end());
+        let ends = lines().find(overlaps).zip(lines().rfind(overlaps));
+        lines().filter(move |line| ends.is_some_and(|(a, z)| (a.segment..=z.segment).contains(&line.segment)))
     }
 
     /// The last entry of history in these segments.
@@ -186,7 +151,7 @@ impl Manifest {
     /// The newest line about `segment`.
     #[must_use]
     pub fn find(&self, segment: u64) -> Option<&ArchivedSegment> {
-        self.lines.iter().rev().find(|line| line.segment == segment)
+        self.by_segment.get(&segment).map(|at| &self.lines[*at])
     }
 
     /// Whether the copy of a line exists with the right length and, if `is_read`, with the right digest.
@@ -217,6 +182,7 @@ impl Manifest {
         file.write_at(self.length, &text).map_err(StorageError::write(path, self.length))?;
         file.sync_data().map_err(StorageError::io("syncing", path))?;
         self.length += text.len() as u64;
+        self.by_segment.insert(line.segment, self.lines.len());
         self.lines.push(line);
         Ok(())
     }
@@ -237,11 +203,13 @@ impl Manifest {
             if !is_as_written(text) {
                 return Err(malformed("the line was changed".to_owned()));
             }
-            let line = serde_json::from_slice(text).map_err(|error| malformed(error.to_string()))?;
+            let line: ArchivedSegment =
+                serde_json::from_slice(text).map_err(|error| malformed(error.to_string()))?;
             lines.push(line);
             length += text.len() as u64;
         }
-        Ok(Some((Manifest { path, lines, length }, found)))
+        let by_segment = lines.iter().enumerate().map(|(at, line)| (line.segment, at)).collect();
+        Ok(Some((Manifest { path, lines, by_segment, length }, found)))
     }
 }
 

@@ -25,10 +25,12 @@ mod compare;
 mod headers;
 mod histories;
 mod manifest;
+mod missing;
 mod retired;
 
 pub use check::check_archive;
-pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest, MissingSegments};
+pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest};
+pub use missing::MissingSegments;
 pub(super) use retired::RetiredSegments;
 
 use super::disk::Disk;
@@ -38,10 +40,8 @@ use super::log_reader::{History, HistoryEntry, LogReader};
 use super::segment_file::{Owner, SegmentFile, read_range, segment_number_of, segment_path};
 use super::stream::{SegmentStream, StreamItem};
 use compare::{CopyStatus, Survey};
-use events::batch::split_stamp;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::keys::SegmentKeys;
-use events::log::record::EntryBody;
 use events::log::segment::SegmentIdentity;
 use events::time::Timestamp;
 use headers::Headers;
@@ -388,9 +388,7 @@ impl SegmentSpan {
     fn take(&mut self, entry: &HistoryEntry) {
         let index = entry.entry.at.index;
         self.entries = Some((self.entries.map_or(index, |(first, _)| first), index));
-        if let EntryBody::Batch(payload) = &entry.entry.body
-            && let Ok((stamp, _)) = split_stamp(payload)
-        {
+        if let Some(stamp) = entry.entry.stamp() {
             self.stamps = Some((self.stamps.map_or(stamp, |(first, _)| first), stamp));
         }
     }

@@ -30,7 +30,7 @@ pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()>
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.log.keyring)?)?;
     let mut reader = open_log(&arguments.log.data, &keyring)?;
     // The newest segment tells where the last entries are, so that a long log need not be read from its beginning.
-    if let Some(end) = committed_at_the_end(open_log(&arguments.log.data, &keyring)?) {
+    if let Some(end) = reader.last_committed() {
         reader = reader.starting_near((end + 1).saturating_sub(arguments.lines as u64));
     }
     let mut last = VecDeque::with_capacity(arguments.lines.min(1024));
@@ -55,15 +55,6 @@ pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()>
         reader.read_further()?;
         read(&mut reader, |said| print(global, said))?;
     }
-}
-
-/// The last entry that is known to be committed, from the newest segment only; none if that does not contain it.
-fn committed_at_the_end(reader: LogReader) -> Option<LogIndex> {
-    let mut newest = reader.starting_near(LogIndex::MAX);
-    if newest.by_ref().any(|history| history.is_err()) {
-        return None;
-    }
-    newest.report().standing.committed.map(|at| at.index)
 }
 
 fn read(reader: &mut LogReader, mut take: impl FnMut(History) -> Result<()>) -> Result<()> {

@@ -28,7 +28,7 @@ use nodes::storage::error::StorageError;
 use nodes::storage::gaps::BACKFILL_FOLDER;
 use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::notes;
-use nodes::storage::retention::{Manifest, MissingSegments, check_archive};
+use nodes::storage::retention::{MissingSegments, check_archive};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -157,8 +157,7 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
             progress.pass_done(bytes);
         }
         folder.read_notes(&keyring)?;
-        folder.absent = Manifest::read(&OsDisk, data)?
-            .and_then(|it| it.absent_from(&OsDisk, 0).ok()?.filter(|it| it.from == 0));
+        folder.absent = MissingSegments::at_beginning(&OsDisk, data);
         folder.archived_through = folder.archived_through.max(folder.absent.as_ref().map(|it| it.through));
         expected.extend(super::snapshots::heads(
             &mut folder.snapshot_faults,
