@@ -1,6 +1,7 @@
 //! What was released goes on. `tests/released` holds what each release stored, sent and answered, and docs/upgrading.md
 //! says how it is recorded.
 
+mod life;
 mod names;
 mod newer;
 mod openapi;

@@ -23,30 +23,30 @@ use tests::Staged;
 const SHORT_HISTORY: &str =
     "\n[raft]\nkeep_entries = 5\n\n[retention]\nage_days_max = 1\ncheck_seconds = 1\n";
 
-fn released() -> Option<Programs> {
+pub(super) fn released() -> Option<Programs> {
     let folder = PathBuf::from(std::env::var_os("MUSTER_RELEASED")?);
     Some(Programs::of(folder.join("muster"), tests::nats_server()).unwrap())
 }
 
 /// Three nodes with terminals that send heartbeats all the time.
-struct Cluster {
-    staged: Staged,
+pub(super) struct Cluster {
+    pub(super) staged: Staged,
     /// The reasons of the orders that were confirmed.
-    ordered: Vec<String>,
+    pub(super) ordered: Vec<String>,
 }
 
 impl Cluster {
-    async fn start(programs: &Programs) -> Self {
+    pub(super) async fn start(programs: &Programs) -> Self {
         Cluster { staged: tests::staged_with(programs, 16).await, ordered: Vec::new() }
     }
 
-    fn data(&self, node: NodeId) -> PathBuf {
+    pub(super) fn data(&self, node: NodeId) -> PathBuf {
         self.staged.stage.cluster.data_directory(node).unwrap()
     }
 
     /// Runs a command that must succeed, and returns its output.
     #[track_caller]
-    fn run(&self, muster: &Path, line: &str) -> String {
+    pub(super) fn run(&self, muster: &Path, line: &str) -> String {
         let mut command = Command::new(muster);
         command.args(line.split(' ')).current_dir(self.staged.dir.path());
         let ran = ran(command.env("MUSTER_CONTEXT", "context.json").output().unwrap());
@@ -55,7 +55,7 @@ impl Cluster {
     }
 
     /// Waits until the statuses of the nodes that answer fit.
-    async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
+    pub(super) async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
         let deadline = Instant::now() + Duration::from_secs(90);
         loop {
             self.staged.stage.cluster.still_running().unwrap();
@@ -70,17 +70,17 @@ impl Cluster {
         }
     }
 
-    async fn applied(&self) -> u64 {
+    pub(super) async fn applied(&self) -> u64 {
         self.staged.stage.cluster.statuses().await.iter().map(|status| status.applied).max().unwrap()
     }
 
     /// Terminals are answered, and the command lines of both versions write.
-    async fn serves(&mut self) {
+    pub(super) async fn serves(&mut self) {
         let heard = || self.staged.stage.crowd.counters().heartbeats_acknowledged;
         let wanted = heard() + 20;
         until("more heartbeats", || (heard() >= wanted).then_some(())).await;
         let device = self.staged.stage.devices().last().unwrap();
-        for muster in [released().unwrap().muster, tests::muster()] {
+        for muster in released().map(|released| released.muster).into_iter().chain([tests::muster()]) {
             let reason = format!("order-{}.", self.ordered.len());
             self.run(&muster, &format!("device notify {device} --reason {reason}"));
             self.ordered.push(reason);
@@ -91,14 +91,14 @@ impl Cluster {
         self.staged.stage.cluster.stop(node).await.unwrap();
     }
 
-    async fn start_as(&mut self, node: NodeId, programs: &Programs) {
+    pub(super) async fn start_as(&mut self, node: NodeId, programs: &Programs) {
         self.staged.stage.cluster.use_program(&programs.muster);
         self.staged.stage.cluster.start(node).unwrap();
         self.until("it answers", |all| all.iter().any(|status| status.node == node)).await;
     }
 
     /// One step of docs/upgrading.md.
-    async fn restart_as(&mut self, node: NodeId, programs: &Programs) {
+    pub(super) async fn restart_as(&mut self, node: NodeId, programs: &Programs) {
         self.stop(node).await;
         self.start_as(node, programs).await;
         self.staged.stage.cluster.wait_until_ready().await.unwrap();
@@ -114,7 +114,7 @@ impl Cluster {
         self.serves().await;
     }
 
-    async fn shorten_history(&mut self, released: &Programs) {
+    pub(super) async fn shorten_history(&mut self, released: &Programs) {
         for node in 1..=3 {
             let config = self.data(node).with_file_name("node.toml");
             let text =
@@ -125,7 +125,7 @@ impl Cluster {
     }
 
     /// The nodes that run make snapshots, and purge all that they have now. They purge in the background, so they make several.
-    async fn purge(&mut self) {
+    pub(super) async fn purge(&mut self) {
         for _ in 0..3 {
             let now = self.applied().await + 10;
             self.until("the log grows", |all| all.iter().all(|status| status.applied > now)).await;
@@ -140,7 +140,7 @@ impl Cluster {
     }
 
     /// Has the released node remove its archived segments: their lines in the manifest are made two days older.
-    async fn remove_old_segments(&mut self, node: NodeId, released: &Programs) {
+    pub(super) async fn remove_old_segments(&mut self, node: NodeId, released: &Programs) {
         // A start begins a segment, whose header says which earlier ones raft no longer needs.
         self.restart_as(node, released).await;
         let manifest = self.data(node).with_file_name(ARCHIVE).join(format!("node-{node}/manifest.jsonl"));
@@ -159,6 +159,12 @@ impl Cluster {
         let first = self.data(node).join("log/segment-0000000000000001.log");
         until("the first segment to be removed", || (!first.exists()).then_some(())).await;
         self.staged.stage.cluster.settle().await.unwrap();
+    }
+
+    pub(super) async fn until_gaps_are_filled(&self, node: NodeId) {
+        let gaps = self.data(node).join("backfill/gaps.json");
+        let is_whole = || std::fs::read_to_string(&gaps).map_or(true, |gaps| !gaps.contains("through"));
+        until("gaps to be filled", || is_whole().then_some(())).await;
     }
 
     fn is_raised(&self, node: NodeId) -> bool {
@@ -197,9 +203,7 @@ impl Cluster {
         let operations = self.run(&tests::muster(), "operation list --json");
         assert!(self.ordered.iter().all(|reason| operations.matches(reason).count() == 1), "{operations}");
         for node in 1..=3 {
-            let gaps = self.data(node).join("backfill/gaps.json");
-            let is_whole = || std::fs::read_to_string(&gaps).map_or(true, |gaps| !gaps.contains("through"));
-            until("gaps to be filled", || is_whole().then_some(())).await;
+            self.until_gaps_are_filled(node).await;
         }
         let stage = &mut self.staged.stage;
         let mut heard: BTreeSet<_> = stage.crowd.stop().await.unwrap().iter().map(|it| it.name).collect();

@@ -1,0 +1,115 @@
+//! Backups of running nodes, and what a restore refuses. `released/life.rs` restores whole clusters.
+
+use crate::support::{muster, muster_json};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const FIRST_SEGMENT: &str = "data/log/segment-0000000000000001.log";
+
+fn back_up(dir: &Path) -> (PathBuf, u64, u64) {
+    let report = muster_json(dir, &["cluster", "backup", "--config", "nodes/1/node.toml", "--to", "backups"]);
+    let number = |field: &str| report[field].as_u64().unwrap();
+    (
+        dir.join(report["backup"].as_str().unwrap()),
+        number("bytes") - number("copied_bytes"),
+        number("last_index"),
+    )
+}
+
+#[track_caller]
+fn assert_refused(dir: &Path, line: &str, code: i32, cause: &str) {
+    let ran = muster(dir, &line.split(' ').collect::<Vec<_>>());
+    assert!(ran.code == code && ran.stderr.contains(cause), "{line}: {} {}", ran.code, ran.stderr);
+}
+
+fn run(dir: &Path, script: &str) {
+    assert!(
+        Command::new("sh").args(["-ec", script]).current_dir(dir).status().unwrap().success(),
+        "{script}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause() {
+    let mut staged = tests::staged(3).await;
+    let (dir, cluster) = (staged.dir.path(), &mut staged.stage.cluster);
+    // A start ends the first segment.
+    cluster.stop(1).await.unwrap();
+    cluster.launch().await.unwrap();
+    let (first, shared_first, first_index) = back_up(dir);
+    // What an interrupted run left: half of a file, and a file that the node no longer has.
+    run(
+        dir,
+        "d=backups/node-1/unfinished; mkdir -p $d/data/log; echo x > $d/data/log/segment-0000000000000002.log; echo x > $d/data/old",
+    );
+    assert_refused(
+        dir,
+        "cluster restore --config nodes/1/node.toml --from backups/node-1/unfinished",
+        5,
+        "cut off",
+    );
+    let (second, shared_second, second_index) = back_up(dir);
+    let [in_first, in_second] =
+        [&first, &second].map(|backup| backup.join(FIRST_SEGMENT).metadata().unwrap());
+    assert_eq!(in_first.ino(), in_second.ino());
+    assert!(shared_first == 0 && shared_second >= in_first.len(), "{shared_first} {shared_second}");
+    assert!(0 < first_index && first_index <= second_index && !second.join("data/old").exists());
+    std::fs::remove_dir_all(&first).unwrap();
+    run(&second, "sha256sum --quiet -c SHA256SUMS");
+    muster_json(
+        dir,
+        &["cluster", "restore", "--check", "--config", "nodes/1/node.toml", "--from", "backups"],
+    );
+    assert_refused(dir, "cluster backup --config nodes/1/node.toml --to nodes/1/data/b", 2, "is inside");
+
+    let restore = |from: &str| format!("cluster restore --config nodes/1/node.toml --from {from}");
+    cluster.kill(1).unwrap();
+    let start = std::time::Instant::now();
+    while cluster.leader().await.is_none() {
+        assert!(start.elapsed().as_secs() < 60, "the two others elect no leader");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    assert_refused(dir, &restore("backups"), 4, "the cluster works");
+    cluster.kill(2).unwrap();
+    assert_refused(dir, &restore("backups"), 2, "is not empty");
+    assert_refused(
+        dir,
+        "cluster restore --config nodes/2/node.toml --from backups/node-1",
+        2,
+        "is of node 1",
+    );
+    muster_json(dir, &["cluster", "init", "--dir", "other", "--nats", "nats://127.0.0.1:1"]);
+    assert_refused(
+        dir,
+        "cluster restore --config other/nodes/1/node.toml --from backups",
+        2,
+        "is of cluster",
+    );
+
+    run(dir, "mv nodes/1/data lost-1");
+    // Somebody without the keyring cannot take the newest history out of a backup unnoticed.
+    let forge = "sed -i '/segment-0*2.log/d' SHA256SUMS; s=$(sha256sum SHA256SUMS | cut -c1-64); \
+                 sed -i \"s/\\(digests_sha256...\\).*/\\1\\\"$s\\\"/\" backup.json";
+    for (damage, cause) in [
+        (format!("rm {FIRST_SEGMENT}"), "it lacks data/log"),
+        ("rm backup.json".to_owned(), "it lacks backup.json"),
+        (forge.to_owned(), "backup.json is damaged"),
+        (format!("truncate -s -1 {FIRST_SEGMENT}"), "0001.log is damaged or cut off"),
+    ] {
+        run(dir, &format!("rm -rf copy; cp -r {} copy; cd copy; {damage}", second.display()));
+        assert_refused(dir, &restore("copy --check"), 5, cause);
+        assert_refused(dir, &restore("copy"), 5, cause);
+    }
+    assert_refused(dir, "node --config nodes/1/node.toml", 1, "run `muster cluster restore` again");
+
+    // Node 2 never comes back. Node 3 has the longer log, so nothing that it holds is lost.
+    let held = cluster.statuses().await[0].applied;
+    muster_json(dir, &restore("backups").split(' ').collect::<Vec<_>>());
+    muster_json(dir, &restore("backups --without 2").split(' ').collect::<Vec<_>>());
+    cluster.forget(2);
+    cluster.start(1).unwrap();
+    let note = dir.join("nodes/1/data/restored.json");
+    crate::update::until("the new generation", || (!note.exists()).then_some(())).await;
+    assert!(cluster.settle().await.unwrap().iter().all(|status| status.applied > held));
+}
