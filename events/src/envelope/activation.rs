@@ -80,7 +80,7 @@ pub struct PreparedActivation {
 
 /// Seals an activation. The ticket must be fresh (protocol.md rule 1).
 pub fn seal_activation(
-    rng: &mut impl CryptoRng,
+    mut rng: &mut dyn CryptoRng,
     device: &DeviceKey,
     pre_shared: &PreSharedKey,
     cluster: &ClusterPublic,
@@ -98,7 +98,7 @@ pub fn seal_activation(
         &OpModeS::Psk(psk),
         &cluster.cluster_key.to_hpke()?,
         &hpke_info(cluster.cluster),
-        rng,
+        &mut rng,
     )
     .map_err(|_| HpkeError)?;
     let ciphertext = context.seal(&encode_body(body), &message).map_err(|_| HpkeError)?;

@@ -124,8 +124,10 @@ impl std::fmt::Debug for HpkeSecretKey {
 }
 
 /// Base mode: encapsulated key (97 bytes) ‖ ciphertext ‖ tag (16 bytes).
+///
+/// Not generic: P-384 would be compiled again in each caller's crate, and without optimisation in most.
 pub fn hpke_seal(
-    rng: &mut impl CryptoRng,
+    mut rng: &mut dyn CryptoRng,
     to: &HpkePublicKey,
     info: &[u8],
     aad: &[u8],
@@ -135,7 +137,7 @@ pub fn hpke_seal(
         &OpModeS::Base,
         &to.to_hpke()?,
         info,
-        rng,
+        &mut rng,
     )
     .map_err(|_| HpkeError)?;
     let sealed = context.seal(plain, aad).map_err(|_| HpkeError)?;

@@ -111,6 +111,13 @@ impl SegmentCipher {
         let start = out.len();
         out.extend_from_slice(&frame_header(place, length, record.parts()));
         record.write_body(out);
+        self.encrypt(place, start, out);
+        Ok(length)
+    }
+
+    /// Encrypts the frame that begins at `start`, and adds its tag and checksum. Not generic, so that AES-GCM is
+    /// compiled in this crate only.
+    fn encrypt(&self, place: FramePlace, start: usize, out: &mut Vec<u8>) {
         let (header, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
         #[allow(
             clippy::expect_used,
@@ -127,7 +134,6 @@ impl SegmentCipher {
         out.extend_from_slice(&tag);
         let checksum = checksum(&self.identity, place.offset, &out[start..]);
         out[start + 8..start + 12].copy_from_slice(&checksum.to_le_bytes());
-        Ok(length)
     }
 
     /// Opens an intact frame's record.
