@@ -69,13 +69,15 @@ impl Core {
         if self.settings.spool_bodies == 0 {
             return;
         }
+        // The next heartbeat that is sent says what was obeyed.
+        let HeartbeatBody { number, uptime_seconds, firmware, condition, obeyed: _ } = *body;
         let spooled = SpooledBody {
             boot_count: self.saved.boot_count,
-            number: body.number,
-            uptime_seconds: body.uptime_seconds,
-            firmware: body.firmware,
+            number,
+            uptime_seconds,
+            firmware,
             made,
-            condition: body.condition & !condition::SPOOL_DROPPED,
+            condition: condition & !condition::SPOOL_DROPPED,
         };
         let complete_before = !self.saved.spool.dropped;
         self.saved.spool.keep(spooled, self.settings.spool_bodies);

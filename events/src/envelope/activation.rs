@@ -221,13 +221,35 @@ pub(super) fn parse_body(bytes: &[u8]) -> Result<ActivationBody, EnvelopeError> 
         return Err(EnvelopeError::Malformed);
     }
     let mut components: Vec<ComponentDigest> = Vec::with_capacity(count);
+    let mut last = 0;
     for _ in 0..count {
-        let kind = ComponentKind::from_number(reader.u8()?).ok_or(EnvelopeError::Malformed)?;
-        if components.last().is_some_and(|last| last.kind >= kind) {
+        let (number, digest) = (reader.u8()?, reader.array()?);
+        if number <= last {
             return Err(EnvelopeError::Malformed);
         }
-        components.push(ComponentDigest { kind, digest: reader.array()? });
+        last = number;
+        // A newer agent may name a component that this version does not know. No lot in this log is bound to it.
+        components.extend(ComponentKind::from_number(number).map(|kind| ComponentDigest { kind, digest }));
     }
     reader.end()?;
     Ok(ActivationBody { code, record, random, boot, boot_count, firmware, epoch_claimed, components })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_component_of_a_newer_agent_is_left_out_and_the_others_count() {
+        let kinds = |numbers: &[u8]| {
+            let mut bytes = vec![0; BODY_FIXED_BYTES - 1];
+            bytes.push(numbers.len() as u8);
+            bytes.extend(numbers.iter().flat_map(|number| [*number; 9]));
+            parse_body(&bytes).map(|body| body.components.iter().map(|digest| digest.kind).collect())
+        };
+        assert_eq!(kinds(&[1, 3, 200]), Ok(vec![ComponentKind::SocSerial, ComponentKind::MacAddress]));
+        for malformed in [[0, 1], [200, 1], [200, 200]] {
+            assert_eq!(kinds(&malformed), Err(EnvelopeError::Malformed));
+        }
+    }
 }

@@ -145,13 +145,14 @@ fn nonce(sequence: Sequence) -> [u8; 12] {
 }
 
 fn encode_body(body: &HeartbeatBody, message: &mut Vec<u8>) {
-    message.extend_from_slice(&body.number.to_le_bytes());
-    message.extend_from_slice(&body.uptime_seconds.to_le_bytes());
-    message.extend_from_slice(&body.firmware.to_le_bytes());
-    message.push(body.condition);
-    message.extend_from_slice(&body.obeyed.generation.to_le_bytes());
-    message.extend_from_slice(&body.obeyed.index.to_le_bytes());
-    message.extend_from_slice(&body.obeyed.ordinal.to_le_bytes());
+    let HeartbeatBody { number, uptime_seconds, firmware, condition, obeyed } = *body;
+    message.extend_from_slice(&number.to_le_bytes());
+    message.extend_from_slice(&uptime_seconds.to_le_bytes());
+    message.extend_from_slice(&firmware.to_le_bytes());
+    message.push(condition);
+    message.extend_from_slice(&obeyed.generation.to_le_bytes());
+    message.extend_from_slice(&obeyed.index.to_le_bytes());
+    message.extend_from_slice(&obeyed.ordinal.to_le_bytes());
 }
 
 fn parse_body(bytes: &[u8]) -> Result<HeartbeatBody, EnvelopeError> {
@@ -173,13 +174,13 @@ fn encode_spooled(spooled: &[SpooledBody], message: &mut Vec<u8>) {
     }
     message.push(BODY_WITH_SPOOL);
     message.push(u8::try_from(spooled.len()).unwrap_or(u8::MAX));
-    for body in spooled {
-        message.extend_from_slice(&body.boot_count.to_le_bytes());
-        message.extend_from_slice(&body.number.to_le_bytes());
-        message.extend_from_slice(&body.uptime_seconds.to_le_bytes());
-        message.extend_from_slice(&body.firmware.to_le_bytes());
-        message.extend_from_slice(&body.made.as_millis().to_le_bytes());
-        message.push(body.condition);
+    for &SpooledBody { boot_count, number, uptime_seconds, firmware, made, condition } in spooled {
+        message.extend_from_slice(&boot_count.to_le_bytes());
+        message.extend_from_slice(&number.to_le_bytes());
+        message.extend_from_slice(&uptime_seconds.to_le_bytes());
+        message.extend_from_slice(&firmware.to_le_bytes());
+        message.extend_from_slice(&made.as_millis().to_le_bytes());
+        message.push(condition);
     }
 }
 

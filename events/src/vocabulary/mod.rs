@@ -13,6 +13,7 @@ pub mod challenge;
 pub mod cluster;
 pub mod flag;
 pub mod heartbeat;
+mod level;
 pub mod license;
 pub mod naming;
 pub mod operation;
@@ -66,11 +67,12 @@ pub enum EventError {
     TooLarge { got: usize, max: usize },
 }
 
-/// `number => Event` for each kind that is written, and after `old:` `number => shape it had => Event that it is read
-/// as` for each that was: the event implements `From` its old shape, which only [`Event::decode`] uses.
+/// `number => Event since level` for each kind that is written, with the state level from which members know it. After
+/// `old:`, `number => shape it had => Event that it is read as` for each that was: the event implements `From` its old
+/// shape, which only [`Event::decode`] uses.
 macro_rules! vocabulary {
     (
-        $($number:literal => $name:ident),+ $(,)?
+        $($number:literal => $name:ident since $level:literal),+ $(,)?
         old: $($old_number:literal => $old:ty => $now:ident),* $(,)?
     ) => {
         /// Any event, decoded.
@@ -89,6 +91,13 @@ macro_rules! vocabulary {
 
             /// The names of all events.
             pub const NAMES: &'static [&'static str] = &[$(stringify!($name)),+];
+
+            /// For each of [`Event::KINDS`], the state level from which members know it.
+            pub const LEVELS: &'static [u16] = &[$($level),+];
+
+            const fn level_of_kind(&self) -> u16 {
+                match self { $(Event::$name(_) => $level),+ }
+            }
 
             /// The name of the event that a kind is read as, whatever its version; none of a kind that is not known.
             #[must_use]
@@ -140,67 +149,67 @@ macro_rules! vocabulary {
 }
 
 vocabulary! {
-    1 => ClusterCreated,
-    2 => Tick,
-    3 => CheckpointSigned,
-    4 => MemberAdded,
-    5 => MemberRemoved,
-    6 => LevelRaised,
-    10 => LotCreated,
-    11 => StationCertified,
-    12 => StationRevoked,
-    13 => DeviceProvisioned,
-    14 => SecretsRewrapped,
-    15 => UnitsLabelled,
-    20 => CodesIssued,
-    21 => CodeVoided,
-    22 => LicenseTransferred,
-    23 => LicenseRenewed,
-    24 => LicenseSuspended,
-    25 => LicenseResumed,
-    26 => LicenseReissued,
-    27 => ReferenceSet,
-    30 => DeviceActivated,
-    31 => LicenseTokenRecalled,
-    40 => SessionResumed,
-    41 => AbilitiesSeen,
-    42 => ChallengeOrdered,
-    50 => HeartbeatObserved,
-    51 => SpoolDrained,
-    60 => RejectionSummary,
-    61 => TamperReported,
-    62 => CodesRefused,
-    63 => ConnectionSeen,
-    70 => FlagCleared,
-    71 => ScenariosAdopted,
-    72 => SubjectAllowed,
-    73 => AllowanceEnded,
-    74 => FlagConfirmed,
-    75 => PoliciesAdopted,
-    76 => CaseDecided,
-    77 => ConfirmationWithdrawn,
-    80 => OperationOrdered,
-    81 => OperationSettled,
-    82 => BreakerReset,
-    83 => BreakerTripped,
-    84 => SourceBanned,
-    85 => SourceUnbanned,
-    86 => StepApproved,
-    87 => StepRejected,
-    88 => HeldStepAllowed,
-    89 => HeldStepDropped,
-    90 => UpdateCreated,
-    91 => UpdatePaused,
-    92 => UpdateResumed,
-    93 => UpdateAborted,
-    94 => UpdatePlanned,
-    95 => UpdateReported,
-    96 => UpdateRetried,
-    97 => UpdatePushed,
-    98 => DeviceGroupChanged,
-    100 => RequestKeyed,
-    101 => WriteKeyed,
-    102 => WriteConditioned,
+    1 => ClusterCreated since 9,
+    2 => Tick since 9,
+    3 => CheckpointSigned since 9,
+    4 => MemberAdded since 9,
+    5 => MemberRemoved since 9,
+    6 => LevelRaised since 11,
+    10 => LotCreated since 9,
+    11 => StationCertified since 9,
+    12 => StationRevoked since 9,
+    13 => DeviceProvisioned since 9,
+    14 => SecretsRewrapped since 9,
+    15 => UnitsLabelled since 10,
+    20 => CodesIssued since 9,
+    21 => CodeVoided since 9,
+    22 => LicenseTransferred since 9,
+    23 => LicenseRenewed since 9,
+    24 => LicenseSuspended since 9,
+    25 => LicenseResumed since 9,
+    26 => LicenseReissued since 9,
+    27 => ReferenceSet since 10,
+    30 => DeviceActivated since 9,
+    31 => LicenseTokenRecalled since 10,
+    40 => SessionResumed since 9,
+    41 => AbilitiesSeen since 10,
+    42 => ChallengeOrdered since 10,
+    50 => HeartbeatObserved since 9,
+    51 => SpoolDrained since 9,
+    60 => RejectionSummary since 9,
+    61 => TamperReported since 9,
+    62 => CodesRefused since 10,
+    63 => ConnectionSeen since 10,
+    70 => FlagCleared since 9,
+    71 => ScenariosAdopted since 10,
+    72 => SubjectAllowed since 10,
+    73 => AllowanceEnded since 10,
+    74 => FlagConfirmed since 10,
+    75 => PoliciesAdopted since 10,
+    76 => CaseDecided since 10,
+    77 => ConfirmationWithdrawn since 10,
+    80 => OperationOrdered since 9,
+    81 => OperationSettled since 9,
+    82 => BreakerReset since 9,
+    83 => BreakerTripped since 9,
+    84 => SourceBanned since 10,
+    85 => SourceUnbanned since 10,
+    86 => StepApproved since 10,
+    87 => StepRejected since 10,
+    88 => HeldStepAllowed since 10,
+    89 => HeldStepDropped since 10,
+    90 => UpdateCreated since 9,
+    91 => UpdatePaused since 9,
+    92 => UpdateResumed since 9,
+    93 => UpdateAborted since 9,
+    94 => UpdatePlanned since 10,
+    95 => UpdateReported since 10,
+    96 => UpdateRetried since 10,
+    97 => UpdatePushed since 10,
+    98 => DeviceGroupChanged since 10,
+    100 => RequestKeyed since 9,
+    101 => WriteKeyed since 10,
+    102 => WriteConditioned since 11,
     old:
 }
 
@@ -248,7 +257,7 @@ mod tests {
         }
 
         vocabulary! {
-            7 => Moved,
+            7 => Moved since 9,
             old:
             5 => MovedFirst => Moved,
             6 => MovedSecond => Moved,

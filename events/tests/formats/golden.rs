@@ -420,6 +420,34 @@ fn every_kind_has_golden_bytes_that_never_change() {
 }
 
 #[test]
+fn an_event_that_names_a_newer_component_has_the_level_of_that_component() {
+    let mut named = 0;
+    for event in samples() {
+        let json = serde_json::to_string(&event).unwrap();
+        for &newer in ComponentKind::ALL {
+            let is_named = json.contains(&format!("\"{newer}\""));
+            let level = event.level_with(|kind| if kind == newer { 99 } else { 9 });
+            assert_eq!(level, if is_named { 99 } else { event.level() }, "{newer} in {json}");
+            named += usize::from(is_named);
+        }
+    }
+    assert!(named >= 3, "the samples of lots, units and activations name components");
+}
+
+/// The last release has level 10. It knows the kinds below, and the components up to number 8.
+#[test]
+fn what_the_last_release_does_not_know_has_a_higher_level() {
+    let released = [1..=5, 10..=15, 20..=27, 30..=31, 40..=42, 50..=51, 60..=63, 70..=77, 80..=98, 100..=101];
+    for (kind, level) in Event::KINDS.iter().zip(Event::LEVELS) {
+        assert_eq!(*level <= 10, released.iter().any(|kinds| kinds.contains(kind)), "event {kind}");
+    }
+    for &component in ComponentKind::ALL {
+        assert_eq!(component.level() <= 10, component as u8 <= 8, "{component}");
+        assert!((component as u32) < u16::BITS, "{component} has no bit in a tamper report");
+    }
+}
+
+#[test]
 fn every_golden_file_still_reads_as_its_sample() {
     for event in samples() {
         let text = std::fs::read_to_string(golden_file(&file_name(&event))).unwrap();

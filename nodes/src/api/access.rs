@@ -43,7 +43,7 @@ impl fmt::Display for Caller {
 pub(super) struct ClientCertificate(pub(super) Option<Arc<CertificateDer<'static>>>);
 
 /// Authenticates the caller before anything else of the request is read.
-pub(super) async fn identify(State(state): State<ApiState>, mut request: Request, next: Next) -> Response {
+pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) -> Response {
     let config = &state.deps.config;
     let given = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let caller = match given.and_then(token_of) {

@@ -1,15 +1,13 @@
 //! Bans: sources that NATS and the nodes refuse.
 
 use super::ApiState;
-use super::breaker::refuse_unless_known;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::Refused;
-use super::shapes::{BanPage, BanQuery, BanSource, Done, Refusal, UnbanSource};
+use super::refusal::{Answer, Refused};
+use super::shapes::{BanPage, BanQuery, BanSource, Done, UnbanSource};
 use super::unknown_names::{self, of_empty_page};
 use super::write::{author_and_reason, commit};
 use axum::Json;
-use axum::extract::State;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
@@ -17,30 +15,21 @@ use events::vocabulary::{SourceBanned, SourceUnbanned};
 use projector::view::{BanView, FlagSubject};
 use projector::{Projector, names};
 
-/// The level of state with which members know bans.
-const LEVEL_THAT_KNOWS_BANS: u16 = 10;
-
 /// Bans a source: its messages are refused, NATS refuses its logins, and its connections are closed within a second.
 /// A terminal that came through the gate is `gate.<device>`.
 #[utoipa::path(post, path = "/v1/sources/{id}/ban", tag = "sources", request_body = BanSource,
-    params(("id" = SourceId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn ban(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(source): Id<SourceId>,
     Write { body: ban, caller, key, .. }: Write<BanSource>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(
-        &state,
-        LEVEL_THAT_KNOWS_BANS,
-        "to ban a source with a static user, remove that user from the NATS servers",
-    )?;
+) -> Answer<Done> {
     check(&state, &source)?;
     let (name, reason) = author_and_reason(&caller, Some(ban.by), ban.reason)?;
     let until = ban.for_seconds.map_or(Timestamp::ZERO, |seconds| {
         super::freshness::now(&state).plus_millis(seconds.saturating_mul(1_000))
     });
-    let warning = state.deps.projector.read(|fold| ban_warning(&state, fold, &source));
+    let warning = state.read(|fold| ban_warning(&state, fold, &source));
     let banned = SourceBanned { source, until, cause: Cause::Operator { name, reason } };
     let Json(done) = commit(&state, key, banned.into()).await?;
     Ok(Json(Done { warning, ..done }))
@@ -68,17 +57,15 @@ fn ban_warning(state: &ApiState, fold: &Projector, source: &SourceId) -> Option<
 
 /// Ends the ban of a source.
 #[utoipa::path(post, path = "/v1/sources/{id}/unban", tag = "sources", request_body = UnbanSource,
-    params(("id" = SourceId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("id" = SourceId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn unban(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(source): Id<SourceId>,
     Write { body: unban, caller, key, .. }: Write<UnbanSource>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state, LEVEL_THAT_KNOWS_BANS, "nobody is banned yet")?;
+) -> Answer<Done> {
     check(&state, &source)?;
     let (by, reason) = author_and_reason(&caller, Some(unban.by), unban.reason)?;
-    let warning = state.deps.projector.read(|fold| {
+    let warning = state.read(|fold| {
         let banned = fold.bans().map(|ban| ban.source.as_str());
         names::unknown("banned source", source.as_str(), banned)
             .filter(|_| fold.unknown_source(&source).is_some())
@@ -89,18 +76,14 @@ pub(super) async fn unban(
 
 /// The sources that are banned.
 #[utoipa::path(get, path = "/v1/bans", tag = "sources", params(BanQuery),
-    responses((status = 200, body = BanPage), (status = "default", body = Refusal)))]
-pub(super) async fn list(
-    State(state): State<ApiState>,
-    QueryParams(query): QueryParams<BanQuery>,
-) -> Result<Json<BanPage>, Refused> {
+    responses((status = 200, body = BanPage)))]
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQuery>) -> Answer<BanPage> {
     let BanQuery { source, .. } = &query;
     let ask = PageRequest::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
     let is_wanted = |ban: &&BanView| {
         ban.index >= ask.from && source.as_ref().is_none_or(|wanted| ban.source.is_meant_by(wanted))
     };
-    let mut bans: Vec<BanView> =
-        state.deps.projector.read(|fold| fold.bans().filter(is_wanted).cloned().collect());
+    let mut bans: Vec<BanView> = state.read(|fold| fold.bans().filter(is_wanted).cloned().collect());
     bans.sort_by(|a, b| (a.index, &a.source).cmp(&(b.index, &b.source)));
     // A page ends with an entry of the log, which may hold several.
     let first = bans.first().map_or(0, |ban| ban.index);
@@ -124,7 +107,7 @@ fn check(state: &ApiState, source: &SourceId) -> Result<(), Refused> {
         let known = |fold: &Projector| {
             fold.sources().map(|known| known.source).find(|known| known.is_meant_by(source))
         };
-        let meant = names::did_you_mean(state.deps.projector.read(known).as_ref().map(SourceId::as_str));
+        let meant = names::did_you_mean(state.read(known).as_ref().map(SourceId::as_str));
         return Err(Refused::malformed(format!(
             "`{source}` has no region; expected <region>.<source>{meant}"
         )));

@@ -34,7 +34,7 @@ impl Census {
         if let Some((_, counted)) = kept.as_ref().filter(|(at, _)| at.elapsed() < COUNTS_FOR) {
             return counted.clone();
         }
-        let frozen = state.deps.projector.read(projector::Projector::freeze);
+        let frozen = state.read(projector::Projector::freeze);
         let keyring = state.deps.keyring.clone();
         let counted = tokio::task::spawn_blocking(move || count(&frozen, &keyring)).await.unwrap_or_default();
         *kept = Some((Instant::now(), counted.clone()));

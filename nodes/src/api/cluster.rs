@@ -3,13 +3,12 @@
 use super::ApiState;
 use super::census::key_uses;
 use super::extract::Write;
-use super::refusal::Refused;
-use super::shapes::{KeyUse, LeaderTransfer, Refusal, RefusalCode, SnapshotAnswer, TransferLeader};
+use super::refusal::{Answer, Refused};
+use super::shapes::{KeyUse, LeaderTransfer, RefusalCode, SnapshotAnswer, TransferLeader};
 use crate::leader::transfer;
 use crate::peers::{PeerError, PeerReply, PeerRequest};
 use crate::raft::leadership::Leadership;
 use axum::Json;
-use axum::extract::State;
 use events::ids::NodeId;
 use std::time::Duration;
 
@@ -20,11 +19,11 @@ const HOLD_SECONDS_MAX: u32 = 604_800;
 /// The leader, wherever it is, asks another voter to lead. It takes no `Idempotency-Key`: nothing is written to the
 /// log. With `to`, a repetition changes nothing more; without it, the then leader hands over again.
 #[utoipa::path(post, path = "/v1/leader/transfer", tag = "cluster", request_body = TransferLeader,
-    responses((status = 200, body = LeaderTransfer), (status = "default", body = Refusal)))]
+    responses((status = 200, body = LeaderTransfer)))]
 pub(super) async fn transfer_leader(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: request, .. }: Write<TransferLeader>,
-) -> Result<Json<LeaderTransfer>, Refused> {
+) -> Answer<LeaderTransfer> {
     if request.hold_seconds.is_some_and(|seconds| seconds > HOLD_SECONDS_MAX) {
         return Err(Refused::malformed(format!("`hold_seconds`: expected {HOLD_SECONDS_MAX} at most")));
     }
@@ -36,8 +35,10 @@ pub(super) async fn transfer_leader(
     }
     let own = state.deps.config.node;
     let asked = match Leadership::now(&state.deps.raft) {
-        Leadership::Here { .. } | Leadership::HereSoon if request.to == Some(own) => Some(stays(own)),
-        Leadership::Elsewhere(leader) if request.to == Some(leader.node) => Some(stays(leader.node)),
+        Leadership::Here { .. } | Leadership::HereSoon if request.to == Some(own) => Some(moves(own, own)),
+        Leadership::Elsewhere(leader) if request.to == Some(leader.node) => {
+            Some(moves(leader.node, leader.node))
+        }
         Leadership::Here { .. } | Leadership::HereSoon => {
             let reports = state.deps.reports.borrow().clone();
             let to = transfer::hand_over_to(&state.deps.raft, &reports, request.to).await;
@@ -88,27 +89,21 @@ async fn hold(state: &ApiState, leader: NodeId, within: Duration) -> Result<(), 
 
 /// This node makes a snapshot. It takes no `Idempotency-Key`: nothing is written to the log, and another snapshot does no harm.
 #[utoipa::path(post, path = "/v1/snapshot", tag = "cluster",
-    responses((status = 200, body = SnapshotAnswer), (status = "default", body = Refusal)))]
-pub(super) async fn snapshot(State(state): State<ApiState>) -> Result<Json<SnapshotAnswer>, Refused> {
+    responses((status = 200, body = SnapshotAnswer)))]
+pub(super) async fn snapshot(state: ApiState) -> Answer<SnapshotAnswer> {
     let triggered = state.deps.raft.trigger().snapshot().await;
     triggered.map_err(|stopped| unavailable(stopped.to_string()))?;
     Ok(Json(SnapshotAnswer { node: state.deps.config.node }))
 }
 
 /// The keys under which the present state's secrets are wrapped. A key may be retired once it is not listed.
-#[utoipa::path(get, path = "/v1/keys", tag = "cluster",
-    responses((status = 200, body = Vec<KeyUse>), (status = "default", body = Refusal)))]
-pub(super) async fn keys(State(state): State<ApiState>) -> Result<Json<Vec<KeyUse>>, Refused> {
+#[utoipa::path(get, path = "/v1/keys", tag = "cluster", responses((status = 200, body = Vec<KeyUse>)))]
+pub(super) async fn keys(state: ApiState) -> Answer<Vec<KeyUse>> {
     // Counted on a copy of the state, so that apply does not wait for it.
-    let frozen = state.deps.projector.read(projector::Projector::freeze);
+    let frozen = state.read(projector::Projector::freeze);
     let counted = tokio::task::spawn_blocking(move || frozen.wrapped_under()).await;
     let counted = counted.map_err(|error| unavailable(error.to_string()))?;
     Ok(Json(key_uses(&counted)))
-}
-
-/// The member that was named leads already, so nothing changes.
-fn stays(leader: NodeId) -> LeaderTransfer {
-    moves(leader, leader)
 }
 
 fn moves(from: NodeId, to: NodeId) -> LeaderTransfer {

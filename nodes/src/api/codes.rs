@@ -3,14 +3,13 @@
 use super::ApiState;
 use super::extract::Write;
 use super::naming;
-use super::refusal::Refused;
+use super::refusal::{Answer, Refused};
 use super::shapes::{
-    CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, Refusal, RefusalCode, VoidCode,
+    CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, RefusalCode, VoidCode,
 };
-use super::write::{commit, done, propose_with, words};
+use super::write::{commit, commit_with, words};
 use crate::entropy::EntropyRng;
 use axum::Json;
-use axum::extract::State;
 use events::ids::{CodeBatchId, CodeDigest, LicenseId};
 use events::license::code::ActivationCode;
 use events::license::token;
@@ -28,12 +27,11 @@ const ENTITLEMENTS_MAX: usize = 32;
 
 /// Issues codes, each once: those that the caller made, or as many new ones as it wants.
 #[utoipa::path(post, path = "/v1/codes", tag = "factory", request_body = IssueCodes,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = CodesDone), (status = "default", body = Refusal)))]
+    responses((status = 200, body = CodesDone)))]
 pub(super) async fn issue(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: issue, caller, key, seed, large, .. }: Write<IssueCodes>,
-) -> Result<Json<CodesDone>, Refused> {
+) -> Answer<CodesDone> {
     let (made, codes) = match (issue.count, issue.codes) {
         (Some(count @ 1..=MADE_MAX), given) if given.is_empty() => {
             (true, make(&state, seed.as_deref(), count))
@@ -50,9 +48,6 @@ pub(super) async fn issue(
     let plan = checked(issue.plan)?;
     let reseller = short("reseller", issue.reseller)?;
     let reference = naming::name("reference", issue.reference)?;
-    if !reference.is_empty() {
-        naming::knows_names(&state)?;
-    }
     let by = caller.to_string();
     let batch = issue.batch.unwrap_or_else(|| name(&state, key.as_ref()));
     let (answered, digesting) = (if made { codes.clone() } else { Vec::new() }, state.clone());
@@ -71,8 +66,7 @@ pub(super) async fn issue(
         let called = || ReferenceSet { codes: some.to_vec(), reference: reference.clone(), by: by.clone() };
         let called = (!reference.is_empty()).then(|| called().into());
         let key = key_of(key.as_ref(), part);
-        let (outcomes, outcome) = propose_with(&state, key, event.into(), called).await?;
-        let Done { index, duplicate, .. } = done(outcomes.index, &outcome)?;
+        let Done { index, duplicate, .. } = commit_with(&state, key, event.into(), called).await?;
         (all.index, all.duplicate) = (index, all.duplicate && duplicate);
     }
     Ok(Json(all))
@@ -104,12 +98,8 @@ fn key_of(key: Option<&WriteKeyed>, part: usize) -> Option<WriteKeyed> {
 
 /// Voids a code that must not be redeemed any more.
 #[utoipa::path(post, path = "/v1/codes/void", tag = "factory", request_body = VoidCode,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
-pub(super) async fn void(
-    State(state): State<ApiState>,
-    Write { body: void, key, .. }: Write<VoidCode>,
-) -> Result<Json<Done>, Refused> {
+    responses((status = 200, body = Done)))]
+pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<VoidCode>) -> Answer<Done> {
     let code = digest(&state, &void.code, None)?;
     let reason = words("reason", void.reason)?;
     if !super::unknown_items::codes(&state, &[code]).await.is_empty() {
@@ -121,13 +111,13 @@ pub(super) async fn void(
 /// What became of a code: whether it was redeemed, and which license it created. It is a POST, so that the code
 /// stands in no log of addresses. Nothing is written.
 #[utoipa::path(post, path = "/v1/codes/find", tag = "factory", request_body = FindCode,
-    responses((status = 200, body = CodeFound), (status = "default", body = Refusal)))]
+    responses((status = 200, body = CodeFound)))]
 pub(super) async fn find(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: FindCode { code }, .. }: Write<FindCode>,
-) -> Result<Json<CodeFound>, Refused> {
+) -> Answer<CodeFound> {
     let digest = digest(&state, &code, None)?;
-    let found = state.deps.projector.read(|fold| {
+    let found = state.read(|fold| {
         let issue = fold.code_batch_of(&digest)?;
         let (fate, license) = match fold.code(&digest) {
             CodeState::Unknown => return None,
@@ -173,11 +163,7 @@ fn checked(plan: Plan) -> Result<Plan, Refused> {
     if plan.lease_seconds == 0 {
         return Err(Refused::out_of_bounds("`plan.lease_seconds` is 0, expected at least 1"));
     }
-    let count = plan.entitlements.len();
-    if count > ENTITLEMENTS_MAX {
-        let why = format!("`plan.entitlements` has {count} items, expected at most {ENTITLEMENTS_MAX}");
-        return Err(Refused::out_of_bounds(why));
-    }
+    Refused::unless_at_most("plan.entitlements", plan.entitlements.len(), ENTITLEMENTS_MAX)?;
     let name = short("plan.name", plan.name)?;
     let entitlements = plan.entitlements.into_iter().map(|text| short("plan.entitlements", text));
     let plan = Plan { name, entitlements: entitlements.collect::<Result<_, _>>()?, ..plan };

@@ -39,6 +39,11 @@ impl PageRequest {
         PageRequest::read(in_history(state, query), after, limit, number)
     }
 
+    /// The numbers of a list's items, from the first one to look at.
+    pub(super) fn numbers(&self) -> std::ops::RangeFrom<u32> {
+        u32::try_from(self.from).unwrap_or(u32::MAX)..
+    }
+
     /// The cursor of the page that begins at `position`.
     pub(super) fn next(&self, position: u64) -> Cursor {
         cursor(&self.query, &position.to_be_bytes())
@@ -69,12 +74,7 @@ impl<P: Default> PageRequest<P> {
         limit: Option<usize>,
         position: impl Fn(&[u8]) -> Option<P>,
     ) -> Result<Self, Refused> {
-        let limit = match limit.unwrap_or(PAGE) {
-            limit @ 1..=PAGE_MAX => limit,
-            got => {
-                return Err(Refused::malformed(format!("query: `limit` is {got}, expected 1 to {PAGE_MAX}")));
-            }
-        };
+        let limit = page_limit(limit)?;
         let from = match after {
             None => P::default(),
             Some(cursor) => position_of(&query, cursor).as_deref().and_then(position).ok_or_else(|| {
@@ -88,6 +88,14 @@ impl<P: Default> PageRequest<P> {
     }
 }
 
+/// The items of a page, if the request's limit is allowed.
+pub(super) fn page_limit(limit: Option<usize>) -> Result<usize, Refused> {
+    match limit.unwrap_or(PAGE) {
+        limit @ 1..=PAGE_MAX => Ok(limit),
+        got => Err(Refused::malformed(format!("query: `limit` is {got}, expected 1 to {PAGE_MAX}"))),
+    }
+}
+
 fn number(position: &[u8]) -> Option<u64> {
     position.try_into().ok().map(u64::from_be_bytes)
 }
@@ -98,7 +106,7 @@ fn name(position: &[u8]) -> Option<String> {
 
 /// After a restore other items have the same positions, so the query is another one.
 fn in_history(state: &ApiState, query: String) -> String {
-    match state.deps.projector.read(LastRestore::of).recent() {
+    match state.read(LastRestore::of).recent() {
         Some(restored_at) => format!("{query} restored {restored_at}"),
         None => query,
     }
@@ -120,10 +128,8 @@ fn binding(query: &str, position: &[u8]) -> [u8; 8] {
     hash.update(b"muster cursor v1\0");
     hash.update(query);
     hash.update(position);
-    let digest: [u8; 32] = hash.finalize().into();
-    let mut bound = [0; 8];
-    bound.copy_from_slice(&digest[..8]);
-    bound
+    let digest = hash.finalize();
+    std::array::from_fn(|at| digest[at])
 }
 
 #[cfg(test)]

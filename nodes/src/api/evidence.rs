@@ -4,15 +4,15 @@ use super::ApiState;
 use super::extract::{QueryParams, Write};
 use super::history::{History, with_history};
 use super::limits::LargePlace;
-use super::refusal::Refused;
+use super::refusal::{Answer, Refused};
 use super::shapes::{
-    AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, Refusal, RefusalCode,
-    SignCheckpoint, TreeHead,
+    AskProof, CheckpointAnswer, CheckpointList, CheckpointVerdict, ProofAnswer, RefusalCode, SignCheckpoint,
+    TreeHead,
 };
 use crate::applied_tree::{Head, Verdict};
 use crate::leader::checkpoint_signer::SignCheckpointError;
 use axum::Json;
-use axum::extract::{Extension, State};
+use axum::extract::Extension;
 use data_encoding::BASE64;
 use events::identity::key::PublicKey;
 use events::ids::ClusterId;
@@ -22,8 +22,8 @@ use projector::view::CheckpointView;
 
 /// The last signed heads of the log, and whether this node's own log has the same root.
 #[utoipa::path(get, path = "/v1/checkpoints", tag = "evidence",
-    responses((status = 200, body = CheckpointList), (status = "default", body = Refusal)))]
-pub(super) async fn checkpoints(State(state): State<ApiState>) -> Json<CheckpointList> {
+    responses((status = 200, body = CheckpointList)))]
+pub(super) async fn checkpoints(state: ApiState) -> Json<CheckpointList> {
     let (cluster, projector) = (state.deps.config.cluster, &state.deps.projector);
     let key = state.deps.checkpoint_signer.key.public();
     let verdict = match projector.tree().compared().borrow().verdict {
@@ -42,11 +42,11 @@ pub(super) async fn checkpoints(State(state): State<ApiState>) -> Json<Checkpoin
 
 /// Signs the head of the log as this node applied it, and commits it.
 #[utoipa::path(post, path = "/v1/checkpoints", tag = "evidence", request_body = SignCheckpoint,
-    responses((status = 200, body = CheckpointAnswer), (status = "default", body = Refusal)))]
+    responses((status = 200, body = CheckpointAnswer)))]
 pub(super) async fn sign(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: SignCheckpoint {}, .. }: Write<SignCheckpoint>,
-) -> Result<Json<CheckpointAnswer>, Refused> {
+) -> Answer<CheckpointAnswer> {
     let signed = state.deps.checkpoint_signer.checkpoint().await.map_err(refused)?;
     // So that the next request for a proof finds this checkpoint.
     state.caught_up(signed.index).await;
@@ -58,12 +58,12 @@ pub(super) async fn sign(
 /// batch is shown), or that the log only grew.
 #[utoipa::path(get, path = "/v1/proofs", tag = "evidence",
     params(("index" = Option<u64>, Query), ("item" = Option<u32>, Query), ("since" = Option<u64>, Query)),
-    responses((status = 200, body = ProofAnswer), (status = "default", body = Refusal)))]
+    responses((status = 200, body = ProofAnswer)))]
 pub(super) async fn prove(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(ask): QueryParams<AskProof>,
     Extension(place): Extension<LargePlace>,
-) -> Result<Json<ProofAnswer>, Refused> {
+) -> Answer<ProofAnswer> {
     let ask = match ask {
         AskProof { index: Some(index), item: None, since: None } => ProofRequest::Entry(index),
         AskProof { index: Some(index), item: Some(item), since: None } => ProofRequest::Item(index, item),
@@ -73,7 +73,7 @@ pub(super) async fn prove(
             return Err(Refused::malformed(why));
         }
     };
-    let last = state.deps.projector.read(|fold| fold.checkpoints().next_back().cloned());
+    let last = state.read(|fold| fold.checkpoints().next_back().cloned());
     let last = last.ok_or_else(|| {
         let why = "the log has no checkpoint yet";
         Refused::new(RefusalCode::NotFound, why, "have one signed: `muster log checkpoint`")
@@ -112,9 +112,6 @@ fn refused(error: SignCheckpointError) -> Refused {
         SignCheckpointError::Declined(decline) => Refused::declined(decline),
         SignCheckpointError::NotServing => unavailable("ask again in a moment, or another node"),
         SignCheckpointError::TreeUnknown => unavailable("ask another node"),
-        SignCheckpointError::OlderMember(_) => {
-            unavailable("upgrade all members, or wait until they are heard")
-        }
         SignCheckpointError::LogDiffers => unavailable("look at the status of every node"),
     }
 }

@@ -16,16 +16,19 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use std::any::Any;
 use std::fmt::Display;
 use std::str::FromStr;
 use zeroize::Zeroizing;
 
 /// The head of a write that carries a key.
-pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Bodies up to this size, in bytes, are parsed on the serving thread; larger ones would block it.
 const READ_AT_ONCE_MAX: usize = 64 * 1024;
 /// A key, in characters.
 const KEY_LENGTH_MAX: usize = 128;
+
+type Seed = Zeroizing<[u8; 32]>;
 
 /// A write request: its JSON body, its caller, and its idempotency key if it has one.
 pub(super) struct Write<T> {
@@ -33,7 +36,7 @@ pub(super) struct Write<T> {
     pub(super) caller: Caller,
     pub(super) key: Option<WriteKeyed>,
     /// Derived from caller and key, and not logged. Codes made from it are the same when the request is repeated.
-    pub(super) seed: Option<Zeroizing<[u8; 32]>>,
+    pub(super) seed: Option<Seed>,
     /// The place of a large request.
     pub(super) large: Option<LargePlace>,
 }
@@ -42,14 +45,40 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromReque
     type Rejection = Refused;
 
     async fn from_request(request: Request, _state: &S) -> Result<Self, Refused> {
+        let raw = RawWrite::read(request).await?;
+        let body = match &raw.large {
+            Some(place) if raw.bytes.len() > READ_AT_ONCE_MAX => {
+                let (place, bytes) = (place.clone(), raw.bytes.clone());
+                let parse: Parse = Box::new(move || Ok(Box::new(read::<T>(&bytes)?)));
+                let parsed = place.work(parse).await??;
+                *parsed.downcast().map_err(|_| Refused::malformed("the body cannot be read"))?
+            }
+            _ => read(&raw.bytes)?,
+        };
+        let (key, seed) = raw.accept(&|| serde_json::to_vec(&body))?.unzip();
+        Ok(Write { body, caller: raw.caller, key, seed, large: raw.large })
+    }
+}
+
+/// Parses a body on another thread. Without its type, so that tokio's task is compiled once and not for each route.
+type Parse = Box<dyn FnOnce() -> Result<Box<dyn Any + Send>, Refused> + Send>;
+
+/// A write whose body is not parsed yet: all that does not depend on the body's type.
+struct RawWrite {
+    caller: Caller,
+    key: Option<String>,
+    large: Option<LargePlace>,
+    /// Method and path.
+    target: String,
+    bytes: Bytes,
+}
+
+impl RawWrite {
+    async fn read(request: Request) -> Result<Self, Refused> {
+        let what_to_do = "send a token as `Authorization: Bearer …`";
         let caller = request.extensions().get::<Caller>().cloned();
-        let caller = caller.ok_or_else(|| {
-            Refused::new(
-                RefusalCode::Unauthorized,
-                "nobody asks",
-                "send a token as `Authorization: Bearer …`",
-            )
-        })?;
+        let caller =
+            caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "nobody asks", what_to_do))?;
         let key = key_of(&request)?;
         let large = request.extensions().get::<LargePlace>().cloned();
         let target = format!("{} {}", request.method(), request.uri().path());
@@ -62,17 +91,29 @@ impl<T: Serialize + DeserializeOwned + Send + 'static, S: Send + Sync> FromReque
             ),
             _ => Refused::malformed("the body cannot be read"),
         })?;
-        let body = match &large {
-            Some(place) if bytes.len() > READ_AT_ONCE_MAX => {
-                let (place, bytes) = (place.clone(), bytes.clone());
-                place.work(move || read(&bytes)).await??
-            }
-            _ => read(&bytes)?,
-        };
+        Ok(RawWrite { caller, key, large, target, bytes })
+    }
+
+    /// Logs the write. With a key, returns what the log remembers of it, and its seed. `meaning` is the body parsed and
+    /// serialised again, so that the order of fields, blanks and explicit defaults do not count.
+    fn accept(
+        &self,
+        meaning: &dyn Fn() -> serde_json::Result<Vec<u8>>,
+    ) -> Result<Option<(WriteKeyed, Seed)>, Refused> {
+        let RawWrite { caller, key, target, bytes, large: _ } = self;
         tracing::info!(%caller, %target, "a write");
-        let seed = key.as_ref().map(|key| seed(&caller, key));
-        let key = key.map(|key| keyed(&caller, &target, &key, &bytes, &body)).transpose()?;
-        Ok(Write { body, caller, key, seed, large })
+        let Some(key) = key else { return Ok(None) };
+        let meaning =
+            Zeroizing::new(meaning().map_err(|error| Refused::malformed(format!("body: {error}")))?);
+        let name = caller.to_string();
+        let keyed = WriteKeyed {
+            caller: hash(&[b"muster request caller v1", name.as_bytes()]),
+            key: hash(&[b"muster request key v1", name.as_bytes(), key.as_bytes()]),
+            content: hash(&[b"muster request meaning v1", target.as_bytes(), &meaning]),
+            bytes: hash(&[b"muster request content v1", target.as_bytes(), bytes]),
+        };
+        let seed = hash(&[b"muster request seed v1", name.as_bytes(), key.as_bytes()]);
+        Ok(Some((keyed, Zeroizing::new(seed))))
     }
 }
 
@@ -94,31 +135,6 @@ fn read_without_nulls<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     serde_json::from_value(Value::Object(fields)).ok()
 }
 
-/// What the log remembers of a write: the caller's key and the meaning of the request.
-fn keyed(
-    caller: &Caller,
-    target: &str,
-    key: &str,
-    bytes: &[u8],
-    body: &impl Serialize,
-) -> Result<WriteKeyed, Refused> {
-    let name = caller.to_string();
-    // Parsed and serialised again, so that the order of fields, blanks and explicit defaults do not count.
-    let meaning = serde_json::to_vec(body).map(Zeroizing::new);
-    let meaning = meaning.map_err(|error| Refused::malformed(format!("body: {error}")))?;
-    let [a, b, c, d, e, f, g, h, ..] = digest(&[b"muster request caller v1", name.as_bytes()]);
-    Ok(WriteKeyed {
-        caller: [a, b, c, d, e, f, g, h],
-        key: digest(&[b"muster request key v1", name.as_bytes(), key.as_bytes()]),
-        content: digest(&[b"muster request meaning v1", target.as_bytes(), &meaning]),
-        bytes: digest(&[b"muster request content v1", target.as_bytes(), bytes]),
-    })
-}
-
-fn seed(caller: &Caller, key: &str) -> Zeroizing<[u8; 32]> {
-    Zeroizing::new(hash(&[b"muster request seed v1", caller.to_string().as_bytes(), key.as_bytes()]))
-}
-
 fn key_of(request: &Request) -> Result<Option<String>, Refused> {
     let Some(value) = request.headers().get(IDEMPOTENCY_KEY) else { return Ok(None) };
     let text = value.to_str().ok().filter(|text| (1..=KEY_LENGTH_MAX).contains(&text.len()));
@@ -129,21 +145,15 @@ fn key_of(request: &Request) -> Result<Option<String>, Refused> {
     })
 }
 
-/// Each part has its length before it, so that two different lists never hash alike.
-fn hash(parts: &[&[u8]]) -> [u8; 32] {
+/// The first `N` bytes of SHA-256. Each part has its length before it, so that two different lists never hash alike.
+fn hash<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u64).to_le_bytes());
         hash.update(part);
     }
-    hash.finalize().into()
-}
-
-fn digest(parts: &[&[u8]]) -> [u8; 16] {
-    let digest = hash(parts);
-    let mut short = [0; 16];
-    short.copy_from_slice(&digest[..16]);
-    short
+    let hash = hash.finalize();
+    std::array::from_fn(|at| hash[at])
 }
 
 /// The condition of a write: the log index of the last change that its sender knew of.

@@ -3,12 +3,11 @@
 
 use super::ApiState;
 use super::extract::{Id, Write};
-use super::refusal::Refused;
-use super::shapes::{Base64, CertifyStation, CreateLot, Done, Reason, Refusal, StationAnswer};
-use super::write::{commit, done, propose_one, trusted_key, words};
+use super::refusal::{Answer, Refused};
+use super::shapes::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
+use super::write::{commit, trusted_key, words};
 use crate::entropy::EntropyRng;
 use axum::Json;
-use axum::extract::State;
 use events::identity::certificate::{CertifiedStation, StationCertificate};
 use events::identity::key::PublicKey;
 use events::identity::lot::{LotDeclaration, TamperKey};
@@ -18,12 +17,11 @@ use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
 
 /// A lot that the factory signed.
 #[utoipa::path(post, path = "/v1/lots", tag = "factory", request_body = CreateLot,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done)))]
 pub(super) async fn create_lot(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: create, key, .. }: Write<CreateLot>,
-) -> Result<Json<Done>, Refused> {
+) -> Answer<Done> {
     let factory = factory_key(&state, &create.factory_key)?;
     let malformed = |field: &str, e: &dyn std::fmt::Display| Refused::malformed(format!("`{field}`: {e}"));
     let declaration =
@@ -39,41 +37,35 @@ pub(super) async fn create_lot(
 
 /// A station that the factory certified.
 #[utoipa::path(post, path = "/v1/stations", tag = "factory", request_body = CertifyStation,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = StationAnswer), (status = "default", body = Refusal)))]
+    responses((status = 200, body = StationAnswer)))]
 pub(super) async fn certify_station(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: certify, key, .. }: Write<CertifyStation>,
-) -> Result<Json<StationAnswer>, Refused> {
+) -> Answer<StationAnswer> {
     let factory = factory_key(&state, &certify.factory_key)?;
     let malformed = |e: &dyn std::fmt::Display| Refused::malformed(format!("`certificate`: {e}"));
     let certificate = StationCertificate::parse(&certify.certificate.0).map_err(|e| malformed(&e))?;
     let station = certificate.verify(&factory).map_err(|e| malformed(&e))?;
-    let (outcomes, outcome) = propose_one(&state, key, station_certified(&station).into()).await?;
-    let Done { index, duplicate, .. } = done(outcomes.index, &outcome)?;
+    let Json(Done { index, duplicate, .. }) = commit(&state, key, station_certified(&station).into()).await?;
     Ok(Json(StationAnswer { station: station.station(), lot: station.lot(), index, duplicate }))
 }
 
 /// What a station signs from now on is refused.
 #[utoipa::path(post, path = "/v1/stations/{id}/revoke", tag = "factory", request_body = Reason,
-    params(("id" = StationId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("id" = StationId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn revoke_station(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(station): Id<StationId>,
     Write { body: Reason { reason }, key, .. }: Write<Reason>,
-) -> Result<Json<Done>, Refused> {
+) -> Answer<Done> {
     commit(&state, key, StationRevoked { station, reason: words("reason", reason)? }.into()).await
 }
 
 /// The factory key that a request names, if this node trusts it.
 pub(super) fn factory_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    trusted_key("factory_key", given, &state.deps.config.factory_keys, || {
-        (
-            "the factory key is none of those that this node's configuration names",
-            "check which factory signed it; add its key to `factory_keys` if it is yours",
-        )
-    })
+    let why = "the factory key is none of those that this node's configuration names";
+    let what_to_do = "check which factory signed it; add its key to `factory_keys` if it is yours";
+    trusted_key("factory_key", given, &state.deps.config.factory_keys, why, what_to_do)
 }
 
 /// The event of a lot that the factory declared; its tamper key is wrapped anew each time.

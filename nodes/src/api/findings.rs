@@ -1,25 +1,19 @@
 //! One finding: who took part, what follows, and whether it was right.
 
 use super::ApiState;
-use super::breaker::refuse_unless_known;
 use super::extract::{Id, Write};
-use super::refusal::Refused;
-use super::shapes::{ClearFlag, Done, FlagDetail, Refusal};
+use super::refusal::{Answer, Refused};
+use super::shapes::{ClearFlag, Done, FlagDetail};
 use super::write::{author_and_reason, commit};
-use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
-use axum::extract::State;
 use events::ids::FlagId;
-use events::vocabulary::{ConfirmationWithdrawn, FlagConfirmed};
+use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 
 /// One flag with its devices, its case and what comes next.
 #[utoipa::path(get, path = "/v1/flags/{id}", tag = "flags", params(("id" = FlagId, Path)),
-    responses((status = 200, body = FlagDetail), (status = "default", body = Refusal)))]
-pub(super) async fn show(
-    State(state): State<ApiState>,
-    Id(id): Id<FlagId>,
-) -> Result<Json<FlagDetail>, Refused> {
-    let detail = state.deps.projector.read(|fold| {
+    responses((status = 200, body = FlagDetail)))]
+pub(super) async fn show(state: ApiState, Id(id): Id<FlagId>) -> Answer<FlagDetail> {
+    let detail = state.read(|fold| {
         let flag = fold.flag(&id)?.clone();
         let view = |device| Some(fold.device(fold.slot_of(&device)?)?.summary());
         Some(FlagDetail {
@@ -39,28 +33,37 @@ pub(super) async fn show(
 /// Says that a flag is right: it counts for the scenario that raised it, also if somebody closed it as wrong before. An
 /// open flag stays open, and a closed one stays closed. Refused if a person reversed its case.
 #[utoipa::path(post, path = "/v1/flags/{id}/confirm", tag = "flags", request_body = ClearFlag,
-    params(("id" = FlagId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn confirm(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(flag): Id<FlagId>,
     Write { body, caller, key, .. }: Write<ClearFlag>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state, LEVEL_THAT_KNOWS_POLICIES, "a flag can be cleared")?;
+) -> Answer<Done> {
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, FlagConfirmed { flag, by, reason }.into()).await
 }
 
 /// Takes back that a flag is right, for example if another one was meant. It then counts as if nobody had confirmed it.
 #[utoipa::path(post, path = "/v1/flags/{id}/confirm/withdraw", tag = "flags", request_body = ClearFlag,
-    operation_id = "withdraw_confirmation", params(("id" = FlagId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    operation_id = "withdraw_confirmation", params(("id" = FlagId, Path)),
+    responses((status = 200, body = Done)))]
 pub(super) async fn withdraw(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(flag): Id<FlagId>,
     Write { body, caller, key, .. }: Write<ClearFlag>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state, LEVEL_THAT_KNOWS_POLICIES, "a flag can be cleared")?;
+) -> Answer<Done> {
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     commit(&state, key, ConfirmationWithdrawn { flag, by, reason }.into()).await
+}
+
+/// Closes a flag that a person looked at.
+#[utoipa::path(post, path = "/v1/flags/{id}/clear", tag = "flags", request_body = ClearFlag,
+    params(("id" = FlagId, Path)), responses((status = 200, body = Done)))]
+pub(super) async fn clear_flag(
+    state: ApiState,
+    Id(flag): Id<FlagId>,
+    Write { body: clear, caller, key, .. }: Write<ClearFlag>,
+) -> Answer<Done> {
+    let (by, reason) = author_and_reason(&caller, Some(clear.by), clear.reason)?;
+    commit(&state, key, FlagCleared { flag, by, reason }.into()).await
 }

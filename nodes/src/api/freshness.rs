@@ -12,7 +12,7 @@ use super::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER};
 use super::{ApiState, CATCH_UP_WITHIN};
 use crate::peers::{PeerReply, PeerRequest};
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderValue;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -28,11 +28,7 @@ use tokio::time::timeout;
 const STREAM_ENDS_AFTER: Duration = Duration::from_secs(3);
 
 /// Adds the age of the state to answers that may lack changes.
-pub(super) async fn mark_old_answers(
-    State(state): State<ApiState>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn mark_old_answers(state: ApiState, request: Request, next: Next) -> Response {
     let is_current = match request.headers().get(READ_HEADER) {
         Some(wanted) if wanted == "current" => {
             matches!(timeout(CATCH_UP_WITHIN, catch_up(&state)).await, Ok(true))
@@ -48,7 +44,7 @@ pub(super) async fn mark_old_answers(
 }
 
 /// A silent stream says that nothing changes. A node that is out of touch cannot know that, so it offers no stream.
-pub(super) async fn end_streams(State(state): State<ApiState>, request: Request, next: Next) -> Response {
+pub(super) async fn end_streams(state: ApiState, request: Request, next: Next) -> Response {
     if !is_in_touch_within(&state, CATCH_UP_WITHIN).await {
         let why = format!("this node is cut off or behind: its state is {} s old", age_seconds(&state));
         return Refused::new(RefusalCode::Unavailable, why, "ask another node").into_response();
@@ -66,12 +62,12 @@ pub(super) async fn end_streams(State(state): State<ApiState>, request: Request,
 
 /// The time from which an order "for an hour" counts: that of the log, unless this node's log stands still.
 pub(super) fn now(state: &ApiState) -> Timestamp {
-    let (stamp, clock) = (state.deps.projector.read(|fold| fold.stamp()), &state.deps.clock_guard);
+    let (stamp, clock) = (state.read(|fold| fold.stamp()), &state.deps.clock_guard);
     if is_in_touch(state) || clock.verdict().is_off() { stamp } else { stamp.max(clock.now()) }
 }
 
 fn age_seconds(state: &ApiState) -> u64 {
-    state.deps.clock_guard.now().millis_since(state.deps.projector.read(|fold| fold.stamp())) / 1_000
+    state.deps.clock_guard.now().millis_since(state.read(|fold| fold.stamp())) / 1_000
 }
 
 /// Whether this node leads a majority, or keeps up with a leader. A node without peers misses nothing.

@@ -12,7 +12,6 @@ use crate::bus::BusHealth;
 use crate::raft::leadership::Leadership;
 use crate::storage::disk_space::DiskSpace;
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::atomic::Ordering;
@@ -20,7 +19,7 @@ use std::sync::atomic::Ordering;
 /// The process answers and raft runs. A node without a quorum is alive too, since a restart would not help.
 #[utoipa::path(get, path = "/health/live", tag = "health", security(()),
     responses((status = 200, body = Liveness), (status = 503, body = Liveness)))]
-pub(super) async fn live(State(state): State<ApiState>) -> (StatusCode, Json<Liveness>) {
+pub(super) async fn live(state: ApiState) -> (StatusCode, Json<Liveness>) {
     let stopped = state.deps.raft.metrics().borrow_watched().running_state.clone();
     match stopped {
         Ok(()) => (StatusCode::OK, Json(Liveness { live: true, why: None })),
@@ -34,14 +33,14 @@ pub(super) async fn live(State(state): State<ApiState>) -> (StatusCode, Json<Liv
 /// while NATS is down.
 #[utoipa::path(get, path = "/health/api", tag = "health", security(()),
     responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
-pub(super) async fn api(State(state): State<ApiState>) -> (StatusCode, Json<Readiness>) {
+pub(super) async fn api(state: ApiState) -> (StatusCode, Json<Readiness>) {
     answer(judge_api(&state))
 }
 
 /// As `/health/api`, and NATS carries messages and brings this node its share of them.
 #[utoipa::path(get, path = "/health/ready", tag = "health", security(()),
     responses((status = 200, body = Readiness), (status = 503, body = Readiness)))]
-pub(super) async fn ready(State(state): State<ApiState>) -> (StatusCode, Json<Readiness>) {
+pub(super) async fn ready(state: ApiState) -> (StatusCode, Json<Readiness>) {
     answer(judge(&state))
 }
 
@@ -76,8 +75,6 @@ fn bus_in_the_way(health: &BusHealth) -> Option<NotReadyReason> {
             why.clone(),
             "correct what it names: this node's login in `nats`, its user's rights, or the server's version",
         ),
-        #[allow(unreachable_patterns, reason = "the connection to NATS is in an unknown state")]
-        other => (format!("{other:?}"), "look at the NATS server"),
     };
     Some(NotReadyReason { code: NotReadyCode::NoBus, message, what_to_do: what_to_do.to_owned() })
 }

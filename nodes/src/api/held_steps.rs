@@ -1,16 +1,13 @@
 //! Steps that policies want and the breaker holds: people look at them, then let them go or drop them.
 
 use super::ApiState;
-use super::breaker::refuse_unless_known;
 use super::cursor::PageRequest;
 use super::extract::{QueryParams, Write};
-use super::refusal::Refused;
-use super::shapes::{DropHeld, HeldPage, HeldQuery, HeldStepsAnswer, Refusal, RefusedStep, ReleaseHeld};
+use super::refusal::{Answer, Refused};
+use super::shapes::{DropHeld, HeldPage, HeldQuery, HeldStepsAnswer, RefusedStep, ReleaseHeld};
 use super::unknown_names::of_empty_page;
-use super::write::{author_and_reason, done, propose_each, words};
-use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
+use super::write::{author_and_reason, done, propose, words};
 use axum::Json;
-use axum::extract::State;
 use events::ids::FlagId;
 use events::vocabulary::{Event, HeldStepAllowed, HeldStepDropped, WriteKeyed};
 use projector::HeldStep;
@@ -22,11 +19,8 @@ const FLAGS_MAX: usize = 1000;
 
 /// Steps that the breaker holds, those of the earliest findings first.
 #[utoipa::path(get, path = "/v1/operations/held", tag = "operations", params(HeldQuery),
-    responses((status = 200, body = HeldPage), (status = "default", body = Refusal)))]
-pub(super) async fn list(
-    State(state): State<ApiState>,
-    QueryParams(query): QueryParams<HeldQuery>,
-) -> Result<Json<HeldPage>, Refused> {
+    responses((status = 200, body = HeldPage)))]
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<HeldQuery>) -> Answer<HeldPage> {
     let HeldQuery { policy, kind, scenario, .. } = &query;
     let name = format!("held {policy:?} {kind:?} {scenario:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
@@ -37,7 +31,7 @@ pub(super) async fn list(
                 .as_ref()
                 .is_none_or(|wanted| held.scenario.as_ref().is_some_and(|own| same(own, wanted)))
     };
-    let mut held = state.deps.projector.read(|fold| fold.held_steps());
+    let mut held = state.read(|fold| fold.held_steps());
     held.retain(|(_, held)| is_wanted(held));
     let count = u32::try_from(held.len()).unwrap_or(u32::MAX);
     let mut rest = held.into_iter().filter(|(flag, _)| u64::from(*flag) >= ask.from);
@@ -54,12 +48,11 @@ pub(super) async fn list(
 
 /// Lets automation take the steps for these findings now. They do not count for the breaker, which goes on to hold the others.
 #[utoipa::path(post, path = "/v1/operations/held/release", tag = "operations", request_body = ReleaseHeld,
-    operation_id = "release_held", params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = HeldStepsAnswer), (status = "default", body = Refusal)))]
+    operation_id = "release_held", responses((status = 200, body = HeldStepsAnswer)))]
 pub(super) async fn release(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body, caller, key, .. }: Write<ReleaseHeld>,
-) -> Result<Json<HeldStepsAnswer>, Refused> {
+) -> Answer<HeldStepsAnswer> {
     let ReleaseHeld { flags, policy, by, reason } = body;
     let policy = policy.map(|policy| words("policy", names::key(&policy))).transpose()?;
     let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
@@ -73,12 +66,11 @@ pub(super) async fn release(
 /// Closes these findings, so that automation does not take their steps. They count as wrong, unless somebody confirmed them.
 /// A finding for which the breaker holds nothing is refused, and stays as it is.
 #[utoipa::path(post, path = "/v1/operations/held/drop", tag = "operations", request_body = DropHeld,
-    operation_id = "drop_held", params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = HeldStepsAnswer), (status = "default", body = Refusal)))]
+    operation_id = "drop_held", responses((status = 200, body = HeldStepsAnswer)))]
 pub(super) async fn drop_steps(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body, caller, key, .. }: Write<DropHeld>,
-) -> Result<Json<HeldStepsAnswer>, Refused> {
+) -> Answer<HeldStepsAnswer> {
     let DropHeld { flags, by, reason } = body;
     let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
     let dropped = |flag| HeldStepDropped { flag, by: by.clone(), reason: reason.clone() }.into();
@@ -91,15 +83,11 @@ async fn answer(
     key: Option<WriteKeyed>,
     mut flags: Vec<FlagId>,
     event: impl Fn(FlagId) -> Event,
-) -> Result<Json<HeldStepsAnswer>, Refused> {
-    refuse_unless_known(state, LEVEL_THAT_KNOWS_POLICIES, "the breaker holds these steps")?;
-    if flags.is_empty() || flags.len() > FLAGS_MAX {
-        let why = format!("`flags` names {} findings, expected 1 to {FLAGS_MAX}", flags.len());
-        return Err(Refused::malformed(why));
-    }
+) -> Answer<HeldStepsAnswer> {
+    Refused::unless_some("flags", "findings", flags.len(), FLAGS_MAX)?;
     let mut named = BTreeSet::new();
     flags.retain(|flag| named.insert(*flag));
-    let (index, outcomes) = propose_each(state, key, flags.iter().map(|flag| event(*flag))).await?;
+    let (index, outcomes) = propose(state, key, flags.iter().map(|flag| event(*flag)).collect()).await?;
     let mut answered = HeldStepsAnswer { index, done: Vec::new(), refused: Vec::new() };
     for (flag, outcome) in flags.into_iter().zip(&outcomes) {
         match done(index, outcome) {

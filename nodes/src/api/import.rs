@@ -5,11 +5,11 @@
 use super::ApiState;
 use super::extract::Write;
 use super::factory::{factory_key, lot_created, station_certified};
-use super::refusal::Refused;
-use super::shapes::{ImportManifest, ImportReport, Refusal, RefusedUnit};
+use super::refusal::{Answer, Refused};
+use super::shapes::{ImportManifest, ImportReport, RefusedUnit};
+use super::write::append;
 use crate::entropy::EntropyRng;
 use axum::Json;
-use axum::extract::State;
 use events::identity::key::PublicKey;
 use events::identity::manifest::{EntryBody, Manifest, OpenedManifest};
 use events::ids::LogIndex;
@@ -23,11 +23,11 @@ const DEVICES_PER_BATCH: usize = 1_000;
 /// The units that a station burned. It takes no `Idempotency-Key`: units that are known already stay as they are, so
 /// an import may be repeated.
 #[utoipa::path(post, path = "/v1/manifests", tag = "factory", request_body = ImportManifest,
-    responses((status = 200, body = ImportReport), (status = "default", body = Refusal)))]
+    responses((status = 200, body = ImportReport)))]
 pub(super) async fn manifest(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: import, large, .. }: Write<ImportManifest>,
-) -> Result<Json<ImportReport>, Refused> {
+) -> Answer<ImportReport> {
     let factory = factory_key(&state, &import.factory_key)?;
     let opening = state.clone();
     let open = move || open(&opening, &import.manifest.0, &factory);
@@ -46,7 +46,7 @@ pub(super) async fn manifest(
     let mut index = announce(&state, &opened).await?;
     for some in opened.entries.chunks(DEVICES_PER_BATCH) {
         let events: Vec<Event> = some.iter().map(|entry| provisioned(&state, entry).into()).collect();
-        let outcomes = state.deps.proposer.propose_events(&events).await?;
+        let outcomes = append(&state, &events).await?;
         for (entry, outcome) in some.iter().zip(&outcomes.events) {
             report.count(entry, outcome);
         }
@@ -76,7 +76,7 @@ fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedMan
 async fn announce(state: &ApiState, opened: &OpenedManifest) -> Result<LogIndex, Refused> {
     let lot = lot_created(state, &opened.declaration, &opened.tamper_key);
     let events = [lot.into(), station_certified(&opened.station).into()];
-    let outcomes = state.deps.proposer.propose_events(&events).await?;
+    let outcomes = append(state, &events).await?;
     for outcome in outcomes.events {
         if let Outcome::Declined(decline) = outcome {
             return Err(Refused::declined(decline));
@@ -86,21 +86,32 @@ async fn announce(state: &ApiState, opened: &OpenedManifest) -> Result<LogIndex,
 }
 
 fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
+    let EntryBody {
+        lot,
+        station,
+        unit,
+        ref public_key,
+        ref pre_shared_key,
+        nats_key,
+        ref components,
+        record,
+        burned_at,
+    } = *entry;
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let device = entry.device();
-    let secret = entry.pre_shared_key.as_bytes();
+    let secret = pre_shared_key.as_bytes();
     let keyring = &state.deps.keyring;
     DeviceProvisioned {
         device,
-        lot: entry.lot,
-        station: entry.station,
-        unit: entry.unit,
-        public_key: entry.public_key.as_bytes().to_vec(),
+        lot,
+        station,
+        unit,
+        public_key: public_key.as_bytes().to_vec(),
         pre_shared_key: keyring.wrap(rng, Purpose::PreSharedKey, device.as_bytes(), 0, secret),
-        nats_key: entry.nats_key,
-        components: entry.components.clone(),
-        record: entry.record,
-        burned_at: entry.burned_at,
+        nats_key,
+        components: components.clone(),
+        record,
+        burned_at,
     }
 }
 

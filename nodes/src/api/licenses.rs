@@ -4,13 +4,13 @@
 use super::ApiState;
 use super::codes;
 use super::extract::{Id, UnchangedSince, Write};
-use super::refusal::Refused;
+use super::levels::all_know;
+use super::refusal::{Answer, Refused};
 use super::shapes::{
-    Done, LicenseDone, Refusal, ReissueLicense, RenewLicense, SwitchLicense, TokenLeft, TransferLicense,
+    Done, LicenseDone, ReissueLicense, RenewLicense, SwitchLicense, TokenLeft, TransferLicense,
 };
-use super::write::{all_know, author_and_reason, commit_unless_changed, done, propose_with};
+use super::write::{author_and_reason, commit_unless_changed, commit_with};
 use axum::Json;
-use axum::extract::State;
 use events::ids::LicenseId;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
@@ -20,18 +20,10 @@ use events::vocabulary::{
 use projector::Decline;
 use projector::view::{LicenseView, OperationView};
 
-/// The level of state with which members know [`LicenseTokenRecalled`].
-const LEVEL_THAT_KNOWS_RECALLS: u16 = 10;
-
-type Answer = Result<Json<LicenseDone>, Refused>;
-
 /// One license: its state, and what people did to it.
 #[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
-    responses((status = 200, body = LicenseView), (status = "default", body = Refusal)))]
-pub(super) async fn show(
-    State(state): State<ApiState>,
-    Id(id): Id<LicenseId>,
-) -> Result<Json<LicenseView>, Refused> {
+    responses((status = 200, body = LicenseView)))]
+pub(super) async fn show(state: ApiState, Id(id): Id<LicenseId>) -> Answer<LicenseView> {
     read(&state, &id).map(Json)
 }
 
@@ -39,13 +31,12 @@ pub(super) async fn show(
 /// if it presents its code again. It deletes its token with its next verdict; `token` says until when it can go on if
 /// it hears none.
 #[utoipa::path(post, path = "/v1/licenses/{id}/transfer", tag = "licenses", request_body = TransferLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = LicenseDone), (status = "default", body = Refusal)))]
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn transfer(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<TransferLicense>,
-) -> Answer {
+) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let from = body.from;
     let event = LicenseTransferred { license, from, to: body.to, by: by.clone(), reason: reason.clone() };
@@ -55,21 +46,20 @@ pub(super) async fn transfer(
 
 /// Sets a later end. An expired license becomes active again.
 #[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header),
-        ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if the license has a move after this log index")),
-    responses((status = 200, body = LicenseDone), (status = "default", body = Refusal)))]
+    params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if the license has a move after this log index")),
+    responses((status = 200, body = LicenseDone)))]
 pub(super) async fn renew(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(license): Id<LicenseId>,
     since: UnchangedSince,
     Write { body, caller, key, .. }: Write<RenewLicense>,
-) -> Answer {
+) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let expires = body.expires;
     let event = LicenseRenewed { license, expires, by, reason }.into();
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
     // Judged by the log, since a request that comes again may name a time that has passed since.
-    let Json(done) = done.map_err(|refused| match refused.0.message == Decline::Malformed.to_string() {
+    let Json(done) = done.map_err(|refused| match refused.is(Decline::Malformed) {
         true => Refused::out_of_bounds(format!(
             "`expires` is {expires}, expected a time to come, or 0 for no end"
         )),
@@ -81,13 +71,12 @@ pub(super) async fn renew(
 /// No lease is given until it is resumed, and the device deletes the token that it holds with its next verdict. `token` says until
 /// when it can go on if it hears none.
 #[utoipa::path(post, path = "/v1/licenses/{id}/suspend", tag = "licenses", request_body = SwitchLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = LicenseDone), (status = "default", body = Refusal)))]
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn suspend(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
-) -> Answer {
+) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let event = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
     // For an unknown license the fold's refusal is the answer.
@@ -99,13 +88,12 @@ pub(super) async fn suspend(
 
 /// Ends a suspension, whatever caused it.
 #[utoipa::path(post, path = "/v1/licenses/{id}/resume", tag = "licenses", request_body = SwitchLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = LicenseDone), (status = "default", body = Refusal)))]
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn resume(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<SwitchLicense>,
-) -> Answer {
+) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
 }
@@ -113,13 +101,12 @@ pub(super) async fn resume(
 /// Another code for the same license on the same device, after the device lost its state. Codes travel in plain text inside
 /// TLS; the log holds only their keyed digests.
 #[utoipa::path(post, path = "/v1/licenses/{id}/reissue", tag = "licenses", request_body = ReissueLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = LicenseDone), (status = "default", body = Refusal)))]
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn reissue(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
-) -> Answer {
+) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let made = match &body.code {
         Some(_) => None,
@@ -138,13 +125,13 @@ async fn take_away(
     key: Option<WriteKeyed>,
     event: Event,
     recall: LicenseTokenRecalled,
-) -> Answer {
+) -> Answer<LicenseDone> {
     let LicenseTokenRecalled { license, device, .. } = recall;
-    let recalled = all_know(state, LEVEL_THAT_KNOWS_RECALLS);
-    let (outcomes, outcome) = propose_with(state, key, event, recalled.then(|| recall.into())).await?;
-    let done = done(outcomes.index, &outcome)?;
+    let recall = Event::from(recall);
+    let recalled = all_know(state, recall.level());
+    let done = commit_with(state, key, event, recalled.then_some(recall)).await?;
     let license = read(state, &license)?;
-    let token = state.deps.projector.read(|fold| {
+    let token = state.read(|fold| {
         let recall = |order: &&OperationView| order.directive.kind == OperationKind::SuspendLicense;
         let order = fold.operations_of(&device).rev().find(recall).filter(|_| recalled);
         let at_the_latest = fold.stamp().plus_millis(u64::from(license.plan.lease_seconds) * 1_000);
@@ -155,16 +142,21 @@ async fn take_away(
     Ok(Json(LicenseDone { index: done.index, duplicate: done.duplicate, license, token, code: None }))
 }
 
-async fn commit(state: &ApiState, key: Option<WriteKeyed>, license: LicenseId, event: Event) -> Answer {
+async fn commit(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    license: LicenseId,
+    event: Event,
+) -> Answer<LicenseDone> {
     let Json(done) = super::write::commit(state, key, event).await?;
     answer(state, license, done)
 }
 
-fn answer(state: &ApiState, license: LicenseId, done: Done) -> Answer {
+fn answer(state: &ApiState, license: LicenseId, done: Done) -> Answer<LicenseDone> {
     let license = read(state, &license)?;
     Ok(Json(LicenseDone { index: done.index, duplicate: done.duplicate, license, token: None, code: None }))
 }
 
 fn read(state: &ApiState, id: &LicenseId) -> Result<LicenseView, Refused> {
-    state.deps.projector.read(|fold| fold.license(id)).ok_or_else(|| Refused::not_found(id))
+    state.read(|fold| fold.license(id)).ok_or_else(|| Refused::not_found(id))
 }

@@ -15,9 +15,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A manifest or an issue of codes may take this many times as long as another request.
-pub(super) const LARGE_TIMES: u32 = 10;
+const LARGE_TIMES: u32 = 10;
 /// Large requests under way at one time.
-pub(super) const LARGE_AT_ONCE: usize = 2;
+const LARGE_AT_ONCE: usize = 2;
 /// A request waits for a place for this fraction of its time before it is refused.
 const WAITS_FOR_A_PLACE: u32 = 4;
 /// Proofs that are made at one time.
@@ -82,63 +82,52 @@ impl Places {
     }
 }
 
+/// How many requests of a group may be under way, for how long, and how large.
+#[derive(Clone, Copy)]
+pub(super) enum Bounds {
+    Small,
+    Large,
+    /// Small or large, by `Content-Length`, so that single codes do not wait behind issues of thousands.
+    BySize,
+    /// It reads the whole log.
+    Proofs,
+    /// It folds the whole log.
+    Stories,
+    /// A watcher has a place of its own kind, and no end.
+    Watching,
+}
+
 /// Bounds every request but health: its number, and its time from its head to its answer's head, body included.
-pub(super) async fn bound(State(state): State<ApiState>, request: Request, next: Next) -> Response {
-    let within = Duration::from_millis(state.deps.config.api.limits.request_ms_max);
-    let _place =
-        match state.places.requests.enter_within(caller_of(&request), within / WAITS_FOR_A_PLACE).await {
-            Ok(place) => place,
-            Err(full) => return refuse(&state, full, "requests"),
-        };
-    timed(&state, within, next.run(request)).await
-}
-
-/// As [`bound`], for the few large ones.
-pub(super) async fn bound_large(State(state): State<ApiState>, request: Request, next: Next) -> Response {
-    let places = state.places.large.clone();
-    bound_by(places, "large requests", state, request, next).await
-}
-
-/// As [`bound`] if `Content-Length` is small, else as [`bound_large`], so that single codes do not wait behind issues
-/// of thousands.
-pub(super) async fn bound_by_size(State(state): State<ApiState>, request: Request, next: Next) -> Response {
-    let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    match length.is_some_and(|length: usize| length <= BODY_BYTES_MAX) {
-        true => bound(State(state), request, next).await,
-        false => bound_large(State(state), request, next).await,
-    }
-}
-
-/// As [`bound_large`], for proofs.
-pub(super) async fn bound_proofs(State(state): State<ApiState>, request: Request, next: Next) -> Response {
-    let places = state.places.proofs.clone();
-    bound_by(places, "proofs", state, request, next).await
-}
-
-/// As [`bound_proofs`], for whole histories.
-pub(super) async fn bound_stories(State(state): State<ApiState>, request: Request, next: Next) -> Response {
-    let places = state.places.stories.clone();
-    bound_by(places, "whole stories", state, request, next).await
-}
-
-async fn bound_by(
-    places: Arc<Shares>,
-    kind: &'static str,
-    state: ApiState,
+pub(super) async fn bound(
+    State((state, bounds)): State<(ApiState, Bounds)>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let small = Duration::from_millis(state.deps.config.api.limits.request_ms_max);
-    let within = small * LARGE_TIMES;
-    let place = match places.enter_within(caller_of(&request), small / WAITS_FOR_A_PLACE).await {
-        Ok(place) => place,
+    let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let is_short = length.is_some_and(|length: usize| length <= BODY_BYTES_MAX);
+    let (places, kind, times) = match bounds {
+        Bounds::Small => (&state.places.requests, "requests", 1),
+        Bounds::BySize if is_short => (&state.places.requests, "requests", 1),
+        Bounds::Large | Bounds::BySize => (&state.places.large, "large requests", LARGE_TIMES),
+        Bounds::Proofs => (&state.places.proofs, "proofs", LARGE_TIMES),
+        Bounds::Stories => (&state.places.stories, "whole stories", LARGE_TIMES),
+        Bounds::Watching => return super::freshness::end_streams(state, request, next).await,
+    };
+    let usual = Duration::from_millis(state.deps.config.api.limits.request_ms_max);
+    let place = match places.enter_within(caller_of(&request), usual / WAITS_FOR_A_PLACE).await {
+        Ok(place) => Arc::new(place),
         Err(full) => return refuse(&state, full, kind),
     };
-    let place = LargePlace(Arc::new(place));
-    request.extensions_mut().insert(place.clone());
-    let response = timed(&state, within, next.run(request)).await;
-    drop(place);
-    response
+    if times == LARGE_TIMES {
+        request.extensions_mut().insert(LargePlace(place.clone()));
+    }
+    let within = usual * times;
+    tokio::time::timeout(within, next.run(request)).await.unwrap_or_else(|_| {
+        state.counters.timed_out.fetch_add(1, Ordering::Relaxed);
+        let why = format!("it took longer than {} ms", within.as_millis());
+        let what_to_do = "send the whole request at once; a write that was under way may be posted again";
+        Refused::new(RefusalCode::TimedOut, why, what_to_do).into_response()
+    })
 }
 
 /// The caller under whose name a request counts. Unauthenticated requests were refused before.
@@ -162,16 +151,4 @@ pub(super) fn refuse(state: &ApiState, full: NoPlace, kind: &str) -> Response {
         }
     };
     refused.into_response()
-}
-
-async fn timed(state: &ApiState, within: Duration, answer: impl Future<Output = Response>) -> Response {
-    match tokio::time::timeout(within, answer).await {
-        Ok(response) => response,
-        Err(_) => {
-            state.counters.timed_out.fetch_add(1, Ordering::Relaxed);
-            let why = format!("it took longer than {} ms", within.as_millis());
-            let what_to_do = "send the whole request at once; a write that was under way may be posted again";
-            Refused::new(RefusalCode::TimedOut, why, what_to_do).into_response()
-        }
-    }
 }

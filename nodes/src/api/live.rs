@@ -7,10 +7,9 @@ use super::clock_times;
 use super::extract::QueryParams;
 use super::limits;
 use super::refusal::Refused;
-use super::shapes::{LiveEvent, Refusal};
+use super::shapes::LiveEvent;
 use crate::feed::{ChangeFeed, FeedContent, FeedEntry, FeedSubscription, LastRestore, index_of};
 use axum::Extension;
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
@@ -47,10 +46,9 @@ pub(super) struct LiveQuery {
 /// leadership.
 #[utoipa::path(get, path = "/v1/events", tag = "events",
     params(LiveQuery, ("Last-Event-ID" = Option<u64>, Header)),
-    responses((status = 200, body = LiveEvent, content_type = "text/event-stream"),
-        (status = "default", body = Refusal)))]
+    responses((status = 200, body = LiveEvent, content_type = "text/event-stream")))]
 pub(super) async fn events(
-    State(state): State<ApiState>,
+    state: ApiState,
     Extension(caller): Extension<Caller>,
     QueryParams(query): QueryParams<LiveQuery>,
     headers: HeaderMap,

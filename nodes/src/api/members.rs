@@ -3,30 +3,22 @@
 
 use super::ApiState;
 use super::extract::{Id, Write};
-use super::refusal::Refused;
-use super::shapes::{AddMember, DeclareRestore, Done, Refusal, RefusalCode, RemoveMember};
+use super::refusal::{Answer, Refused};
+use super::shapes::{AddMember, DeclareRestore, Done, RefusalCode, RemoveMember};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
 use crate::leader::after_restore::new_generation;
-use crate::peers::watch::PeerReport;
-use axum::Json;
-use axum::extract::State;
 use events::ids::NodeId;
 use events::vocabulary::{MemberAdded, MemberPlace, MemberRemoved};
-
-/// The level of state with which members know [`MemberAdded`] and [`MemberRemoved`].
-const LEVEL_THAT_KNOWS_MEMBERS: u16 = 9;
 
 /// Adds a member. It gets the log as soon as it answers, and votes once it has the log. Ids of removed members are
 /// refused, since an id is used once.
 #[utoipa::path(post, path = "/v1/members", tag = "cluster", request_body = AddMember,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done)))]
 pub(super) async fn add(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: add, caller, key, .. }: Write<AddMember>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state)?;
+) -> Answer<Done> {
     let AddMember { id, name, region, address, votes, by, reason } = add;
     if id == 0 || !is_address(&address) {
         let why = format!("expected an id from 1 and an address `host:port`, got {id} and `{address}`");
@@ -51,15 +43,13 @@ pub(super) async fn add(
 
 /// Removes a member as soon as the others are a majority without it. Afterwards the other members refuse it.
 #[utoipa::path(post, path = "/v1/members/{id}/remove", tag = "cluster", request_body = RemoveMember,
-    params(("id" = NodeId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("id" = NodeId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn remove(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(node): Id<NodeId>,
     Write { body: remove, caller, key, .. }: Write<RemoveMember>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state)?;
-    let decided = state.deps.projector.read(|fold| fold.members().any(|(known, _)| known == node));
+) -> Answer<Done> {
+    let decided = state.read(|fold| fold.members().any(|(known, _)| known == node));
     if !decided && !state.deps.roster.members().iter().any(|member| member.id == node) {
         return Err(Refused::not_found(format!("node {node}")));
     }
@@ -75,25 +65,11 @@ pub(super) async fn remove(
 /// The nodes' data was put back from a backup: the cluster begins a new generation, so that terminals with newer
 /// sessions resume or re-key without being taken for copies (protocol.md rule 7).
 #[utoipa::path(post, path = "/v1/restored", tag = "cluster", request_body = DeclareRestore,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done)))]
 pub(super) async fn restored(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { key, body: DeclareRestore {}, .. }: Write<DeclareRestore>,
-) -> Result<Json<Done>, Refused> {
+) -> Answer<Done> {
     let (cluster, now) = (state.deps.config.cluster, state.deps.clock_guard.now());
-    commit(&state, key, state.deps.projector.read(|fold| new_generation(fold, cluster, now))).await
-}
-
-/// A member that does not know an event halts at it. Only members that answer are asked, since these events are
-/// needed when members are lost. A lost member that returns with an older version must be upgraded.
-fn refuse_unless_known(state: &ApiState) -> Result<(), Refused> {
-    let reports = state.deps.reports.borrow().clone();
-    let is_older = |report: &PeerReport| {
-        report.reachable
-            && report.status.as_ref().is_some_and(|status| status.level < LEVEL_THAT_KNOWS_MEMBERS)
-    };
-    let Some((member, _)) = reports.iter().find(|(_, report)| is_older(report)) else { return Ok(()) };
-    let why = format!("node {member} runs an older version, which would halt at this event");
-    Err(Refused::new(RefusalCode::Unavailable, why, "upgrade or stop that member, then post it again"))
+    commit(&state, key, state.read(|fold| new_generation(fold, cluster, now))).await
 }

@@ -32,6 +32,7 @@ mod health;
 mod held_steps;
 mod history;
 mod import;
+mod levels;
 mod licenses;
 mod limits;
 mod live;
@@ -83,13 +84,17 @@ use crate::storage::node_history::NodeHistory;
 use crate::telemetry::measures::Measures;
 use crate::tls::TlsError;
 use crate::webhooks::WebhookReadings;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use axum_server::Handle;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use hyper_util::rt::TokioTimer;
 use limits::Places;
 use openraft::async_runtime::watch::WatchReceiver;
+use projector::Projector;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -178,25 +183,41 @@ impl std::ops::Deref for ApiState {
     }
 }
 
+impl FromRequestParts<ApiState> for ApiState {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(_: &mut Parts, state: &ApiState) -> Result<Self, Infallible> {
+        Ok(state.clone())
+    }
+}
+
 impl ApiState {
+    /// Reads this node's fold. Apply waits meanwhile, so `reader` must be quick.
+    fn read<T>(&self, reader: impl FnOnce(&Projector) -> T) -> T {
+        self.deps.projector.read(reader)
+    }
+
+    /// The counters of all parts, by the names that status and metrics give them.
+    fn counters_by_name(&self) -> BTreeMap<String, u64> {
+        let ApiCounters { requests, unauthorized, forbidden, busy, share_taken, timed_out } = &self.counters;
+        let own = [
+            ("api_requests", requests),
+            ("api_unauthorized", unauthorized),
+            ("api_forbidden", forbidden),
+            ("api_busy", busy),
+            ("api_share_taken", share_taken),
+            ("api_timed_out", timed_out),
+        ];
+        let own = own.map(|(name, counter)| (name, counter.load(Ordering::Relaxed)));
+        let all = own.into_iter().chain(self.deps.peer_counters.read());
+        all.map(|(name, count)| (name.to_owned(), count)).chain((self.deps.more_counters)()).collect()
+    }
+
     /// Waits a little until this node applied `index`, so that the answer shows what was just written.
     async fn caught_up(&self, index: LogIndex) {
         let mut applied = self.deps.projector.applied();
         let reached = applied.wait_for(|applied| *applied >= index);
         let _ = tokio::time::timeout(CATCH_UP_WITHIN, reached).await;
-    }
-}
-
-impl ApiCounters {
-    fn read(&self) -> [(&'static str, u64); 6] {
-        [
-            ("api_requests", self.requests.load(Ordering::Relaxed)),
-            ("api_unauthorized", self.unauthorized.load(Ordering::Relaxed)),
-            ("api_forbidden", self.forbidden.load(Ordering::Relaxed)),
-            ("api_busy", self.busy.load(Ordering::Relaxed)),
-            ("api_share_taken", self.share_taken.load(Ordering::Relaxed)),
-            ("api_timed_out", self.timed_out.load(Ordering::Relaxed)),
-        ]
     }
 }
 

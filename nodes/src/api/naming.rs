@@ -1,16 +1,14 @@
 //! Labels and references: the operators' own text for units, codes and licenses, which they can change and erase.
 
 use super::ApiState;
-use super::breaker::refuse_unless_known;
 use super::codes::digest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::Refused;
-use super::shapes::{DeviceLabel, Done, LabelUnits, PartialNaming, ReferToCodes, ReferToLicense, Refusal};
+use super::refusal::{Answer, Refused};
+use super::shapes::{DeviceLabel, Done, LabelUnits, PartialNaming, ReferToCodes, ReferToLicense};
 use super::steering::name_unknown;
 use super::unknown_items;
 use super::write::{author, commit};
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use events::ids::{CodeDigest, LicenseId};
@@ -21,8 +19,6 @@ use projector::Decline;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// The level of state with which members know these events.
-const LEVEL_THAT_KNOWS_NAMES: u16 = 10;
 /// Codes of one request: their body is small.
 const CODES_MAX: usize = 1_000;
 
@@ -34,16 +30,14 @@ pub(super) struct NamingQuery {
 }
 
 /// Sets or erases the labels that are printed on the cases of units.
-#[utoipa::path(post, path = "/v1/labels", tag = "devices", request_body = LabelUnits,
-    params(("Idempotency-Key" = Option<String>, Header), NamingQuery),
-    responses((status = 200, body = Done), (status = 207, body = PartialNaming), (status = "default", body = Refusal)))]
+#[utoipa::path(post, path = "/v1/labels", tag = "devices", request_body = LabelUnits, params(NamingQuery),
+    responses((status = 200, body = Done), (status = 207, body = PartialNaming)))]
 pub(super) async fn label(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<NamingQuery>,
     Write { body, caller, key, .. }: Write<LabelUnits>,
 ) -> Result<Response, Refused> {
     within("labels", body.labels.len(), LABELS_PER_EVENT_MAX)?;
-    knows_names(&state)?;
     let label = |DeviceLabel { device, label }| Ok(UnitLabel { device, label: name("label", label)? });
     let labels: Vec<_> = body.labels.into_iter().map(label).collect::<Result<_, Refused>>()?;
     let by = author(&caller, body.by)?;
@@ -59,17 +53,15 @@ pub(super) async fn label(
 /// Sets or erases the reference of codes, such as an order number. The request carries the codes in plain text inside
 /// TLS.
 #[utoipa::path(post, path = "/v1/codes/reference", tag = "licenses", request_body = ReferToCodes,
-    params(("Idempotency-Key" = Option<String>, Header), NamingQuery),
-    responses((status = 200, body = Done), (status = 207, body = PartialNaming), (status = "default", body = Refusal)))]
+    params(NamingQuery), responses((status = 200, body = Done), (status = 207, body = PartialNaming)))]
 pub(super) async fn refer_to_codes(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<NamingQuery>,
     Write { body, caller, key, .. }: Write<ReferToCodes>,
 ) -> Result<Response, Refused> {
     within("codes", body.codes.len(), CODES_MAX)?;
     let codes = body.codes.iter().enumerate().map(|(n, code)| digest(&state, code, Some(n)));
     let codes: Vec<_> = codes.collect::<Result<_, _>>()?;
-    knows_names(&state)?;
     let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
     let unknown = unknown_items::codes(&state, &codes).await;
     if !unknown.is_empty() && query.skip_unknown != Some(true) {
@@ -81,16 +73,14 @@ pub(super) async fn refer_to_codes(
 
 /// Sets or erases the reference of a license, such as an order number.
 #[utoipa::path(post, path = "/v1/licenses/{id}/reference", tag = "licenses", request_body = ReferToLicense,
-    params(("id" = LicenseId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    params(("id" = LicenseId, Path)), responses((status = 200, body = Done)))]
 pub(super) async fn refer_to_license(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(license): Id<LicenseId>,
     Write { body, caller, key, .. }: Write<ReferToLicense>,
-) -> Result<Json<Done>, Refused> {
+) -> Answer<Done> {
     // A license is named by the code that created it.
     let codes = vec![CodeDigest::from_bytes(*license.as_bytes())];
-    knows_names(&state)?;
     let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
     commit(&state, key, ReferenceSet { codes, reference, by }.into()).await
 }
@@ -109,9 +99,7 @@ async fn commit_known(
 ) -> Result<Response, Refused> {
     let Done { index, duplicate, .. } = match event {
         Some(event) => commit(state, key, event).await?.0,
-        None => {
-            Done { index: state.deps.projector.read(|fold| fold.applied()), duplicate: true, warning: None }
-        }
+        None => Done { index: state.read(|fold| fold.applied()), duplicate: true, warning: None },
     };
     Ok(match unknown.is_empty() {
         true => Json(Done { index, duplicate, warning: None }).into_response(),
@@ -119,10 +107,6 @@ async fn commit_known(
             (StatusCode::MULTI_STATUS, Json(PartialNaming { index, duplicate, unknown })).into_response()
         }
     })
-}
-
-pub(super) fn knows_names(state: &ApiState) -> Result<(), Refused> {
-    refuse_unless_known(state, LEVEL_THAT_KNOWS_NAMES, "everything else goes on")
 }
 
 fn within(field: &str, got: usize, most: usize) -> Result<(), Refused> {

@@ -2,10 +2,8 @@
 
 mod generators;
 
-use super::ApiState;
 use super::routes;
 use super::shapes::Refusal;
-use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -15,16 +13,19 @@ use utoipa::OpenApi;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 
 #[derive(OpenApi)]
-#[openapi(info(
-    title = "muster",
-    description = "Operators' API of a muster node. Any node answers reads from what it applied and passes writes to the leader. \
+#[openapi(
+    components(schemas(Refusal)),
+    info(
+        title = "muster",
+        description = "Operators' API of a muster node. Any node answers reads from what it applied and passes writes to the leader. \
         Every refusal has one shape (`Refusal`). A write that lists the head `Idempotency-Key` may carry one: the log \
         remembers it for a day (of one caller the last 131072), so that a request that comes again, to whatever node and however its \
         JSON is spelled, is not done again. The others \
         (checks, look-ups, manifests, checkpoints, a transfer of the leadership, a snapshot) may be repeated as they are, and look at no key: \
         what they would do twice is seen by its content, or does no harm. Lists come in pages; \
         give `next` as `after`, unchanged, with the same conditions."
-))]
+    )
+)]
 pub(super) struct Head;
 
 /// The document as it is sent. Making it takes longer than all other answers.
@@ -41,9 +42,8 @@ pub fn openapi() -> Value {
 
 /// This document.
 #[utoipa::path(get, path = "/v1/openapi.json", tag = "cluster",
-    responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value),
-        (status = "default", body = Refusal)))]
-pub(super) async fn document(State(_): State<ApiState>) -> Response {
+    responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value)))]
+pub(super) async fn document() -> Response {
     ([(CONTENT_TYPE, "application/json")], TEXT.clone()).into_response()
 }
 

@@ -3,14 +3,11 @@
 
 use super::ApiState;
 use super::access::Caller;
-use super::breaker::refuse_unless_known;
 use super::extract::{Id, Write};
-use super::refusal::Refused;
-use super::shapes::{OrderAnswer, OrderOperation, Refusal};
-use super::write::{author_and_reason, done, propose_each, propose_one};
-use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
+use super::refusal::{Answer, Refused};
+use super::shapes::{OrderAnswer, OrderOperation};
+use super::write::{author_and_reason, done, propose, propose_with};
 use axum::Json;
-use axum::extract::State;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
@@ -51,31 +48,26 @@ pub struct OrderedDevice {
 
 /// Orders an operation for a device; it obeys with its next verdict.
 #[utoipa::path(post, path = "/v1/devices/{id}/operations", tag = "operations", request_body = OrderOperation,
-    params(("id" = DeviceId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = OrderAnswer), (status = "default", body = Refusal)))]
+    params(("id" = DeviceId, Path)), responses((status = 200, body = OrderAnswer)))]
 pub(super) async fn order(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(device): Id<DeviceId>,
     Write { body: order, caller, key, .. }: Write<OrderOperation>,
-) -> Result<Json<OrderAnswer>, Refused> {
+) -> Answer<OrderAnswer> {
     let event = event(&order, device, &given(&state, &caller, &order)?);
-    let (outcomes, outcome) = propose_one(&state, key, event).await?;
-    answer(outcomes.index, &outcome).map(Json)
+    let (index, outcome) = propose_with(&state, key, event, None).await?;
+    answer(index, &outcome).map(Json)
 }
 
 /// Orders one operation for up to 1000 devices. A device whose state does not allow it is refused, and the others are not.
 #[utoipa::path(post, path = "/v1/operations", tag = "operations", request_body = OrderMany,
-    operation_id = "order_many", params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = OrderedMany), (status = "default", body = Refusal)))]
+    operation_id = "order_many", responses((status = 200, body = OrderedMany)))]
 pub(super) async fn order_many(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body, caller, key, .. }: Write<OrderMany>,
-) -> Result<Json<OrderedMany>, Refused> {
+) -> Answer<OrderedMany> {
     let OrderMany { mut devices, order } = body;
-    if devices.is_empty() || devices.len() > DEVICES_MAX {
-        let why = format!("`devices` names {} devices, expected 1 to {DEVICES_MAX}", devices.len());
-        return Err(Refused::malformed(why));
-    }
+    Refused::unless_some("devices", "devices", devices.len(), DEVICES_MAX)?;
     let mut named = BTreeSet::new();
     devices.retain(|device| named.insert(*device));
     let given = given(&state, &caller, &order)?;
@@ -83,11 +75,12 @@ pub(super) async fn order_many(
     {
         true => (0, vec![Outcome::Declined(Decline::UnknownDevice); devices.len()]),
         false => {
-            propose_each(&state, key, devices.iter().map(|device| event(&order, *device, &given))).await?
+            propose(&state, key, devices.iter().map(|device| event(&order, *device, &given)).collect())
+                .await?
         }
     };
     let results = devices.into_iter().zip(&outcomes);
-    let answers = state.deps.projector.read(|fold| {
+    let answers = state.read(|fold| {
         let answers = results.map(|(device, outcome)| match answer(index, outcome) {
             Ok(done) => OrderedDevice { device, done: Some(done), refused: None },
             Err(Refused(refusal)) => {
@@ -132,9 +125,6 @@ fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<Or
         return Err(Refused::out_of_bounds(
             "`for_seconds` is 0, expected at least 1; without end if left out",
         ));
-    }
-    if order.kind == OperationKind::Challenge {
-        refuse_unless_known(state, LEVEL_THAT_KNOWS_POLICIES, "no terminal is asked for more proof")?;
     }
     let (by, reason) = author_and_reason(caller, Some(order.by.clone()), order.reason.clone())?;
     Ok(OrderAuthor { by, reason, now: super::freshness::now(state) })

@@ -4,7 +4,7 @@
 use super::ApiState;
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -14,11 +14,7 @@ use events::ids::LogIndex;
 pub(super) const MIN_INDEX: &str = "min_index";
 
 /// Takes the parameter out of the query, since handlers refuse unknown parameters, and waits.
-pub(super) async fn wait_for_index(
-    State(state): State<ApiState>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn wait_for_index(state: ApiState, mut request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
         return next.run(request).await;
     }
@@ -31,7 +27,7 @@ pub(super) async fn wait_for_index(
         return Refused::malformed(why).into_response();
     };
     state.caught_up(wanted).await;
-    let applied = state.deps.projector.read(|fold| fold.applied());
+    let applied = state.read(|fold| fold.applied());
     if applied < wanted {
         let why = format!("this node applied {applied} entries of the log, not yet {wanted}");
         return Refused::new(RefusalCode::Unavailable, why, "try again, or ask another node").into_response();

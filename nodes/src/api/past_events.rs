@@ -2,19 +2,15 @@
 
 use super::ApiState;
 use super::extract::QueryParams;
-use super::refusal::Refused;
-use super::shapes::{LiveEvent, PastEventPage, PastEventQuery, Refusal};
+use super::refusal::Answer;
+use super::shapes::{LiveEvent, PastEventPage, PastEventQuery};
 use crate::feed::{FeedContent, FeedEntry, LastRestore, index_of};
 use crate::history::{HistoryError, PastChanges};
 use axum::Json;
-use axum::extract::State;
 use events::ids::LogIndex;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// Events of a page, where the request names no limit and at most.
-const PAGE: usize = 100;
-const PAGE_MAX: usize = 1_000;
 /// Entries that changed something and are read from the log at once, since each reading takes as long as a replay.
 const READ_AT_ONCE: usize = 32_768;
 
@@ -32,22 +28,19 @@ struct Part {
 /// What changed after an entry of the log, oldest first: for whoever was away too long for `/v1/events`, or began later. What is
 /// older than the last some thousand changes is read from the log, which takes as long as a replay of it.
 #[utoipa::path(get, path = "/v1/events/past", tag = "events", params(PastEventQuery),
-    responses((status = 200, body = PastEventPage), (status = "default", body = Refusal)))]
+    responses((status = 200, body = PastEventPage)))]
 pub(super) async fn past_events(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<PastEventQuery>,
-) -> Result<Json<PastEventPage>, Refused> {
-    let limit = match query.limit.unwrap_or(PAGE) {
-        limit @ 1..=PAGE_MAX => limit,
-        got => return Err(Refused::malformed(format!("query: `limit` is {got}, expected 1 to {PAGE_MAX}"))),
-    };
+) -> Answer<PastEventPage> {
+    let limit = super::cursor::page_limit(query.limit)?;
     let after = index_of(query.after);
-    if query.after != after || state.deps.projector.read(LastRestore::of).recent().is_some() {
+    if query.after != after || state.read(LastRestore::of).recent().is_some() {
         // A node that only lags must not take the id for one of another history.
         state.caught_up(after).await;
     }
     let subscribed = state.deps.projector.feed().subscribe(Some(after));
-    let (restore, applied) = (subscribed.restore, state.deps.projector.read(|fold| fold.applied()));
+    let (restore, applied) = (subscribed.restore, state.read(|fold| fold.applied()));
     if restore.disowns(query.after) || after > applied && restore.recent().is_some() {
         let reset = LiveEvent::Reset { after, from: applied + 1, restored_at: restore.recent() };
         return Ok(Json(PastEventPage { events: vec![reset], next: None, restored_at: restore.at }));

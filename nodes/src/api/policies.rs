@@ -1,25 +1,19 @@
 //! Policies: what is in force, whether a file makes sense, and its adoption.
 
 use super::ApiState;
-use super::breaker::refuse_unless_known;
 use super::extract::{UnchangedSince, Write};
-use super::refusal::Refused;
-use super::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, Refusal, RefusalCode};
+use super::refusal::{Answer, Refused};
+use super::shapes::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
 use super::write::{author_and_reason, commit_unless_changed};
-use crate::leader::founding::LEVEL_THAT_KNOWS_POLICIES;
 use axum::Json;
-use axum::extract::State;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};
 use projector::AdoptionPreview;
 use projector::policy::{self, Policy, PolicyTargets};
 
-pub(super) const MEANWHILE: &str = "until then a proven clone is restricted as before";
-
 /// The policies in force, and how far automation is from being stopped.
-#[utoipa::path(get, path = "/v1/policies", tag = "policies",
-    responses((status = 200, body = Policies), (status = "default", body = Refusal)))]
-pub(super) async fn list(State(state): State<ApiState>) -> Result<Json<Policies>, Refused> {
-    Ok(Json(state.deps.projector.read(|fold| Policies {
+#[utoipa::path(get, path = "/v1/policies", tag = "policies", responses((status = 200, body = Policies)))]
+pub(super) async fn list(state: ApiState) -> Answer<Policies> {
+    Ok(Json(state.read(|fold| Policies {
         adopted: fold.policies(),
         breaker: fold.breaker(),
         held: fold.held_count(),
@@ -29,12 +23,9 @@ pub(super) async fn list(State(state): State<ApiState>) -> Result<Json<Policies>
 
 /// Checks policies, and shows what they would do at once. Nothing is changed.
 #[utoipa::path(post, path = "/v1/policies/check", tag = "policies", request_body = PolicyText,
-    responses((status = 200, body = PolicyReport), (status = "default", body = Refusal)))]
-pub(super) async fn check(
-    State(state): State<ApiState>,
-    Write { body, .. }: Write<PolicyText>,
-) -> Result<Json<PolicyReport>, Refused> {
-    let (there, copy) = state.deps.projector.read(|fold| (fold.selectable(), fold.trial_copy()));
+    responses((status = 200, body = PolicyReport)))]
+pub(super) async fn check(state: ApiState, Write { body, .. }: Write<PolicyText>) -> Answer<PolicyReport> {
+    let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     let preview = copy.with_policies(&policies);
     Ok(Json(PolicyReport { policies, preview }))
@@ -42,16 +33,15 @@ pub(super) async fn check(
 
 /// Adopts policies in place of the former ones.
 #[utoipa::path(post, path = "/v1/policies", tag = "policies", request_body = AdoptPolicies,
-    params(("Idempotency-Key" = Option<String>, Header), ("Muster-Unchanged-Since" = Option<u64>, Header,
+    params(("Muster-Unchanged-Since" = Option<u64>, Header,
         description = "Decline it if policies were adopted after this log index")),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done)))]
 pub(super) async fn adopt(
-    State(state): State<ApiState>,
+    state: ApiState,
     since: UnchangedSince,
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state, LEVEL_THAT_KNOWS_POLICIES, MEANWHILE)?;
-    let (there, copy) = state.deps.projector.read(|fold| (fold.selectable(), fold.trial_copy()));
+) -> Answer<Done> {
+    let (there, copy) = state.read(|fold| (fold.selectable(), fold.trial_copy()));
     let policies = read("text", &body.text, &there)?;
     if policies.is_empty() {
         let why = "the file holds no policy: automation would do nothing at all, also about proven clones";

@@ -4,17 +4,16 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams};
-use super::refusal::Refused;
+use super::refusal::{Answer, Refused};
 use super::shapes::{
     CodePage, Cursor, DeviceDetail, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicensePage, LicenseQuery,
-    LotPage, OperationPage, OperationQuery, PageQuery, Refusal, SourcePage, Story,
+    LotPage, OperationPage, OperationQuery, PageQuery, SourcePage, Story,
 };
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
-use events::ids::{DeviceId, LotId, Slot};
+use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use projector::names::same;
 use projector::view::{Charts, FlagSubject, FlagView, LicenseView, OperationView, StationView};
@@ -30,13 +29,11 @@ const ROWS_AT_ONCE: u32 = 16_384;
 /// Orders of one device in its detail; the list of operations has them all.
 const OPERATIONS_SHOWN: usize = 100;
 
-type Answer<T> = Result<Json<T>, Refused>;
-
 /// Devices, narrowed by any conditions, page by page.
 #[utoipa::path(get, path = "/v1/devices", tag = "devices", params(DeviceQuery),
-    responses((status = 200, body = DevicePage), (status = "default", body = Refusal)))]
+    responses((status = 200, body = DevicePage)))]
 pub(super) async fn devices(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<DeviceQuery>,
 ) -> Answer<DevicePage> {
     let DeviceQuery { legitimacy, lot, source, flag, license, silent, region, .. } = &query;
@@ -44,8 +41,7 @@ pub(super) async fn devices(
         format!("devices {legitimacy:?} {lot:?} {source:?} {flag:?} {license:?} {silent:?} {region:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let part = |fold: &Projector, ask: &PageRequest| {
-        let from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
-        let all = (from..).map_while(|slot| fold.device(slot));
+        let all = ask.numbers().map_while(|slot| fold.device(slot));
         page(ask, all.map(|device| wanted(fold, &query, &device).then(|| device.summary())))
     };
     let (devices, next) = in_parts(&state, ask, part).await;
@@ -67,7 +63,7 @@ async fn in_parts<T>(
 ) -> (Vec<T>, Option<Cursor>) {
     let (mut items, mut next) = (Vec::new(), None);
     for _ in 0..PARTS_OF_A_PAGE {
-        let (some, after_them) = state.deps.projector.read(|fold| part(fold, &ask));
+        let (some, after_them) = state.read(|fold| part(fold, &ask));
         ask.limit -= some.len();
         items.extend(some);
         next = after_them;
@@ -99,9 +95,9 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
 
 /// One device as it stands: session, license, flags, its latest orders.
 #[utoipa::path(get, path = "/v1/devices/{id}", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = DeviceDetail), (status = "default", body = Refusal)))]
-pub(super) async fn device(State(state): State<ApiState>, Id(id): Id<DeviceId>) -> Answer<DeviceDetail> {
-    let detail = state.deps.projector.read(|fold| {
+    responses((status = 200, body = DeviceDetail)))]
+pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Answer<DeviceDetail> {
+    let detail = state.read(|fold| {
         let view = fold.device(fold.slot_of(&id)?)?;
         let latest = fold.operations_of(&id).rev().take(OPERATIONS_SHOWN);
         let mut operations: Vec<OperationView> = latest.cloned().collect();
@@ -121,9 +117,9 @@ pub(super) async fn device(State(state): State<ApiState>, Id(id): Id<DeviceId>) 
 
 /// What happened to a device: its first and its latest lines.
 #[utoipa::path(get, path = "/v1/devices/{id}/story", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = Story), (status = "default", body = Refusal)))]
-pub(super) async fn story(State(state): State<ApiState>, Id(id): Id<DeviceId>) -> Answer<Story> {
-    let story = state.deps.projector.read(|fold| {
+    responses((status = 200, body = Story)))]
+pub(super) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Story> {
+    let story = state.read(|fold| {
         let view = fold.device(fold.slot_of(&id)?)?;
         let (summary, explanation) = (view.summary(), Some(view.explain()));
         let lines = fold.story(&id);
@@ -136,9 +132,9 @@ pub(super) async fn story(State(state): State<ApiState>, Id(id): Id<DeviceId>) -
 
 /// Flags with their evidence, the latest first.
 #[utoipa::path(get, path = "/v1/flags", tag = "flags", params(FlagQuery),
-    responses((status = 200, body = FlagPage), (status = "default", body = Refusal)))]
+    responses((status = 200, body = FlagPage)))]
 pub(super) async fn flags(
-    State(state): State<ApiState>,
+    state: ApiState,
     heads: HeaderMap,
     QueryParams(query): QueryParams<FlagQuery>,
 ) -> Answer<FlagPage> {
@@ -166,8 +162,10 @@ pub(super) async fn flags(
             && is_by(flag)
             && is_on(&flag.subject)
     };
-    let page = state.deps.projector.read(|fold| {
-        let (flags, next) = page_from_end(&ask, fold.flag_count(), |at| fold.flag_numbered(at), is_wanted);
+    let page = state.read(|fold| {
+        let (flags, next) = from_end(&ask, fold.flag_count(), |at| {
+            fold.flag_numbered(at).filter(|item| is_wanted(item)).cloned()
+        });
         let right = flags.iter().filter_map(|flag| Some((flag.id, fold.is_right(flag)?))).collect();
         FlagPage { flags, right, through: Some(fold.applied()), next, warning: None }
     });
@@ -189,9 +187,9 @@ fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
 
 /// Orders and how they ended, the latest first.
 #[utoipa::path(get, path = "/v1/operations", tag = "operations", params(OperationQuery),
-    responses((status = 200, body = OperationPage), (status = "default", body = Refusal)))]
+    responses((status = 200, body = OperationPage)))]
 pub(super) async fn operations(
-    State(state): State<ApiState>,
+    state: ApiState,
     heads: HeaderMap,
     QueryParams(query): QueryParams<OperationQuery>,
 ) -> Answer<OperationPage> {
@@ -203,12 +201,16 @@ pub(super) async fn operations(
         open.is_none_or(|open| open == operation.settled.is_none())
             && kind.is_none_or(|wanted| operation.directive.kind == wanted)
     };
-    let (operations, next) = state.deps.projector.read(|fold| match device {
-        None => page_from_end(&ask, fold.operation_count(), |at| fold.operation_numbered(at), is_wanted),
+    let (operations, next) = state.read(|fold| match device {
+        None => from_end(&ask, fold.operation_count(), |at| {
+            fold.operation_numbered(at).filter(|item| is_wanted(item)).cloned()
+        }),
         Some(device) => {
             let theirs: Vec<&OperationView> = fold.operations_of(device).collect();
             let count = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
-            page_from_end(&ask, count, |at| theirs.get(at as usize).copied(), is_wanted)
+            from_end(&ask, count, |at| {
+                theirs.get(at as usize).copied().filter(|item| is_wanted(item)).cloned()
+            })
         }
     });
     let warning =
@@ -218,9 +220,9 @@ pub(super) async fn operations(
 
 /// Licenses in the order in which they were created.
 #[utoipa::path(get, path = "/v1/licenses", tag = "licenses", params(LicenseQuery),
-    responses((status = 200, body = LicensePage), (status = "default", body = Refusal)))]
+    responses((status = 200, body = LicensePage)))]
 pub(super) async fn licenses(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<LicenseQuery>,
 ) -> Answer<LicensePage> {
     let LicenseQuery { state: wanted, reseller, device, batch, reference, ends_before, .. } = &query;
@@ -241,8 +243,7 @@ pub(super) async fn licenses(
             let own = own.and_then(|license| fold.license(&license)).filter(is_wanted);
             return (own.into_iter().collect(), None);
         }
-        let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
-        let all = (from..).map_while(|at| fold.license_numbered(at));
+        let all = ask.numbers().map_while(|at| fold.license_numbered(at));
         page(ask, all.map(|license| is_wanted(&license).then_some(license)))
     };
     let (licenses, next) = in_parts(&state, ask, part).await;
@@ -265,15 +266,12 @@ pub(super) async fn licenses(
 
 /// Lots and their stations.
 #[utoipa::path(get, path = "/v1/lots", tag = "factory", params(PageQuery),
-    responses((status = 200, body = LotPage), (status = "default", body = Refusal)))]
-pub(super) async fn lots(
-    State(state): State<ApiState>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Answer<LotPage> {
+    responses((status = 200, body = LotPage)))]
+pub(super) async fn lots(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> Answer<LotPage> {
     let ask = PageRequest::new(&state, "lots".to_owned(), query.after.as_ref(), query.limit)?;
     // Lots are ordered by id, and new ones come in between, so a page begins at an id and not at a number.
     let place = |lot: &LotId| u64::from(u32::from_be_bytes(*lot.as_bytes()));
-    Ok(Json(state.deps.projector.read(|fold| {
+    Ok(Json(state.read(|fold| {
         let mut rest = fold.lots().filter(|lot| place(&lot.lot) >= ask.from);
         let lots: Vec<_> = rest.by_ref().take(ask.limit).collect();
         let next = rest.next().map(|next| ask.next(place(&next.lot)));
@@ -285,41 +283,33 @@ pub(super) async fn lots(
 
 /// Sources: what the NATS servers confine connections to.
 #[utoipa::path(get, path = "/v1/sources", tag = "sources", params(PageQuery),
-    responses((status = 200, body = SourcePage), (status = "default", body = Refusal)))]
+    responses((status = 200, body = SourcePage)))]
 pub(super) async fn sources(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Answer<SourcePage> {
     let ask = PageRequest::new(&state, "sources".to_owned(), query.after.as_ref(), query.limit)?;
-    let (sources, next) = state.deps.projector.read(|fold| {
-        let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
-        page(&ask, (from..).map_while(|at| fold.source_numbered(at)).map(Some))
-    });
+    let (sources, next) =
+        state.read(|fold| page(&ask, ask.numbers().map_while(|at| fold.source_numbered(at)).map(Some)));
     Ok(Json(SourcePage { sources, next }))
 }
 
 /// Issues of codes: how many were issued, used, voided.
 #[utoipa::path(get, path = "/v1/codes", tag = "factory", params(PageQuery),
-    responses((status = 200, body = CodePage), (status = "default", body = Refusal)))]
-pub(super) async fn codes(
-    State(state): State<ApiState>,
-    QueryParams(query): QueryParams<PageQuery>,
-) -> Answer<CodePage> {
+    responses((status = 200, body = CodePage)))]
+pub(super) async fn codes(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> Answer<CodePage> {
     let ask = PageRequest::new(&state, "codes".to_owned(), query.after.as_ref(), query.limit)?;
-    let (batches, next) = state.deps.projector.read(|fold| {
-        let from = u32::try_from(ask.from).unwrap_or(u32::MAX);
-        page(&ask, (from..).map_while(|at| fold.code_batch_numbered(at)).map(Some))
-    });
+    let (batches, next) =
+        state.read(|fold| page(&ask, ask.numbers().map_while(|at| fold.code_batch_numbered(at)).map(Some)));
     Ok(Json(CodePage { batches, next }))
 }
 
 /// Heartbeats, silent devices, flags and sessions by hour and day, the same on every node.
-#[utoipa::path(get, path = "/v1/charts", tag = "cluster",
-    responses((status = 200, body = Charts), (status = "default", body = Refusal)))]
-pub(super) async fn charts(State(state): State<ApiState>) -> Json<Charts> {
-    let mut charts = state.deps.projector.read(Projector::charts);
+#[utoipa::path(get, path = "/v1/charts", tag = "cluster", responses((status = 200, body = Charts)))]
+pub(super) async fn charts(state: ApiState) -> Json<Charts> {
+    let mut charts = state.read(Projector::charts);
     let mut from = 0;
-    while let Some(silent) = state.deps.projector.read(|fold| fold.silent_by_region(from, ROWS_AT_ONCE)) {
+    while let Some(silent) = state.read(|fold| fold.silent_by_region(from, ROWS_AT_ONCE)) {
         for (region, count) in silent {
             *charts.silent.entry(region).or_default() += count;
         }
@@ -336,16 +326,7 @@ fn page<T>(ask: &PageRequest, all: impl Iterator<Item = Option<T>>) -> (Vec<T>, 
 
 /// As [`page`], from the end of a list that only grows. A position counts the items below the page, so that what is
 /// added meanwhile shifts nothing; zero, with which every list begins, is the list's end.
-fn page_from_end<'a, T: Clone + 'a>(
-    ask: &PageRequest,
-    count: u32,
-    numbered: impl Fn(u32) -> Option<&'a T>,
-    is_wanted: impl Fn(&T) -> bool,
-) -> (Vec<T>, Option<Cursor>) {
-    from_end(ask, count, |at| numbered(at).filter(|item| is_wanted(item)).cloned())
-}
-
-/// As [`page_from_end`]; `wanted` gives the item of a number if it is wanted.
+/// `wanted` gives the item of a number if it is wanted.
 pub(super) fn from_end<T>(
     ask: &PageRequest,
     count: u32,

@@ -8,6 +8,9 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use projector::Decline;
 
+/// What a handler returns.
+pub(super) type Answer<T> = Result<Json<T>, Refused>;
+
 /// A refusal on its way out.
 #[derive(Debug)]
 pub struct Refused(pub Refusal);
@@ -25,6 +28,31 @@ impl Refused {
     pub(super) fn out_of_bounds(field: impl std::fmt::Display) -> Self {
         let Refused(refusal) = Refused::declined(Decline::Malformed);
         Refused(Refusal { message: format!("{}: {field}", refusal.message), ..refusal })
+    }
+
+    /// A list of a request has 1 to `most` items. `items` is what they are.
+    pub(super) fn unless_some(field: &str, items: &str, count: usize, most: usize) -> Result<(), Self> {
+        match (1..=most).contains(&count) {
+            true => Ok(()),
+            false => {
+                Err(Refused::malformed(format!("`{field}` names {count} {items}, expected 1 to {most}")))
+            }
+        }
+    }
+
+    /// The fold would decline a longer list too, without a number.
+    pub(super) fn unless_at_most(field: &str, count: usize, most: usize) -> Result<(), Self> {
+        match count <= most {
+            true => Ok(()),
+            false => {
+                Err(Refused::out_of_bounds(format!("`{field}` has {count} items, expected at most {most}")))
+            }
+        }
+    }
+
+    /// Whether this is the refusal for that decline.
+    pub(super) fn is(&self, decline: Decline) -> bool {
+        self.0.message == decline.to_string()
     }
 
     pub(super) fn not_found(what: impl std::fmt::Display) -> Self {
@@ -104,15 +132,7 @@ fn required_header(code: RefusalCode) -> Option<(HeaderName, &'static str)> {
     match code {
         RefusalCode::Unauthorized => Some((WWW_AUTHENTICATE, "Bearer")),
         RefusalCode::Busy | RefusalCode::ShareTaken | RefusalCode::Unavailable => Some((RETRY_AFTER, "1")),
-        RefusalCode::Malformed
-        | RefusalCode::Oversized
-        | RefusalCode::NotFound
-        | RefusalCode::Declined
-        | RefusalCode::KeyReused
-        | RefusalCode::Forbidden
-        | RefusalCode::MethodNotAllowed
-        | RefusalCode::TimedOut
-        | RefusalCode::Unknown => None,
+        _ => None,
     }
 }
 

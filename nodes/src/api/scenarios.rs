@@ -5,15 +5,16 @@ use super::extract::{UnchangedSince, Write};
 use super::history::{History, with_history};
 use super::limits::LargePlace;
 use super::policies;
-use super::refusal::Refused;
+use super::refusal::{Answer, Refused};
 use super::shapes::{
-    AdoptScenarios, AllowSubject, Done, Refusal, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
+    AdoptScenarios, AllowSubject, Done, RefusalCode, ScenarioReport, ScenarioText, ScenariosInForce,
     TryScenarios, UNTESTED,
 };
 use super::standings::standings;
+use super::whole_story::refuse_large_fold;
 use super::write::{author_and_reason, commit, commit_unless_changed};
 use axum::Json;
-use axum::extract::{Extension, State};
+use axum::extract::Extension;
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use events::ids::LogIndex;
@@ -24,14 +25,11 @@ use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules};
 use projector::view::FlagSubject;
 
-/// The level of state with which members know these events.
-const LEVEL_THAT_KNOWS_SCENARIOS: u16 = 10;
-
 /// The scenarios in force, how often they find something, and how often a person found them wrong.
 #[utoipa::path(get, path = "/v1/scenarios", tag = "scenarios",
-    responses((status = 200, body = ScenariosInForce), (status = "default", body = Refusal)))]
-pub(super) async fn in_force(State(state): State<ApiState>, heads: HeaderMap) -> Json<ScenariosInForce> {
-    Json(state.deps.projector.read(|fold| {
+    responses((status = 200, body = ScenariosInForce)))]
+pub(super) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
+    Json(state.read(|fold| {
         let mut standings = standings(fold);
         if let (true, Some(adopted), Some(set)) =
             (is_older_client(&heads), &mut standings.adopted, fold.scenarios())
@@ -45,15 +43,14 @@ pub(super) async fn in_force(State(state): State<ApiState>, heads: HeaderMap) ->
 /// What these scenarios would change if they were adopted now: who answers them, and what would follow at once because of
 /// what they found on trial. Nothing is changed.
 #[utoipa::path(post, path = "/v1/scenarios/check", tag = "scenarios", request_body = ScenarioText,
-    operation_id = "check_scenarios",
-    responses((status = 200, body = ScenarioReport), (status = "default", body = Refusal)))]
+    operation_id = "check_scenarios", responses((status = 200, body = ScenarioReport)))]
 pub(super) async fn check(
-    State(state): State<ApiState>,
+    state: ApiState,
     heads: HeaderMap,
     Write { body, .. }: Write<ScenarioText>,
-) -> Result<Json<ScenarioReport>, Refused> {
+) -> Answer<ScenarioReport> {
     let set = read(&state, &heads, &body.text)?;
-    let (answered_by, unknown_names, policies, copy) = state.deps.projector.read(|fold| {
+    let (answered_by, unknown_names, policies, copy) = state.read(|fold| {
         let answered_by = set.iter().map(|scenario| (scenario.name.clone(), fold.policies_for(scenario)));
         let unknown = set.iter().map(|scenario| (scenario.name.clone(), fold.unknown_names_in(scenario)));
         let unknown = unknown.filter(|(_, names)| !names.is_empty());
@@ -71,19 +68,17 @@ pub(super) async fn check(
 
 /// Puts a set of scenarios in force, in place of the one before.
 #[utoipa::path(post, path = "/v1/scenarios", tag = "scenarios", request_body = AdoptScenarios,
-    operation_id = "adopt_scenarios", params(("Idempotency-Key" = Option<String>, Header),
-        ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if scenarios were adopted after this log index")),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    operation_id = "adopt_scenarios", params(("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if scenarios were adopted after this log index")),
+    responses((status = 200, body = Done)))]
 pub(super) async fn adopt(
     heads: HeaderMap,
-    State(state): State<ApiState>,
+    state: ApiState,
     since: UnchangedSince,
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state)?;
+) -> Answer<Done> {
     let set = read(&state, &heads, &adopt.text)?;
     if set.needs_level_11() {
-        super::breaker::refuse_unless_raised(&state, 11, "`tell_customer` or `known` in a scenario")?;
+        super::levels::require(&state, 11, "`tell_customer` or `known` in a scenario")?;
     }
     if set.is_empty() {
         let why = "the set names no scenario: nothing would be found any more";
@@ -97,16 +92,16 @@ pub(super) async fn adopt(
 /// What these scenarios would have found in this node's whole log, and what these policies would have done about it, beside
 /// what was found and done. Takes as long as a replay.
 #[utoipa::path(post, path = "/v1/scenarios/back-test", tag = "scenarios", request_body = TryScenarios,
-    responses((status = 200, body = BackTestReport), (status = "default", body = Refusal)))]
+    responses((status = 200, body = BackTestReport)))]
 pub(super) async fn back_test(
-    State(state): State<ApiState>,
+    state: ApiState,
     Extension(place): Extension<LargePlace>,
     heads: HeaderMap,
     Write { body: tried, .. }: Write<TryScenarios>,
-) -> Result<Json<BackTestReport>, Refused> {
+) -> Answer<BackTestReport> {
     let scenarios = tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?;
     if let Some(text) = &tried.policies {
-        let mut there = state.deps.projector.read(Projector::selectable);
+        let mut there = state.read(Projector::selectable);
         if let Some(set) = &scenarios {
             there.scenarios = PolicyTargets::scenarios_of(set);
         }
@@ -116,14 +111,8 @@ pub(super) async fn back_test(
     if instead.scenarios.is_none() && instead.policies.is_none() {
         return Err(Refused::malformed("`text` or `policies` is needed: what is to be tried?"));
     }
-    let (devices, through) =
-        state.deps.projector.read(|fold| (fold.counts().burned as usize, fold.applied()));
-    if devices > state.deps.config.api.limits.whole_story_devices {
-        let why = format!(
-            "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {devices}"
-        );
-        return Err(Refused::new(RefusalCode::Declined, why, UNTESTED));
-    }
+    refuse_large_fold(&state, UNTESTED)?;
+    let through = state.read(Projector::applied);
     with_history(&state.deps.history, place, move |log| judge(log, instead, through)).await.map(Json)
 }
 
@@ -161,17 +150,15 @@ fn judge(log: &History, instead: TrialRules, through: LogIndex) -> Result<BackTe
 
 /// Sets or ends an exception: scenarios do not flag its subject until then.
 #[utoipa::path(post, path = "/v1/allowances", tag = "scenarios", request_body = AllowSubject,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = Done), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Done)))]
 pub(super) async fn allow(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_known(&state)?;
+) -> Answer<Done> {
     let subject =
         FlagSubject::typed(&allow.subject).map_err(|why| Refused::malformed(format!("`subject`: {why}")))?;
-    let subject = state.deps.projector.read(|fold| fold.spelled(subject));
-    let unknown = allow.until.and_then(|_| state.deps.projector.read(|fold| fold.unknown_name(&subject)));
+    let subject = state.read(|fold| fold.spelled(subject));
+    let unknown = allow.until.and_then(|_| state.read(|fold| fold.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as flags and `muster device explain` show it";
         return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
@@ -183,10 +170,9 @@ pub(super) async fn allow(
         None => AllowanceEnded { subject, by, reason }.into(),
     };
     commit(&state, key, event).await.map_err(|refused| {
-        let is_ahead =
-            allow.until.is_some_and(|until| until > state.deps.projector.read(|fold| fold.stamp()));
+        let is_ahead = allow.until.is_some_and(|until| until > state.read(|fold| fold.stamp()));
         let most = events::limits::ALLOWANCES_MAX;
-        match is_ahead && refused.0.message == projector::Decline::Malformed.to_string() {
+        match is_ahead && refused.is(projector::Decline::Malformed) {
             true => Refused::out_of_bounds(format!(
                 "{most} allowances are in force, which is the most; end one first"
             )),
@@ -197,7 +183,7 @@ pub(super) async fn allow(
 
 /// Scenarios that are in force already may stay as they are.
 fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<ScenarioSet, Refused> {
-    let in_force = state.deps.projector.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
+    let in_force = state.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
     let malformed = |error| Refused::malformed(format!("`text`: {error}"));
     match is_older_client(heads) {
         true => {
@@ -211,16 +197,4 @@ fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<ScenarioSet, 
 /// The command line of release `8917827` sends no `User-Agent`. It reads the text in force, so it gets one that it can read.
 fn is_older_client(heads: &HeaderMap) -> bool {
     !heads.contains_key(USER_AGENT)
-}
-
-/// A member that does not know an event halts at it.
-fn refuse_unless_known(state: &ApiState) -> Result<(), Refused> {
-    let levels = &state.deps.checkpoint_signer.levels;
-    let Some(member) = levels.below(LEVEL_THAT_KNOWS_SCENARIOS) else { return Ok(()) };
-    let why = format!(
-        "node {member} is not known to run a version that knows scenarios, and would halt at them: it runs an older one, or \
-         was never reachable from this node"
-    );
-    let what_to_do = "upgrade that member, or let it be reached once, then post it again; until then the built-in rules judge";
-    Err(Refused::new(RefusalCode::Unavailable, why, what_to_do))
 }

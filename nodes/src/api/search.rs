@@ -10,12 +10,9 @@
 use super::ApiState;
 use super::codes;
 use super::extract::QueryParams;
-use super::refusal::Refused;
-use super::shapes::{
-    FoundBy, FoundDevice, FoundLicense, PlainCode, Refusal, SearchAnswer, SearchQuery, SearchResult,
-};
+use super::refusal::{Answer, Refused};
+use super::shapes::{FoundBy, FoundDevice, FoundLicense, PlainCode, SearchAnswer, SearchQuery, SearchResult};
 use axum::Json;
-use axum::extract::State;
 use events::case_number::{CaseNumber, CaseNumberError};
 use events::ids::{CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
 use events::license::code::{ActivationCode, CodeError};
@@ -37,11 +34,11 @@ const BEFORE_A_NUMBER: [&str; 4] = ["number", "no", "nr", "id"];
 
 /// Finds devices, licenses and sources by what a customer reads out. What the words name whole comes first.
 #[utoipa::path(get, path = "/v1/search", tag = "devices", params(SearchQuery),
-    responses((status = 200, body = SearchAnswer), (status = "default", body = Refusal)))]
+    responses((status = 200, body = SearchAnswer)))]
 pub(super) async fn search(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<SearchQuery>,
-) -> Result<Json<SearchAnswer>, Refused> {
+) -> Answer<SearchAnswer> {
     let words = query.words.trim();
     let length = words.chars().count();
     if !(1..=WORDS_CHARS_MAX).contains(&length) {
@@ -51,34 +48,35 @@ pub(super) async fn search(
     let words = as_meant(words);
     let mut finds = SearchResults::default();
     if let Ok(code) = codes::digest(&state, &PlainCode(words.to_owned().into()), None) {
-        finds.extend(state.deps.projector.read(|fold| of_code(fold, &code, FoundBy::Code)));
+        finds.extend(state.read(|fold| of_code(fold, &code, FoundBy::Code)));
     }
-    finds.extend(state.deps.projector.read(|fold| named_whole(fold, words)));
+    finds.extend(state.read(|fold| named_whole(fold, words)));
     if let Some(sought) = SearchWords::new(words) {
         let devices = |fold: &Projector, from, count| {
             let hits = fold.devices_like(&sought, from, count)?;
-            Some(hits.iter().filter_map(|hit| of_device(fold, hit)).collect::<Vec<_>>())
+            Some(hits.iter().filter_map(|hit| of_device(fold, hit)).collect())
         };
         look_through(&state, devices, |found| finds.extend(found)).await;
-        let licenses = |fold: &Projector, from, count| {
-            let hits = fold.licenses_like(&sought, from, count)?;
-            Some(hits.iter().filter_map(|hit| of_license(fold, hit)).collect::<Vec<_>>())
-        };
-        look_through(&state, licenses, |found| finds.extend(found)).await;
-        let references = |fold: &Projector, from, count| {
-            let hits = fold.references_like(&sought, from, count)?;
-            Some(hits.iter().filter_map(|hit| of_license(fold, hit)).collect::<Vec<_>>())
-        };
-        look_through(&state, references, |found| finds.extend(found)).await;
+        for like in [Projector::licenses_like, Projector::references_like] {
+            let licenses = |fold: &Projector, from, count| {
+                Some(
+                    like(fold, &sought, from, count)?
+                        .iter()
+                        .filter_map(|hit| of_license(fold, hit))
+                        .collect(),
+                )
+            };
+            look_through(&state, licenses, |found| finds.extend(found)).await;
+        }
         if finds.is_empty() {
             let mut similar = similar(&state, words, &sought).await;
-            state.deps.projector.read(|fold| add_licenses(fold, &mut similar));
+            state.read(|fold| add_licenses(fold, &mut similar));
             let why = why_nothing(words).filter(|_| similar.is_empty());
             return Ok(Json(SearchAnswer { similar, why, ..SearchAnswer::default() }));
         }
     }
     let mut answer = finds.into_answer();
-    state.deps.projector.read(|fold| add_licenses(fold, &mut answer.found));
+    state.read(|fold| add_licenses(fold, &mut answer.found));
     Ok(Json(answer))
 }
 
@@ -148,7 +146,7 @@ fn why_nothing(words: &str) -> Option<String> {
 async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<SearchResult> {
     let meant = ActivationCode::corrections_of(words);
     let digests: Vec<_> = meant.iter().map(|code| state.deps.keyring.code_digest(code)).collect();
-    let mut similar: Vec<(u8, SearchResult)> = state.deps.projector.read(|fold| {
+    let mut similar: Vec<(u8, SearchResult)> = state.read(|fold| {
         let found = digests.iter().filter_map(|code| of_code(fold, code, FoundBy::Code));
         found.map(|found| (1, SearchResult { whole: false, ..found })).collect()
     });
@@ -160,20 +158,12 @@ async fn similar(state: &ApiState, words: &str, sought: &SearchWords) -> Vec<Sea
     };
     let devices = |fold: &Projector, from, count| {
         let hits = fold.devices_almost_like(sought, from, count)?;
-        Some(
-            hits.iter()
-                .filter_map(|(errors, hit)| Some((*errors, of_device(fold, hit)?)))
-                .collect::<Vec<_>>(),
-        )
+        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_device(fold, hit)?))).collect())
     };
     look_through(state, devices, &mut keep).await;
     let references = |fold: &Projector, from, count| {
         let hits = fold.references_almost_like(sought, from, count)?;
-        Some(
-            hits.iter()
-                .filter_map(|(errors, hit)| Some((*errors, of_license(fold, hit)?)))
-                .collect::<Vec<_>>(),
-        )
+        Some(hits.iter().filter_map(|(errors, hit)| Some((*errors, of_license(fold, hit)?))).collect())
     };
     look_through(state, references, &mut keep).await;
     similar.into_iter().map(|(_, found)| found).collect()
@@ -216,7 +206,7 @@ pub(super) async fn look_through<T>(
     mut take: impl FnMut(Vec<T>),
 ) {
     let mut from = 0;
-    while let Some(found) = state.deps.projector.read(|fold| look(fold, from, LOOKED_AT_ONCE)) {
+    while let Some(found) = state.read(|fold| look(fold, from, LOOKED_AT_ONCE)) {
         take(found);
         from = from.saturating_add(LOOKED_AT_ONCE);
         tokio::task::yield_now().await;

@@ -2,7 +2,7 @@
 
 use super::shapes::{
     AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView,
-    RecentHeartbeats, Refusal, RegionTerminalsView, Role, Status,
+    RecentHeartbeats, RegionTerminalsView, Role, Status,
 };
 use super::{ApiDeps, ApiState};
 use crate::bus::BusHealth;
@@ -14,7 +14,6 @@ use crate::peers::watch::PeerReports;
 use crate::raft_types::TypeConfig;
 use crate::webhooks::receivers_digest;
 use axum::Json;
-use axum::extract::State;
 use data_encoding::BASE64;
 use events::ids::NodeId;
 use events::vocabulary::MemberPlace;
@@ -24,9 +23,8 @@ use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
 
 /// What this node says of itself and its cluster.
-#[utoipa::path(get, path = "/v1/status", tag = "cluster",
-    responses((status = 200, body = Status), (status = "default", body = Refusal)))]
-pub(super) async fn status(State(state): State<ApiState>) -> Json<Status> {
+#[utoipa::path(get, path = "/v1/status", tag = "cluster", responses((status = 200, body = Status)))]
+pub(super) async fn status(state: ApiState) -> Json<Status> {
     let deps = &state.deps;
     let metrics = deps.raft.metrics();
     let metrics = metrics.borrow_watched().clone();
@@ -74,7 +72,7 @@ pub(super) async fn status(State(state): State<ApiState>) -> Json<Status> {
         silent: Some(counted.silent),
         terminals: terminals(counted.terminals),
         lacking_keys: counted.lacking,
-        counters: counters(&state),
+        counters: state.counters_by_name(),
     })
 }
 
@@ -149,10 +147,8 @@ fn clock(verdict: ClockVerdict) -> ClockView {
 
 /// Raft's members, and those that people decided on and that it does not have yet.
 fn members(state: &ApiState, reports: &PeerReports, applied: u64) -> Vec<MemberView> {
-    let decided: BTreeMap<NodeId, Option<MemberPlace>> = state
-        .deps
-        .projector
-        .read(|fold| fold.members().map(|(node, place)| (node, place.cloned())).collect());
+    let decided: BTreeMap<NodeId, Option<MemberPlace>> =
+        state.read(|fold| fold.members().map(|(node, place)| (node, place.cloned())).collect());
     let mut members: BTreeMap<NodeId, (Member, MemberStanding)> = BTreeMap::new();
     for member in state.deps.roster.members() {
         let standing = match (decided.get(&member.id), member.votes) {
@@ -199,12 +195,4 @@ fn view(
             status.map(|status| status.version.clone())
         },
     }
-}
-
-fn counters(state: &ApiState) -> BTreeMap<String, u64> {
-    let mut counters = (state.deps.more_counters)();
-    let own = state.counters.read();
-    let peers = state.deps.peer_counters.read();
-    counters.extend(own.into_iter().chain(peers).map(|(name, count)| (name.to_owned(), count)));
-    counters
 }

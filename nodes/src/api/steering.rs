@@ -4,15 +4,14 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::Refused;
+use super::refusal::{Answer, Refused};
 use super::shapes::{
-    AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, Refusal, RefusalCode,
-    SwitchUpdate, UpdateDevices, UpdateDone,
+    AskUpdateDevices, ChangeGroup, DeviceGroup, DeviceGroups, Done, GroupQuery, RefusalCode, SwitchUpdate,
+    UpdateDevices, UpdateDone,
 };
 use super::updates::commit;
 use super::write::author_and_reason;
 use axum::Json;
-use axum::extract::State;
 use events::ids::{DeviceId, RolloutId, Slot};
 use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX};
 use events::vocabulary::{DeviceGroupChanged, UpdatePushed, UpdateRetried};
@@ -20,8 +19,6 @@ use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use projector::{Decline, names};
 use std::collections::BTreeSet;
 
-/// Members of a lower level halt at the events of steered rollouts.
-pub(super) const LEVEL_THAT_KNOWS_PLANS: u16 = 10;
 /// Devices that are looked at in one read of the fold.
 const SLOTS_AT_ONCE: u32 = 16_384;
 /// A page of groups ends once it lists so many devices.
@@ -33,13 +30,12 @@ const UNKNOWN_NAMED_MAX: usize = 5;
 #[utoipa::path(get, path = "/v1/updates/{id}/devices", tag = "updates", operation_id = "update_devices",
     params(("id" = RolloutId, Path), ("state" = Option<RolloutDeviceState>, Query),
         ("after" = Option<String>, Query), ("limit" = Option<usize>, Query)),
-    responses((status = 200, description = "A page of devices", body = UpdateDevices),
-        (status = "default", description = "Why not", body = Refusal)))]
+    responses((status = 200, description = "A page of devices", body = UpdateDevices)))]
 pub(super) async fn devices(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(rollout): Id<RolloutId>,
     QueryParams(query): QueryParams<AskUpdateDevices>,
-) -> Result<Json<UpdateDevices>, Refused> {
+) -> Answer<UpdateDevices> {
     let name = format!("devices of {rollout} {:?}", query.state);
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let mut from = Slot::try_from(ask.from).unwrap_or(Slot::MAX);
@@ -47,10 +43,7 @@ pub(super) async fn devices(
     loop {
         let wanted = |found: &RolloutDeviceView| query.state.is_none_or(|state| found.state == state);
         let room = ask.limit - devices.len();
-        let read = state
-            .deps
-            .projector
-            .read(|fold| fold.rollout_devices(&rollout, (from, SLOTS_AT_ONCE), room, wanted));
+        let read = state.read(|fold| fold.rollout_devices(&rollout, (from, SLOTS_AT_ONCE), room, wanted));
         let (found, next) = read.ok_or_else(|| Refused::not_found(rollout))?;
         devices.extend(found);
         match next {
@@ -67,14 +60,13 @@ pub(super) async fn devices(
 /// Offers the update again to devices that failed, without a new signature. A rollout that was aborted continues.
 /// Older agents take a rollout only once and need a new one.
 #[utoipa::path(post, path = "/v1/updates/{id}/retry", tag = "updates", operation_id = "retry_update",
-    request_body = SwitchUpdate, params(("id" = RolloutId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, description = "The rollout as it stands", body = UpdateDone),
-        (status = "default", description = "Why not", body = Refusal)))]
+    request_body = SwitchUpdate, params(("id" = RolloutId, Path)),
+    responses((status = 200, description = "The rollout as it stands", body = UpdateDone)))]
 pub(super) async fn retry(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Result<Json<UpdateDone>, Refused> {
+) -> Answer<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let attempt = find(&state, rollout)?.attempt.saturating_add(1);
     commit(&state, key, rollout, UpdateRetried { rollout, attempt, by, reason }.into()).await
@@ -82,14 +74,13 @@ pub(super) async fn retry(
 
 /// Begins the next phase now, whatever the result of the present one.
 #[utoipa::path(post, path = "/v1/updates/{id}/push", tag = "updates", operation_id = "push_update",
-    request_body = SwitchUpdate, params(("id" = RolloutId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, description = "The rollout as it stands", body = UpdateDone),
-        (status = "default", description = "Why not", body = Refusal)))]
+    request_body = SwitchUpdate, params(("id" = RolloutId, Path)),
+    responses((status = 200, description = "The rollout as it stands", body = UpdateDone)))]
 pub(super) async fn push(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Result<Json<UpdateDone>, Refused> {
+) -> Answer<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let view = find(&state, rollout)?;
     let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
@@ -107,30 +98,24 @@ pub(super) async fn push(
 }
 
 fn find(state: &ApiState, rollout: RolloutId) -> Result<RolloutView, Refused> {
-    refuse_unless_all_know_plans(state)?;
-    let found = state.deps.projector.read(|fold| fold.rollout(&rollout));
+    let found = state.read(|fold| fold.rollout(&rollout));
     found.ok_or_else(|| Refused::not_found(rollout))
 }
 
 /// Named groups of devices.
 #[utoipa::path(get, path = "/v1/groups", tag = "devices", operation_id = "device_groups", params(GroupQuery),
-    responses((status = 200, description = "A page of groups", body = DeviceGroups),
-        (status = "default", description = "Why not", body = Refusal)))]
+    responses((status = 200, description = "A page of groups", body = DeviceGroups)))]
 pub(super) async fn groups(
-    State(state): State<ApiState>,
+    state: ApiState,
     QueryParams(query): QueryParams<GroupQuery>,
-) -> Result<Json<DeviceGroups>, Refused> {
+) -> Answer<DeviceGroups> {
     let GroupQuery { group: wanted, devices, .. } = &query;
-    let ask = PageRequest::by_name(
-        &state,
-        format!("groups {wanted:?} {devices:?}"),
-        query.after.as_ref(),
-        query.limit,
-    )?;
+    let name = format!("groups {wanted:?} {devices:?}");
+    let ask = PageRequest::by_name(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |name: &str| {
         name >= ask.from.as_str() && wanted.as_ref().is_none_or(|wanted| names::same(name, wanted))
     };
-    Ok(Json(state.deps.projector.read(|fold| {
+    Ok(Json(state.read(|fold| {
         let (mut groups, mut listed) = (Vec::new(), 0);
         for (name, members) in fold.groups().filter(|(name, _)| is_wanted(name)) {
             if groups.len() == ask.limit || listed >= GROUPED_DEVICES_TARGET {
@@ -149,15 +134,13 @@ pub(super) async fn groups(
 
 /// Lets devices join or leave a group. A group without devices does not exist.
 #[utoipa::path(post, path = "/v1/groups/{name}", tag = "devices", operation_id = "change_device_group",
-    request_body = ChangeGroup, params(("name" = String, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, description = "Done", body = Done),
-        (status = "default", description = "Why not", body = Refusal)))]
+    request_body = ChangeGroup, params(("name" = String, Path)),
+    responses((status = 200, description = "Done", body = Done)))]
 pub(super) async fn change_group(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(group): Id<String>,
     Write { body, caller, key, .. }: Write<ChangeGroup>,
-) -> Result<Json<Done>, Refused> {
-    refuse_unless_all_know_plans(&state)?;
+) -> Answer<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (group, joined, left) = (names::key(&group), body.joined, body.left);
     refuse_too_many(&state, &group, &joined, &left)?;
@@ -183,7 +166,7 @@ fn refuse_too_many(
     }
     let is_full =
         |fold: &projector::Projector| fold.group(group).is_none() && fold.groups().count() >= GROUPS_MAX;
-    if !joined.is_empty() && state.deps.projector.read(is_full) {
+    if !joined.is_empty() && state.read(is_full) {
         return Err(Refused::out_of_bounds(format!(
             "there are {GROUPS_MAX} groups, which is the most; empty one first"
         )));
@@ -194,7 +177,7 @@ fn refuse_too_many(
     }
     let set = |devices: &[DeviceId]| devices.iter().copied().collect::<BTreeSet<_>>();
     let (mut devices, left) = (set(joined), set(left));
-    let count = state.deps.projector.read(|fold| {
+    let count = state.read(|fold| {
         devices.extend(fold.group(group).unwrap_or_default());
         devices.difference(&left).count()
     });
@@ -213,10 +196,10 @@ pub(super) fn too_many(count: usize) -> Refused {
 
 /// If the log refused these devices because some are unknown, names those.
 pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refused) -> Refused {
-    if refused.0.message != Decline::UnknownDevice.to_string() {
+    if !refused.is(Decline::UnknownDevice) {
         return refused;
     }
-    let unknown: Vec<_> = state.deps.projector.read(|fold| {
+    let unknown: Vec<_> = state.read(|fold| {
         devices.iter().filter(|device| fold.slot_of(device).is_none()).map(ToString::to_string).collect()
     });
     if unknown.is_empty() {
@@ -227,17 +210,4 @@ pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refu
     let why = format!("{} of {} devices are unknown: {named}{more}", unknown.len(), devices.len());
     let what_to_do = "nothing was changed; correct these ids, or import the manifest of these devices first";
     Refused::new(RefusalCode::Declined, why, what_to_do)
-}
-
-/// Refuses unless all members know the events of plans: a member that does not would halt at them.
-pub(super) fn refuse_unless_all_know_plans(state: &ApiState) -> Result<(), Refused> {
-    let Some(member) = state.deps.checkpoint_signer.levels.below(LEVEL_THAT_KNOWS_PLANS) else {
-        return Ok(());
-    };
-    let why = format!(
-        "node {member} is not known to run a version that knows plans of rollouts, and would halt at one: it runs an older \
-         version, or was never reachable from this node"
-    );
-    let what_to_do = "upgrade that member, or let it be reached once, then post it again; rollouts without a plan work meanwhile";
-    Err(Refused::new(RefusalCode::Unavailable, why, what_to_do))
 }

@@ -21,12 +21,12 @@ async fn places<T>(state: &ApiState, items: &[T], is_unknown: fn(&Projector, &T)
     let find = |fold: &Projector| -> Vec<usize> {
         (0..items.len()).filter(|at| is_unknown(fold, &items[*at])).collect()
     };
-    if state.deps.projector.read(find).is_empty() || !*state.deps.serving.borrow() {
+    if state.read(find).is_empty() || !*state.deps.serving.borrow() {
         return Vec::new();
     }
     // Another node may have answered an import a moment ago.
     let metrics = state.deps.raft.metrics().borrow_watched().clone();
     let newest = metrics.last_log_index.max(metrics.cluster_committed.map(|id| id.index)).unwrap_or_default();
     state.caught_up(newest).await;
-    state.deps.projector.read(|fold| if fold.applied() >= newest { find(fold) } else { Vec::new() })
+    state.read(|fold| if fold.applied() >= newest { find(fold) } else { Vec::new() })
 }

@@ -19,7 +19,7 @@ pub(super) fn of_empty_page<T, const N: usize>(
     if !items.is_empty() || after.is_some() {
         return None;
     }
-    let unknown: Vec<_> = state.deps.projector.read(find).into_iter().flatten().collect();
+    let unknown: Vec<_> = state.read(find).into_iter().flatten().collect();
     (!unknown.is_empty()).then(|| unknown.join("; "))
 }
 

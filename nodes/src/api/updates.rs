@@ -4,14 +4,11 @@
 use super::ApiState;
 
 use super::extract::{Id, Write};
-use super::refusal::Refused;
-use super::shapes::{
-    Base64, CreateUpdate, PlanUpdate, Refusal, RefusalCode, SwitchUpdate, UpdateDone, UpdateList,
-};
-use super::steering::{name_unknown, refuse_unless_all_know_plans, too_many};
-use super::write::{author_and_reason, done, propose_one, trusted_key};
+use super::refusal::{Answer, Refused};
+use super::shapes::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
+use super::steering::{name_unknown, too_many};
+use super::write::{author_and_reason, trusted_key};
 use axum::Json;
-use axum::extract::State;
 use data_encoding::HEXLOWER;
 use events::identity::key::PublicKey;
 use events::ids::{DeviceId, RolloutId};
@@ -30,13 +27,10 @@ const LIST_MAX: usize = 100;
 const UNCHECKED: &str = "this node is not told which update keys the terminals pin (`update_keys`): under another key the rollout \
                          stays pending for ever";
 
-type Answer = Result<Json<UpdateDone>, Refused>;
-
 /// Rollouts, the newest first.
-#[utoipa::path(get, path = "/v1/updates", tag = "updates",
-    responses((status = 200, body = UpdateList), (status = "default", body = Refusal)))]
-pub(super) async fn list(State(state): State<ApiState>) -> Result<Json<UpdateList>, Refused> {
-    let list = state.deps.projector.read(|fold| {
+#[utoipa::path(get, path = "/v1/updates", tag = "updates", responses((status = 200, body = UpdateList)))]
+pub(super) async fn list(state: ApiState) -> Answer<UpdateList> {
+    let list = state.read(|fold| {
         let mut newest = fold.rollouts().rev();
         UpdateList { updates: newest.by_ref().take(LIST_MAX).collect(), left_out: newest.count() as u64 }
     });
@@ -45,23 +39,19 @@ pub(super) async fn list(State(state): State<ApiState>) -> Result<Json<UpdateLis
 
 /// One rollout: its phase, and what the terminals made of it.
 #[utoipa::path(get, path = "/v1/updates/{id}", tag = "updates", params(("id" = RolloutId, Path)),
-    responses((status = 200, body = RolloutView), (status = "default", body = Refusal)))]
-pub(super) async fn show(
-    State(state): State<ApiState>,
-    Id(id): Id<RolloutId>,
-) -> Result<Json<RolloutView>, Refused> {
-    let found = state.deps.projector.read(|fold| fold.rollout(&id));
+    responses((status = 200, body = RolloutView)))]
+pub(super) async fn show(state: ApiState, Id(id): Id<RolloutId>) -> Answer<RolloutView> {
+    let found = state.read(|fold| fold.rollout(&id));
     found.map(Json).ok_or_else(|| Refused::not_found(id))
 }
 
 /// Starts a rollout. A newer version replaces a running rollout for the same lots.
 #[utoipa::path(post, path = "/v1/updates", tag = "updates", request_body = CreateUpdate,
-    params(("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = UpdateDone), (status = "default", body = Refusal)))]
+    responses((status = 200, body = UpdateDone)))]
 pub(super) async fn create(
-    State(state): State<ApiState>,
+    state: ApiState,
     Write { body, caller, key, .. }: Write<CreateUpdate>,
-) -> Answer {
+) -> Answer<UpdateDone> {
     let malformed = |field: &str, e: &dyn std::fmt::Display| Refused::malformed(format!("`{field}`: {e}"));
     let update_key = update_key(&state, &body.update_key)?;
     let offer = SignedOffer::parse(&body.offer.0).map_err(|e| malformed("offer", &e))?;
@@ -69,17 +59,18 @@ pub(super) async fn create(
     let way_back = other_version_of(&state, &offer).filter(|_| !body.same_artifact);
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
-    // Members of an older version know rollouts without a plan.
     let mut chosen = Vec::new();
-    at_most("rules.phases", rules.phases.len(), UPDATE_PHASES_MAX)?;
-    let event = match (refuse_unless_all_know_plans(&state), body.plan) {
-        (Ok(()), plan) => {
+    Refused::unless_at_most("rules.phases", rules.phases.len(), UPDATE_PHASES_MAX)?;
+    // Members of level 9 know only rollouts without a plan.
+    let event = match body.plan {
+        None if !super::levels::all_know(&state, 10) => {
+            UpdateCreated { offer: signed_offer, rules, by, reason }.into()
+        }
+        plan => {
             let plan = plan_of(&state, plan.unwrap_or_default())?;
             chosen.extend(plan.first.iter().flat_map(|first| first.devices.iter().copied()));
             Event::from(UpdatePlanned { offer: signed_offer, rules, plan, by, reason })
         }
-        (Err(_), None) => UpdateCreated { offer: signed_offer, rules, by, reason }.into(),
-        (Err(refused), Some(_)) => return Err(refused),
     };
     if !super::unknown_items::devices(&state, &chosen).await.is_empty() {
         return Err(name_unknown(&state, &chosen, Refused::declined(Decline::UnknownDevice)));
@@ -99,7 +90,7 @@ fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
     let runs = |known: &RolloutView| {
         known.sha384 == digest && known.installed > 0 && known.firmware != offer.firmware
     };
-    let known = state.deps.projector.read(|fold| fold.rollouts().rev().find(runs))?;
+    let known = state.read(|fold| fold.rollouts().rev().find(runs))?;
     Some(format!(
         "this is the same file as firmware {0} ({1}), so terminals go back to it as firmware {2}; if the file contains its \
          version, they report {0} and count as failed: then build it again as {2}",
@@ -109,7 +100,7 @@ fn other_version_of(state: &ApiState, offer: &Offer) -> Option<String> {
 
 /// If the log refused a first phase because the offer is not for all of its devices, names one of those.
 fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refused: Refused) -> Refused {
-    if refused.0.message != Decline::NotApplicable.to_string() {
+    if !refused.is(Decline::NotApplicable) {
         return refused;
     }
     let outside = |fold: &Projector| {
@@ -118,7 +109,7 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
         let mut others = chosen.iter().filter_map(|device| Some((*device, lot_of(device)?)));
         others.find(|(_, lot)| !is_inside(*lot))
     };
-    let Some((device, lot)) = state.deps.projector.read(outside) else { return refused };
+    let Some((device, lot)) = state.read(outside) else { return refused };
     let why = format!("{device} of the first phase is of {lot}, and the offer is for {}", offer.scope);
     Refused::new(RefusalCode::Declined, why, "choose first devices that the offer is for")
 }
@@ -133,13 +124,13 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
             return Err(Refused::malformed("`plan`: expected `first_devices` or `first_group`, got both"));
         }
         Some(name) => {
-            let group = state.deps.projector.read(|fold| fold.group(name).map(<[_]>::to_vec));
+            let group = state.read(|fold| fold.group(name).map(<[_]>::to_vec));
             let what_to_do = "`GET /v1/groups` lists them, `POST /v1/groups/{name}` makes one";
             let why = || format!("there is no group `{name}`");
             group.ok_or_else(|| Refused::new(RefusalCode::NotFound, why(), what_to_do))?
         }
     };
-    at_most("plan.windows", windows.len(), UPDATE_WINDOWS_MAX)?;
+    Refused::unless_at_most("plan.windows", windows.len(), UPDATE_WINDOWS_MAX)?;
     devices.sort_unstable();
     devices.dedup();
     if devices.len() > UPDATE_CHOSEN_MAX {
@@ -150,59 +141,45 @@ fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {
     Ok(RolloutPlan { first, not_before: not_before.unwrap_or_default(), windows, utc_offset_minutes })
 }
 
-/// The fold would decline it too, without a number.
-fn at_most(field: &str, count: usize, most: usize) -> Result<(), Refused> {
-    match count <= most {
-        true => Ok(()),
-        false => Err(Refused::out_of_bounds(format!("`{field}` has {count} items, expected at most {most}"))),
-    }
-}
-
 /// The update key that a request names, if the terminals pin it as far as this node was told.
 fn update_key(state: &ApiState, given: &Base64) -> Result<PublicKey, Refused> {
-    trusted_key("update_key", given, &state.deps.config.update_keys, || {
-        (
-            "the update key is none of those that this node's configuration names: no terminal would take the offer",
-            "sign it under a key that the terminals pin; once they pin this one, add it to `update_keys` of every node",
-        )
-    })
+    let why = "the update key is none of those that this node's configuration names: no terminal would take the offer";
+    let what_to_do = "sign it under a key that the terminals pin; once they pin this one, add it to `update_keys` of every node";
+    trusted_key("update_key", given, &state.deps.config.update_keys, why, what_to_do)
 }
 
 /// Pauses a rollout: no further device gets the offer until it is resumed.
 #[utoipa::path(post, path = "/v1/updates/{id}/pause", tag = "updates", request_body = SwitchUpdate,
-    params(("id" = RolloutId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = UpdateDone), (status = "default", body = Refusal)))]
+    params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(super) async fn pause(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer {
+) -> Answer<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdatePaused { rollout, by, reason }.into()).await
 }
 
 /// Ends a pause. The present phase begins again.
 #[utoipa::path(post, path = "/v1/updates/{id}/resume", tag = "updates", request_body = SwitchUpdate,
-    params(("id" = RolloutId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = UpdateDone), (status = "default", body = Refusal)))]
+    params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(super) async fn resume(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer {
+) -> Answer<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdateResumed { rollout, by, reason }.into()).await
 }
 
 /// Aborts a rollout for good.
 #[utoipa::path(post, path = "/v1/updates/{id}/abort", tag = "updates", request_body = SwitchUpdate,
-    params(("id" = RolloutId, Path), ("Idempotency-Key" = Option<String>, Header)),
-    responses((status = 200, body = UpdateDone), (status = "default", body = Refusal)))]
+    params(("id" = RolloutId, Path)), responses((status = 200, body = UpdateDone)))]
 pub(super) async fn abort(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(rollout): Id<RolloutId>,
     Write { body, caller, key, .. }: Write<SwitchUpdate>,
-) -> Answer {
+) -> Answer<UpdateDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, rollout, UpdateAborted { rollout, by, reason }.into()).await
 }
@@ -212,9 +189,8 @@ pub(super) async fn commit(
     key: Option<WriteKeyed>,
     rollout: RolloutId,
     event: Event,
-) -> Answer {
-    let (outcomes, outcome) = propose_one(state, key, event).await?;
-    let done = done(outcomes.index, &outcome)?;
-    let update = state.deps.projector.read(|fold| fold.rollout(&rollout));
+) -> Answer<UpdateDone> {
+    let Json(done) = super::write::commit(state, key, event).await?;
+    let update = state.read(|fold| fold.rollout(&rollout));
     Ok(Json(UpdateDone { index: done.index, duplicate: done.duplicate, rollout, update, warning: None }))
 }

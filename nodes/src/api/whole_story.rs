@@ -5,10 +5,10 @@ use super::ApiState;
 use super::extract::Id;
 use super::history::{History, with_history};
 use super::limits::LargePlace;
-use super::refusal::Refused;
-use super::shapes::{Refusal, RefusalCode, Story};
+use super::refusal::{Answer, Refused};
+use super::shapes::{RefusalCode, Story};
 use axum::Json;
-use axum::extract::{Extension, State};
+use axum::extract::Extension;
 use events::ids::{DeviceId, LogIndex};
 use events::log::record::EntryBody;
 use projector::view::FlagSubject;
@@ -16,29 +16,28 @@ use projector::{ApplyError, Projector, WholeStory};
 
 /// All that happened to a device, read from this node's log. It takes twice as long as a replay of the log.
 #[utoipa::path(get, path = "/v1/devices/{id}/story/whole", tag = "devices", params(("id" = DeviceId, Path)),
-    responses((status = 200, body = Story), (status = "default", body = Refusal)))]
+    responses((status = 200, body = Story)))]
 pub(super) async fn whole_story(
-    State(state): State<ApiState>,
+    state: ApiState,
     Id(id): Id<DeviceId>,
     Extension(place): Extension<LargePlace>,
-) -> Result<Json<Story>, Refused> {
-    let (is_known, through) = state.deps.projector.read(|fold| (fold.slot_of(&id).is_some(), fold.applied()));
+) -> Answer<Story> {
+    let (is_known, through) = state.read(|fold| (fold.slot_of(&id).is_some(), fold.applied()));
     if !is_known {
         return Err(Refused::not_found(id));
     }
-    refuse_large_fold(&state)?;
+    let from_files = "read it from files, on a machine with the memory: `muster device explain --data DIR`";
+    refuse_large_fold(&state, from_files)?;
     with_history(&state.deps.history, place, move |log| fold_story(log, id, through)).await.map(Json)
 }
 
 /// A second fold takes as much memory as the first.
-fn refuse_large_fold(state: &ApiState) -> Result<(), Refused> {
-    let devices = state.deps.projector.read(|fold| fold.counts().burned as usize);
+pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<(), Refused> {
+    let devices = state.read(|fold| fold.counts().burned as usize);
     if devices > state.deps.config.api.limits.whole_story_devices {
         let why = format!(
             "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {devices}"
         );
-        let what_to_do =
-            "read it from files, on a machine with the memory: `muster device explain --data DIR`";
         return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
     }
     Ok(())

@@ -3,28 +3,21 @@
 use super::ApiState;
 use super::access::Caller;
 use super::extract::UnchangedSince;
-use super::refusal::Refused;
+use super::levels::{all_know, require_known};
+use super::refusal::{Answer, Refused};
 use super::shapes::{Base64, Done, RefusalCode};
 use axum::Json;
 use events::identity::key::PublicKey;
+use events::ids::LogIndex;
 use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 use projector::{Outcome, Outcomes};
 
-/// The level of state with which members know [`WriteKeyed`].
-const LEVEL_THAT_KEEPS_KEYS_FOR_A_DAY: u16 = 10;
-/// The level of state with which members know [`WriteConditioned`].
-const LEVEL_THAT_KNOWS_CONDITIONS: u16 = 11;
 /// A name or a reason, in characters.
 const WORDS_MAX: usize = 200;
 
 /// Commits one event.
-pub(super) async fn commit(
-    state: &ApiState,
-    key: Option<WriteKeyed>,
-    event: Event,
-) -> Result<Json<Done>, Refused> {
-    let (outcomes, outcome) = propose_one(state, key, event).await?;
-    done(outcomes.index, &outcome).map(Json)
+pub(super) async fn commit(state: &ApiState, key: Option<WriteKeyed>, event: Event) -> Answer<Done> {
+    commit_with(state, key, event, None).await.map(Json)
 }
 
 /// Commits one event, unless `subject` was changed after its sender read it.
@@ -36,72 +29,68 @@ pub(super) async fn commit_unless_changed(
     key: Option<WriteKeyed>,
     (subject, UnchangedSince(since)): (WriteSubject, UnchangedSince),
     event: Event,
-) -> Result<Json<Done>, Refused> {
-    let is_known = state.deps.projector.read(|fold| fold.has_level(LEVEL_THAT_KNOWS_CONDITIONS));
-    let Some(unchanged_since) = since.filter(|_| is_known) else { return commit(state, key, event).await };
-    let condition = WriteConditioned { subject, unchanged_since }.into();
-    let (outcomes, of_condition) = propose_with(state, key, condition, Some(event)).await?;
-    done(outcomes.index, outcomes.events.last().unwrap_or(&of_condition)).map(Json)
+) -> Answer<Done> {
+    let condition = since.map(|unchanged_since| Event::from(WriteConditioned { subject, unchanged_since }));
+    let condition = condition.filter(|condition| all_know(state, condition.level()));
+    let (index, outcomes) = propose(state, key, condition.into_iter().chain([event]).collect()).await?;
+    done(index, outcomes.last().ok_or_else(no_outcome)?).map(Json)
 }
 
-/// Gets one event committed; with a key, once per key, whatever node it comes to.
-pub(super) async fn propose_one(
+/// Commits an event, and another one after it in the same entry. The answer is that to the first.
+pub(super) async fn commit_with(
     state: &ApiState,
     key: Option<WriteKeyed>,
     event: Event,
-) -> Result<(Outcomes, Outcome), Refused> {
-    propose_with(state, key, event, None).await
+    following: Option<Event>,
+) -> Result<Done, Refused> {
+    let (index, outcome) = propose_with(state, key, event, following).await?;
+    done(index, &outcome)
 }
 
-/// As [`propose_one`], with further events in the same batch. The outcome is that of the first event.
+/// As [`commit_with`], with the log index and the outcome of the first event.
 pub(super) async fn propose_with(
     state: &ApiState,
     key: Option<WriteKeyed>,
     event: Event,
     following: Option<Event>,
-) -> Result<(Outcomes, Outcome), Refused> {
-    let place = usize::from(key.is_some());
-    let mut events: Vec<Event> = key.into_iter().map(|key| head(state, key)).collect();
-    events.push(event);
-    events.extend(following);
-    let outcomes = state.deps.proposer.propose_events(&events).await?;
-    // So that the next read on this node shows this write.
-    state.caught_up(outcomes.index).await;
-    let outcome = outcomes.events.get(place).cloned();
-    let outcome = outcome.ok_or_else(|| Refused::malformed("the log gave no outcome for the event"))?;
-    Ok((outcomes, outcome))
+) -> Result<(LogIndex, Outcome), Refused> {
+    let (index, outcomes) = propose(state, key, [event].into_iter().chain(following).collect()).await?;
+    Ok((index, outcomes.into_iter().next().ok_or_else(no_outcome)?))
 }
 
-/// Gets several events committed in one entry. Returns its index, or that of the first time if the request came before, and an
-/// outcome for each event.
-pub(super) async fn propose_each(
+fn no_outcome() -> Refused {
+    Refused::malformed("the log gave no outcome for the event")
+}
+
+/// Gets events committed in one entry; with a key, once per key, whatever node it comes to. Returns the entry's index, or
+/// that of the first time if the request came before, and an outcome for each event.
+pub(super) async fn propose(
     state: &ApiState,
     key: Option<WriteKeyed>,
-    events: impl Iterator<Item = Event>,
-) -> Result<(u64, Vec<Outcome>), Refused> {
+    mut events: Vec<Event>,
+) -> Result<(LogIndex, Vec<Outcome>), Refused> {
     let is_keyed = key.is_some();
-    let events: Vec<Event> = key.into_iter().map(|key| head(state, key)).chain(events).collect();
-    let outcomes = state.deps.proposer.propose_events(&events).await?;
-    state.caught_up(outcomes.index).await;
-    let (mut index, mut each) = (outcomes.index, outcomes.events.into_iter());
-    if let Some(head) = is_keyed.then(|| each.next()).flatten() {
-        index = done(index, &head)?.index;
+    events.splice(..0, key.map(|key| head(state, key)));
+    let Outcomes { mut index, events: mut outcomes, .. } = append(state, &events).await?;
+    // So that the next read on this node shows this write.
+    state.caught_up(index).await;
+    if is_keyed && !outcomes.is_empty() {
+        index = done(index, &outcomes.remove(0))?.index;
     }
-    Ok((index, each.collect()))
+    Ok((index, outcomes))
+}
+
+/// The one way from the API into the log. It does not wait until this node has applied the entry.
+pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
+    require_known(state, events)?;
+    Ok(state.deps.proposer.propose_events(events).await?)
 }
 
 /// The event that precedes a write with an idempotency key. Older members know only the variant that is remembered
 /// for a short time.
-pub(super) fn head(state: &ApiState, key: WriteKeyed) -> Event {
-    match all_know(state, LEVEL_THAT_KEEPS_KEYS_FOR_A_DAY) {
-        true => key.into(),
-        false => RequestKeyed { key: key.key, content: key.bytes }.into(),
-    }
-}
-
-/// Whether every member is known to run a version that knows the events of `level`: another one would halt at them.
-pub(super) fn all_know(state: &ApiState, level: u16) -> bool {
-    state.deps.checkpoint_signer.levels.below(level).is_none()
+fn head(state: &ApiState, key: WriteKeyed) -> Event {
+    let (older, event) = (RequestKeyed { key: key.key, content: key.bytes }, Event::from(key));
+    if all_know(state, event.level()) { event } else { older.into() }
 }
 
 /// Turns an outcome into the answer to the write.
@@ -156,17 +145,17 @@ pub(super) fn words(field: &'static str, text: String) -> Result<String, Refused
 }
 
 /// The key that a request names in `field`, if it is one of those that the configuration lists; without a list any is.
-/// `declined` says what is wrong with another, and what to do.
+/// `why` and `what_to_do` are for another one.
 pub(super) fn trusted_key(
     field: &'static str,
     given: &Base64,
     listed: &[PublicKey],
-    declined: impl FnOnce() -> (&'static str, &'static str),
+    why: &str,
+    what_to_do: &str,
 ) -> Result<PublicKey, Refused> {
     let key = PublicKey::from_bytes(&given.0).map_err(|e| Refused::malformed(format!("`{field}`: {e}")))?;
     if listed.is_empty() || listed.contains(&key) {
         return Ok(key);
     }
-    let (why, what_to_do) = declined();
     Err(Refused::new(RefusalCode::Declined, why, what_to_do))
 }

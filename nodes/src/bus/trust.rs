@@ -28,10 +28,7 @@ impl Trust {
     }
 
     pub(super) fn demands_tls(&self) -> bool {
-        match self {
-            Trust::System => false,
-            Trust::Authority(_) => true,
-        }
+        matches!(self, Trust::Authority(_))
     }
 
     pub(super) fn client(&self) -> io::Result<Arc<ClientConfig>> {

@@ -48,6 +48,13 @@ impl Pace {
 }
 
 impl RaftTimers {
+    /// The timers that follow from this round trip.
+    #[cfg(test)]
+    pub(crate) fn for_round_trip(round_trip_ms: u64) -> Self {
+        let file = RaftFile { round_trip_ms, ..RaftFile::default() };
+        Checker { path: "".as_ref(), text: "" }.raft(file).unwrap()
+    }
+
     /// How long after a leader's last message a member stands for election, if `turn` members come before it.
     #[must_use]
     pub fn stands_after(&self, turn: u64) -> Duration {
@@ -137,25 +144,12 @@ impl Checker<'_> {
 mod tests {
     use super::*;
 
-    fn timers(Pace { heartbeat_ms, election_ms_min, election_ms_max }: Pace) -> RaftTimers {
-        RaftTimers {
-            round_trip_ms: 0,
-            heartbeat_ms,
-            election_ms_min,
-            election_ms_max,
-            proposal_ms_max: 5_000,
-            snapshot_entries: 1,
-            keep_entries: 0,
-            leader_regions: Vec::new(),
-        }
-    }
-
     #[test]
     fn timers_that_follow_from_a_round_trip_fit_it_and_those_of_a_lan_do_not() {
         for round_trip in 0..=ROUND_TRIP_MS_MAX {
-            assert_eq!(timers(Pace::for_round_trip(round_trip)).misfit(round_trip), None, "{round_trip} ms");
+            assert_eq!(RaftTimers::for_round_trip(round_trip).misfit(round_trip), None, "{round_trip} ms");
         }
-        let lan = timers(Pace::for_round_trip(0));
+        let lan = RaftTimers::for_round_trip(0);
         assert_eq!((lan.heartbeat_ms, lan.election_ms_min, lan.election_ms_max), (60, 200, 400));
         assert_eq!(lan.misfit(30), None);
         assert_eq!(lan.misfit(150).unwrap().0, "raft.heartbeat_ms");
@@ -163,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_dead_leader_150_ms_away_has_a_successor_within_two_seconds() {
-        let timers = RaftTimers { round_trip_ms: 150, ..timers(Pace::for_round_trip(150)) };
+        let timers = RaftTimers::for_round_trip(150);
         // Pre-votes, votes, and the first entry of the term.
         let elections = Duration::from_millis(3 * 150);
         assert!(timers.stands_after(0) + elections < Duration::from_secs(2), "{timers:?}");
@@ -172,7 +166,7 @@ mod tests {
     #[test]
     fn members_stand_in_turn_after_all_gave_up_the_leader_and_before_their_random_timers_end() {
         for round_trip_ms in [0, 5, 30, 80, 150, 300] {
-            let timers = RaftTimers { round_trip_ms, ..timers(Pace::for_round_trip(round_trip_ms)) };
+            let timers = RaftTimers::for_round_trip(round_trip_ms);
             let RaftTimers { election_ms_min, election_ms_max, .. } = timers;
             let [first, second] = [0, 1].map(|turn| timers.stands_after(turn));
             assert!(first > Duration::from_millis(election_ms_max + round_trip_ms), "{timers:?}");
@@ -184,7 +178,7 @@ mod tests {
 
     #[test]
     fn the_field_that_does_not_fit_is_named() {
-        let fits = timers(Pace::for_round_trip(150));
+        let fits = RaftTimers::for_round_trip(150);
         let impatient = RaftTimers { election_ms_min: 600, election_ms_max: 800, ..fits.clone() };
         assert_eq!(impatient.misfit(150).unwrap().0, "raft.election_ms_min");
         let together = RaftTimers { election_ms_max: fits.election_ms_min + 20, ..fits };

@@ -1,8 +1,8 @@
 //! Counters of the gate since the node started.
 
 use super::judge::LoginRefusal;
+use prometheus_client::metrics::counter::Counter;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Debug, Default)]
 pub struct GateCounters {
@@ -12,19 +12,6 @@ pub struct GateCounters {
     /// Connections of banned sources that were cut.
     pub(super) cut: Counter,
     outside: [Counter; LoginRefusal::ALL.len()],
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(super) fn inc(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
 }
 
 impl GateCounters {

@@ -33,8 +33,6 @@ const ENTRY_BYTES: usize = DeviceId::BYTES + size_of::<Network>();
 const ENTRIES_MAX: usize = 64;
 const TAG_BYTES: usize = 16;
 const GATHERS_FOR: Duration = Duration::from_millis(10);
-/// The level of state with which members know `ConnectionSeen`.
-const LEVEL_THAT_KNOWS_NETWORKS: u16 = 10;
 
 /// The key for digests of networks, and for the messages that share them.
 pub(super) struct NetworkKey(pub Zeroizing<[u8; 32]>);
@@ -120,9 +118,9 @@ impl Networks {
     #[must_use]
     pub fn of(&self, slot: Slot) -> Option<Network> {
         let network = self.known.lock().get(slot as usize).copied()?;
-        let lags = |levels: &Arc<MemberLevels>| levels.below(LEVEL_THAT_KNOWS_NETWORKS).is_some();
-        let is_told = network != Network::default() && !self.levels.as_ref().is_some_and(lags);
-        is_told.then_some(network)
+        // Members of level 9 do not know `ConnectionSeen`.
+        let all_know = |levels: &Arc<MemberLevels>| self.projector.read(|fold| levels.all_know(fold, 10));
+        (network != Network::default() && self.levels.as_ref().is_none_or(all_know)).then_some(network)
     }
 }
 

@@ -1,14 +1,14 @@
 //! What every part of ingress uses: the fold, the keys, the clock, the queue to the log, and the counts of refusals.
 
 use super::Patience;
-use super::answer_cache::AnswerCache;
 use super::batcher::Batcher;
 use super::counters::{Counters, IngressCounters, IngressLevels};
 use super::failures::Failures;
+use super::grant::AnswerBasis;
 use super::in_progress::RequestsInProgress;
 use super::inbound_message::{InboundMessage, MessageRefusal};
 use super::pool::Pool;
-use super::queue::{Favour, MessageTag};
+use super::queue::{Favour, MessageTag, NoPlace};
 use super::recent_digests::RecentDigests;
 use super::rejections::RejectionCounts;
 use super::resume::ResumeWaiter;
@@ -23,7 +23,11 @@ use crate::egress::refusal::refusal;
 use crate::entropy::{Entropy, EntropyRng};
 use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
-use events::ids::{CodeDigest, DeviceId, Epoch, LogIndex, NodeId, Sequence, Slot, SourceId};
+use bytes::Bytes;
+use events::envelope::ResumptionSecret;
+use events::identity::key::PreSharedKey;
+use events::identity::lot::TamperKey;
+use events::ids::{CodeDigest, DeviceId, Epoch, LogIndex, LotId, NodeId, Sequence, Slot, SourceId};
 use events::keyring::{Keyring, Purpose};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
@@ -60,9 +64,10 @@ pub(super) struct IngressContext {
     /// Codes that exist and were refused.
     pub reused: Mutex<ReusedCodes>,
     /// Activations whose refusal was charged already.
-    pub refused_transcripts: Mutex<RecentDigests>,
-    /// The last answers that cost P-384 operations.
-    pub answered: Mutex<AnswerCache>,
+    pub refused_transcripts: Mutex<RecentDigests<()>>,
+    /// The last answers that cost P-384 operations, by their request. A repetition gets the same bytes again, which
+    /// reveals nothing new, if its ticket is still valid and the log's state did not change.
+    pub answered: Mutex<RecentDigests<(AnswerBasis, Bytes)>>,
     /// Activations by transcript, from the P-384 queue to the answer.
     pub activations_under_way: RequestsInProgress<[u8; 32], InboundMessage>,
     /// Resumes by slot, epoch and the client's nonce.
@@ -222,6 +227,39 @@ impl IngressContext {
         self.rejections.lock().close(self.node, self.clock.now())
     }
 
+    /// Adds an event to the next batch, after `first`, which says more about it and is left out if there is place for one
+    /// only. Returns the refusals for who waits, if there is no place.
+    pub fn propose(
+        &self,
+        first: Option<Event>,
+        event: Event,
+        tag: Option<MessageTag>,
+        waiter: EventWaiter,
+    ) -> Vec<Outgoing> {
+        let placed = self.batcher.fill(self.applied(), |queue| {
+            if let Some(first) = first.filter(|_| tag.is_none_or(|tag| !queue.is_under_way(&tag))) {
+                let _lost = queue.event(&first, Favour::Common, None, EventWaiter::Nobody);
+            }
+            queue.event(&event, Favour::Common, tag, waiter)
+        });
+        self.refuse_unplaced(placed)
+    }
+
+    /// The refusals for an event that found no place. One that is in progress already gets its answer later.
+    pub fn refuse_unplaced(&self, placed: Result<(), NoPlace<EventWaiter>>) -> Vec<Outgoing> {
+        match placed {
+            Ok(()) | Err(NoPlace::UnderWay(_)) => Vec::new(),
+            Err(NoPlace::Full(waiter) | NoPlace::Malformed(waiter, _)) => {
+                waiter.refuse(self, RejectionReason::Unavailable)
+            }
+        }
+    }
+
+    /// Whether the message with this tag is in a batch that this node has not applied yet.
+    pub fn is_under_way(&self, tag: &MessageTag) -> bool {
+        self.batcher.fill(self.applied(), |queue| queue.is_under_way(tag))
+    }
+
     /// Proposes an event that no sender waits for. If the queue is full the event is lost; its cause is counted
     /// anyway.
     pub fn propose_for_nobody(&self, event: &Event, tag: Option<MessageTag>) {
@@ -244,19 +282,43 @@ impl IngressContext {
         }
     }
 
+    pub fn pre_shared_key(
+        &self,
+        device: &DeviceId,
+        wrapped: Option<&Wrapped>,
+    ) -> Result<PreSharedKey, NoKey> {
+        self.unwrap_secret((Purpose::PreSharedKey, device.as_bytes(), 0), wrapped, PreSharedKey::BYTES)
+    }
+
+    pub fn resumption_secret(
+        &self,
+        device: &DeviceId,
+        epoch: Epoch,
+        wrapped: Option<&Wrapped>,
+    ) -> Result<ResumptionSecret, NoKey> {
+        self.unwrap_secret((Purpose::Resumption, device.as_bytes(), epoch), wrapped, ResumptionSecret::BYTES)
+    }
+
+    pub fn tamper_key(&self, lot: LotId, wrapped: Option<&Wrapped>) -> Result<TamperKey, NoKey> {
+        self.unwrap_secret((Purpose::TamperKey, lot.as_bytes(), 0), wrapped, TamperKey::BYTES)
+    }
+
     /// A device's or a lot's secret. If it does not unwrap, the cause is this node's keyring and not the sender:
     /// [`IngressContext::refuse_unjudged`].
-    pub fn unwrap_secret<S>(
+    ///
+    /// For a secret that does not exist it does the same work on a decoy of `bytes` bytes (protocol.md rule 16).
+    fn unwrap_secret<S: for<'a> TryFrom<&'a [u8]>>(
         &self,
-        purpose: Purpose,
-        subject: &[u8],
-        epoch: u32,
-        wrapped: &Wrapped,
-    ) -> Result<S, NoKey>
-    where
-        S: for<'a> TryFrom<&'a [u8]>,
-    {
+        (purpose, subject, epoch): (Purpose, &[u8], u32),
+        wrapped: Option<&Wrapped>,
+        bytes: usize,
+    ) -> Result<S, NoKey> {
         self.counters.unwrapped.add(1);
+        let Some(wrapped) = wrapped else {
+            let secret = self.keyring.unwrap(Purpose::PreSharedKey, DECOY_SUBJECT, 0, &self.decoy);
+            let secret = secret.unwrap_or_else(|_| Zeroizing::new(vec![0; DECOY_BYTES]));
+            return S::try_from(secret.get(..bytes).ok_or(NoKey)?).or(Err(NoKey));
+        };
         match self.keyring.unwrap(purpose, subject, epoch, wrapped) {
             Ok(secret) => S::try_from(&secret).or(Err(NoKey)),
             Err(error) => {
@@ -268,17 +330,6 @@ impl IngressContext {
                 Err(NoKey)
             }
         }
-    }
-
-    /// The work of [`IngressContext::unwrap_secret`] for a secret of `length` bytes that does not exist (protocol.md rule 16).
-    pub fn unwrap_decoy<S>(&self, length: usize) -> Result<S, NoKey>
-    where
-        S: for<'a> TryFrom<&'a [u8]>,
-    {
-        self.counters.unwrapped.add(1);
-        let secret = self.keyring.unwrap(Purpose::PreSharedKey, DECOY_SUBJECT, 0, &self.decoy);
-        let secret = secret.unwrap_or_else(|_| Zeroizing::new(vec![0; DECOY_BYTES]));
-        S::try_from(secret.get(..length).ok_or(NoKey)?).or(Err(NoKey))
     }
 
     pub fn read_levels(&self) -> IngressLevels {

@@ -39,13 +39,17 @@ const APART_IN_FLIGHT_MAX: Duration = Duration::from_millis(75);
 pub(super) const APART: Duration = Duration::from_millis(5);
 
 /// Proposes one batch after the other.
-struct Lane {
+pub(super) struct Lane {
     boot: u64,
     counter: u64,
 }
 
 impl Lane {
-    fn next(&mut self, node: NodeId) -> BatchId {
+    pub fn new(boot: u64) -> Self {
+        Lane { boot, counter: 0 }
+    }
+
+    pub fn next(&mut self, node: NodeId) -> BatchId {
         self.counter += 1;
         BatchId { node, boot: self.boot, counter: self.counter }
     }
@@ -85,7 +89,7 @@ pub(super) struct Dispatcher<S: Settle> {
 impl<S: Settle> Dispatcher<S> {
     pub fn new(inner: Arc<Inner<S>>, log: LogAccess, settle: Arc<S>) -> Self {
         let work = Work { inner, log, settle };
-        let idle = work.log.boots.iter().map(|&boot| Lane { boot, counter: 0 }).collect();
+        let idle = work.log.boots.map(Lane::new).into();
         Dispatcher {
             work: Arc::new(work),
             idle,

@@ -11,7 +11,6 @@ use crate::bus::subject::{Sender, UpKind};
 use crate::bus::{Outgoing, Subject};
 use events::envelope::{Header, MessageKind, ReceivedActivation, ReceivedResume, Ticket};
 use events::ids::DeviceId;
-use events::keyring::Purpose;
 use events::vocabulary::rejection::RejectionReason;
 use serde_json::json;
 
@@ -98,8 +97,7 @@ impl IngressContext {
 
     fn activation(&self, device: &DeviceId, payload: &[u8]) -> Explanation {
         let wrapped = self.projector.read(|fold| Some(fold.device(fold.slot_of(device)?)?.pre_shared_key()));
-        let secret =
-            wrapped.map(|wrapped| self.unwrap_secret(Purpose::PreSharedKey, device.as_bytes(), 0, &wrapped));
+        let secret = wrapped.map(|wrapped| self.pre_shared_key(device, Some(&wrapped)));
         let Some(Ok(secret)) = secret else {
             return Explanation(19, "this node has no key for the device's secret".to_owned());
         };
@@ -122,10 +120,10 @@ impl IngressContext {
         let Some(header) = header.into_iter().flatten().next() else {
             return Explanation(17, "no header".to_owned());
         };
-        let (epoch, kept) = self.projector.read(|fold| {
+        let epoch = header.epoch;
+        let kept: Vec<_> = self.projector.read(|fold| {
             let view = fold.slot_of(device).and_then(|slot| fold.device(slot));
-            let kept: Vec<_> = view.iter().flat_map(|view| view.epochs()).map(|epoch| epoch.epoch).collect();
-            (header.epoch, kept)
+            view.iter().flat_map(|view| view.epochs()).map(|epoch| epoch.epoch).collect()
         });
         match kept.contains(&epoch) {
             true => Explanation(17, format!("the tag is wrong under the key of epoch {epoch}")),

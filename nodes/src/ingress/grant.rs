@@ -4,9 +4,19 @@ use super::context::IngressContext;
 use crate::egress::verdict::interval_millis;
 use events::envelope::GrantBody;
 use events::identity::key::PublicKey;
+use events::ids::{BootId, CodeDigest, Epoch};
 use events::license::token::{Claims, KeyThumbprint, issue_with};
 use events::time::Timestamp;
+use events::vocabulary::rejection::RejectionReason;
 use projector::outcome::{Grant, LicenseGrant};
+
+/// The part of a kept answer that can become outdated.
+#[derive(Clone)]
+pub(super) enum AnswerBasis {
+    Granted(Epoch),
+    /// Refused. Holds the log's decision about this code and this boot.
+    Refused(Option<CodeDigest>, BootId, Result<(), RejectionReason>),
+}
 
 /// The body of a granted answer. With the device's key it brings a license token, whose signature is P-384 work; a
 /// lease number without its token would make the device believe that it has the token.

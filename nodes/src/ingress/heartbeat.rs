@@ -13,11 +13,11 @@
 mod decision;
 
 use super::buckets::{PairBuckets, Rate, SlotBuckets};
-use super::context::{IngressContext, NoKey};
+use super::context::IngressContext;
 use super::in_progress::JoinResult;
 use super::inbound_message::InboundMessage;
 use super::parking::WaitCondition;
-use super::queue::{NoPlace, Queue, RateCharge, RowPlace};
+use super::queue::{Queue, RateCharge, RowPlace};
 use super::sessions::{CachedSession, Session, Sessions};
 use super::settle::EventWaiter;
 use super::verified_heartbeat::VerifiedHeartbeat;
@@ -27,7 +27,6 @@ use decision::{Decision, Place, decide};
 use events::batch::EncodedEvent;
 use events::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody};
 use events::ids::{DeviceId, LogIndex, Slot};
-use events::keyring::Purpose;
 use events::limits::SPOOL_BODIES_MAX;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
@@ -160,14 +159,8 @@ impl Heartbeats {
     ) -> Option<Arc<Session>> {
         let (device, epoch) = (header.device, header.epoch);
         let exists = found.is_some();
-        let (slot, suite, secret): (Slot, Suite, Result<ResumptionSecret, NoKey>) = match found {
-            Some((slot, suite, wrapped)) => {
-                let secret =
-                    self.context.unwrap_secret(Purpose::Resumption, device.as_bytes(), epoch, &wrapped);
-                (slot, suite, secret)
-            }
-            None => (Slot::MAX, Suite::Aes256Gcm, self.context.unwrap_decoy(ResumptionSecret::BYTES)),
-        };
+        let secret = self.context.resumption_secret(&device, epoch, found.as_ref().map(|found| &found.2));
+        let (slot, suite) = found.map_or((Slot::MAX, Suite::Aes256Gcm), |(slot, suite, _)| (slot, suite));
         self.context.counters.derived.add(1);
         let keys = secret.ok()?.session_keys(device, epoch, suite);
         let session = Arc::new(Session { slot, device, epoch, keys, exists });
@@ -302,10 +295,10 @@ impl Heartbeats {
                     }
                 }
             }
-            false if queue.is_under_way(&heartbeat.tag()) => return,
+            false if queue.is_under_way(&heartbeat.received.tag()) => return,
             false => heartbeat,
         };
-        let tag = heartbeat.tag();
+        let tag = heartbeat.received.tag();
         let event = match EncodedEvent::of(&heartbeat.event()) {
             Ok(event) if queue.has_place(event.bytes.len(), favour) => event,
             Ok(_) | Err(_) => {
@@ -327,10 +320,7 @@ impl Heartbeats {
         }
         match queue.encoded(event, favour, Some(tag), EventWaiter::Heartbeat(Box::new(heartbeat))) {
             Ok(()) => self.context.counters.heartbeats_irregular.add(1),
-            Err(NoPlace::UnderWay(_)) => {}
-            Err(NoPlace::Full(waiter) | NoPlace::Malformed(waiter, _)) => {
-                admitted.answers.extend(waiter.refuse(&self.context, RejectionReason::Unavailable));
-            }
+            unplaced => admitted.answers.extend(self.context.refuse_unplaced(unplaced)),
         }
     }
 
@@ -374,7 +364,7 @@ impl Heartbeats {
             self.context.charge(heartbeat.received.source_id(), RejectionReason::Replayed, None);
         }
         self.context.counters.verdicts.add(1);
-        admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict));
+        admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict, None));
     }
 
     fn answer_again(
@@ -390,7 +380,7 @@ impl Heartbeats {
         }
         self.context.counters.retries.add(1);
         self.context.counters.verdicts.add(1);
-        admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict));
+        admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict, None));
     }
 }
 

@@ -1,5 +1,6 @@
 //! A message whose subject was parsed: its sender, its source, and the inbox for answers.
 
+use super::queue::MessageTag;
 use super::trace::Trace;
 use crate::bus::subject::{ReplyInbox, Sender, UpKind, UpSubject, source_of, terminal_of};
 use crate::bus::{Message, Subject};
@@ -131,6 +132,11 @@ impl InboundMessage {
     pub fn source_id(&self) -> SourceId {
         #[allow(clippy::expect_used, reason = "checked when the subject was parsed")]
         source_of(self.subject.as_str()).expect("both were checked when the subject was parsed")
+    }
+
+    /// The tag at the end of its bytes.
+    pub fn tag(&self) -> MessageTag {
+        self.payload.last_chunk().copied().unwrap_or_default()
     }
 
     /// The device that the subject names, for kinds of messages that devices send.

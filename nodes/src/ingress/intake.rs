@@ -9,7 +9,7 @@ use super::heartbeat::Heartbeats;
 use super::hello::Hellos;
 use super::inbound_message::InboundMessage;
 use super::membership::Membership;
-use super::parking::{ParkingExit, ParkingLot, Progress, WaitCondition};
+use super::parking::{ParkingExit, ParkingLot, WaitCondition};
 use super::resume::Resumes;
 use super::tamper::TamperReports;
 use super::update::Updates;
@@ -180,8 +180,10 @@ impl Intake {
 
     /// Admits parked messages: this node caught up, or they waited long enough.
     pub async fn go_on(&mut self) {
-        let progress = LocalProgress { context: &self.context, applied: self.context.applied() };
-        let ParkingExit { ready, expired } = self.parked.leave(&progress, self.context.now_millis());
+        let applied = self.context.applied();
+        let has_caught_up = |arrived_millis| self.context.batcher.has_caught_up(arrived_millis, applied);
+        let ParkingExit { ready, expired } =
+            self.parked.leave(applied, has_caught_up, self.context.now_millis());
         let mut admitted = AdmissionOutput::default();
         self.admit_received(ready, false, &mut admitted);
         self.admit_received(expired, true, &mut admitted);
@@ -254,20 +256,5 @@ fn without_place(until: WaitCondition) -> RejectionReason {
     match until {
         WaitCondition::Applied(_) => RejectionReason::Unavailable,
         WaitCondition::CaughtUp => RejectionReason::NotAuthentic,
-    }
-}
-
-struct LocalProgress<'a> {
-    context: &'a IngressContext,
-    applied: LogIndex,
-}
-
-impl Progress for LocalProgress<'_> {
-    fn applied(&self) -> LogIndex {
-        self.applied
-    }
-
-    fn has_caught_up(&self, arrived_millis: u64) -> bool {
-        self.context.batcher.has_caught_up(arrived_millis, self.applied)
     }
 }

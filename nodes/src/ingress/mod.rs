@@ -18,7 +18,7 @@
 //! | `sessions`, `verified_heartbeat` | session keys that are ready, heartbeats that are opened |
 //! | `buckets`, `update_budget`, `parking`, `pool` | who speaks too fast, who waits for this node, where P-384 runs |
 //! | `rejections`, `window` | what an attack leaves in the log |
-//! | `in_progress`, `answer_cache` | work in progress and finished answers, so that repeated requests cost no second operation |
+//! | `in_progress`, `recent_digests` | work in progress and finished answers, so that repeated requests cost no second operation |
 //! | `queue`, `batcher`, `settle` | natural batching, and answers from outcomes |
 //! | `context`, `counters`, `trace` | what all of them share |
 //! | `stepped` | the same without tasks and threads, for simulation |
@@ -26,7 +26,6 @@
 //! Invariant: no bytes from outside make a node panic, grow its log beyond summaries, or its memory beyond bounds.
 
 mod activation;
-mod answer_cache;
 mod ban_list;
 pub mod batcher;
 pub mod buckets;
@@ -75,7 +74,6 @@ use crate::egress::Outbox;
 use crate::entropy::Entropy;
 use crate::gate::Networks;
 use crate::shared_projector::SharedProjector;
-use answer_cache::AnswerCache;
 use batcher::{Batcher, LogAccess};
 use context::IngressContext;
 use counters::Counters;
@@ -103,21 +101,16 @@ use tokio::time::timeout;
 /// Refused activations that this node remembers, so that each counts as one guess.
 const TRANSCRIPTS_KEPT: usize = 8_192;
 
+/// Sealed answers that are kept: at most about 8 MiB.
+const ANSWERS_KEPT: usize = 4_096;
 /// Each step of an orderly end takes at most this long, which is longer than a proposal may take.
 const STEP_WITHIN: Duration = Duration::from_secs(8);
 
 /// What ingress needs.
 pub struct IngressDeps {
+    pub parts: IngressParts,
     pub bus: Arc<dyn Bus>,
-    pub projector: SharedProjector,
     pub log: Arc<dyn Propose>,
-    pub keyring: Arc<Keyring>,
-    /// From which networks terminals connect; none without a gate.
-    pub networks: Option<Networks>,
-    pub clock: Arc<dyn Clock>,
-    pub entropy: Arc<dyn Entropy>,
-    pub node: NodeId,
-    pub limits: IngressLimits,
     /// Whether this node can commit. While it cannot, it is not in the queue group.
     pub serving: watch::Receiver<bool>,
 }
@@ -173,11 +166,8 @@ impl From<&Limits> for IngressLimits {
     }
 }
 
-/// Ingress, not running yet.
-pub struct Ingress;
-
-/// A running ingress. If it is dropped without [`IngressHandle::drain`], waiting messages get no answer.
-pub struct IngressHandle {
+/// A running ingress. If it is dropped without [`Ingress::drain`], waiting messages get no answer.
+pub struct Ingress {
     context: Arc<IngressContext>,
     joined: watch::Receiver<bool>,
     stop: watch::Sender<bool>,
@@ -207,33 +197,25 @@ enum Patience {
 impl Ingress {
     /// Starts to take messages, in the current tokio runtime.
     #[must_use]
-    pub fn start(deps: IngressDeps) -> IngressHandle {
+    pub fn start(deps: IngressDeps) -> Ingress {
         let (outbox, writing) = Outbox::open(Arc::clone(&deps.bus));
         let (stop, stopped) = watch::channel(false);
-        let limits = &deps.limits;
+        let limits = &deps.parts.limits.clone();
         let pool = Pool::new(limits.activations_parallel, limits.activations_waiting);
-        let parts = IngressParts {
-            projector: deps.projector.clone(),
-            keyring: deps.keyring,
-            networks: deps.networks,
-            clock: Arc::clone(&deps.clock),
-            entropy: Arc::clone(&deps.entropy),
-            node: deps.node,
-            limits: limits.clone(),
-        };
-        let context = make_context(parts, outbox, pool);
-        let boots = std::array::from_fn(|_| deps.entropy.number());
-        let log = LogAccess { propose: deps.log, clock: deps.clock, node: deps.node, boots };
+        let context = make_context(deps.parts, outbox, pool);
+        let boots = std::array::from_fn(|_| context.entropy.number());
+        let log =
+            LogAccess { propose: deps.log, clock: Arc::clone(&context.clock), node: context.node, boots };
         let batcher = context.batcher.run(log, Arc::new(Answers { context: Arc::clone(&context) }));
         let (is_member, joined) = watch::channel(false);
         let signals = Signals {
             serving: deps.serving,
             health: deps.bus.health(),
-            applied: deps.projector.applied(),
+            applied: context.projector.applied(),
             stop: stopped.clone(),
         };
         let intake = Intake::new(Arc::clone(&context), deps.bus, limits, signals, is_member);
-        IngressHandle {
+        Ingress {
             intake: tokio::spawn(intake.run()),
             window: tokio::spawn(window::run(Arc::clone(&context), limits.window, stopped)),
             batcher,
@@ -243,9 +225,7 @@ impl Ingress {
             context,
         }
     }
-}
 
-impl IngressHandle {
     /// What happened since the start.
     #[must_use]
     pub fn counters(&self) -> IngressCounters {
@@ -273,7 +253,7 @@ impl IngressHandle {
     /// Leaves the queue group, answers all accepted messages, and ends; in bounded time even if bus or log hang.
     pub async fn drain(self) {
         self.stop.send_replace(true);
-        let IngressHandle { context, intake, window, batcher, outbox, stop: _stop, joined: _joined } = self;
+        let Ingress { context, intake, window, batcher, outbox, stop: _stop, joined: _joined } = self;
         for task in [intake, window] {
             ended(task).await;
         }
@@ -304,7 +284,7 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         networks,
         reused: Mutex::default(),
         rejections: Mutex::new(RejectionCounts::new(clock.now())),
-        answered: Mutex::new(AnswerCache::new()),
+        answered: Mutex::new(RecentDigests::new(ANSWERS_KEPT)),
         activations_under_way: RequestsInProgress::new(),
         resumes_under_way: RequestsInProgress::new(),
         heartbeats_under_way: RequestsInProgress::new(),

@@ -21,22 +21,6 @@ pub enum WaitCondition {
     CaughtUp,
 }
 
-impl WaitCondition {
-    fn is_over(self, progress: &impl Progress) -> bool {
-        match self {
-            WaitCondition::Applied(index) => progress.applied() >= index,
-            WaitCondition::CaughtUp => false,
-        }
-    }
-}
-
-/// How far this node applied the log.
-pub trait Progress {
-    fn applied(&self) -> LogIndex;
-    /// Whether this node applied everything that was committed at `arrived_millis`.
-    fn has_caught_up(&self, arrived_millis: u64) -> bool;
-}
-
 #[derive(Debug)]
 struct ParkedMessage {
     received: InboundMessage,
@@ -86,18 +70,18 @@ impl ParkingLot {
     }
 
     /// Returns the messages that may continue or waited long enough, in the order of arrival.
-    pub fn leave(&mut self, progress: &impl Progress, now: u64) -> ParkingExit {
+    /// `has_caught_up` says whether this node applied everything that was committed at a time of arrival.
+    pub fn leave(&mut self, applied: LogIndex, has_caught_up: impl Fn(u64) -> bool, now: u64) -> ParkingExit {
         let mut leaving = ParkingExit::default();
         for ParkedMessage { received, until } in std::mem::take(&mut self.parked) {
             // If this node caught up, a sender that names a later entry is wrong.
-            let is_over = until.is_over(progress) || progress.has_caught_up(received.arrived_millis);
-            if is_over {
+            let is_applied = matches!(until, WaitCondition::Applied(index) if applied >= index);
+            if is_applied || has_caught_up(received.arrived_millis) {
                 leaving.ready.push(received);
             } else if received.arrived_millis + WAIT_MILLIS_MAX <= now {
                 leaving.expired.push(received);
             } else {
                 self.parked.push(ParkedMessage { received, until });
-                continue;
             }
         }
         let gone = leaving.ready.iter().chain(&leaving.expired);
@@ -142,29 +126,21 @@ mod tests {
         .unwrap()
     }
 
-    /// A node that applied this index, all of which was committed at that moment.
-    struct At(LogIndex, u64);
-
-    impl Progress for At {
-        fn applied(&self) -> LogIndex {
-            self.0
-        }
-        fn has_caught_up(&self, arrived_millis: u64) -> bool {
-            arrived_millis < self.1
-        }
-    }
-
     #[test]
     fn rule_9_parked_messages_continue_once_the_node_caught_up() {
         let mut lot = ParkingLot::new(8);
         assert!(lot.park(a_message("a", 9), WaitCondition::Applied(10)).is_none());
         assert!(lot.park(a_message("a", 5), WaitCondition::CaughtUp).is_none());
         assert!(lot.park(a_message("a", 9), WaitCondition::Applied(20)).is_none());
-        assert!(lot.leave(&At(9, 5), 10).ready.is_empty());
-        assert_eq!(lot.leave(&At(10, 5), 10).ready.len(), 1, "its index is applied");
-        assert_eq!(lot.leave(&At(10, 6), 10).ready.len(), 1, "the node caught up with its arrival");
+        assert!(lot.leave(9, |arrived| arrived < 5, 10).ready.is_empty());
+        assert_eq!(lot.leave(10, |arrived| arrived < 5, 10).ready.len(), 1, "its index is applied");
+        assert_eq!(
+            lot.leave(10, |arrived| arrived < 6, 10).ready.len(),
+            1,
+            "the node caught up with its arrival"
+        );
         assert_eq!(lot.due_in_millis(400), Some(9 + WAIT_MILLIS_MAX - 400));
-        let leaving = lot.leave(&At(10, 6), 9 + WAIT_MILLIS_MAX);
+        let leaving = lot.leave(10, |arrived| arrived < 6, 9 + WAIT_MILLIS_MAX);
         assert_eq!((leaving.ready.len(), leaving.expired.len()), (0, 1));
         assert!(lot.parked.is_empty() && lot.per_source.is_empty());
     }
@@ -177,7 +153,7 @@ mod tests {
         };
         assert_eq!((0..10).filter(|_| park(&mut lot, "greedy")).count(), 2);
         assert!(park(&mut lot, "modest"));
-        lot.leave(&At(10, 0), 0);
+        lot.leave(10, |_| false, 0);
         assert!(park(&mut lot, "greedy"), "there is room again");
     }
 }

@@ -32,6 +32,7 @@ pub struct Pool {
     threads: Vec<JoinHandle<()>>,
 }
 
+#[derive(Default)]
 struct Shared {
     waiting: Mutex<JobQueues>,
     changed: Condvar,
@@ -101,25 +102,15 @@ impl Drop for Place<'_> {
 impl Pool {
     #[must_use]
     pub fn new(threads: usize, waiting_max: usize) -> Self {
-        let shared = Arc::new(Shared {
-            waiting: Mutex::default(),
-            changed: Condvar::new(),
-            waiting_max,
-            started: AtomicU64::new(0),
-        });
-        let threads = (0..threads.max(1)).filter_map(|number| spawn(number, &shared)).collect();
-        Pool { shared, threads }
+        let mut pool = Pool::without_threads(waiting_max);
+        pool.threads = (0..threads.max(1)).filter_map(|number| spawn(number, &pool.shared)).collect();
+        pool
     }
 
     /// A pool without threads, whose jobs wait for [`Pool::run_next`].
     #[must_use]
     pub fn without_threads(waiting_max: usize) -> Self {
-        let shared = Shared {
-            waiting: Mutex::default(),
-            changed: Condvar::new(),
-            waiting_max,
-            started: AtomicU64::new(0),
-        };
+        let shared = Shared { waiting_max, ..Shared::default() };
         Pool { shared: Arc::new(shared), threads: Vec::new() }
     }
 

@@ -228,23 +228,6 @@ impl<R, E> Queue<R, E> {
         }
     }
 
-    /// [`Queue::event`] with another event right before it, which says more about it. If there is place for one only,
-    /// the first is left out.
-    pub fn introduced(
-        &mut self,
-        first: Option<&Event>,
-        nobody: E,
-        event: &Event,
-        tag: Option<MessageTag>,
-        waiter: E,
-    ) -> Result<(), NoPlace<E>> {
-        let is_new = tag.is_none_or(|tag| !self.tags.contains(&tag));
-        if let Some(first) = first.filter(|_| is_new) {
-            let _lost = self.event(first, Favour::Common, None, nobody);
-        }
-        self.event(event, Favour::Common, tag, waiter)
-    }
-
     /// [`Queue::event`] of one that is encoded already.
     pub fn encoded(
         &mut self,

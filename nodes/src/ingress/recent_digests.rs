@@ -1,25 +1,28 @@
-//! A bounded set of digests that were seen lately.
+//! Remembers a value for each of the last messages, by the digest of its bytes.
 
 use events::envelope::RequestDigest;
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 
-/// The last `max` digests, the oldest forgotten first.
-pub(super) struct RecentDigests {
+/// At most `max` values; the oldest is forgotten first.
+pub(super) struct RecentDigests<V> {
     max: usize,
-    known: HashSet<[u8; 16]>,
+    known: HashMap<[u8; 16], V>,
     order: VecDeque<[u8; 16]>,
 }
 
-impl RecentDigests {
+impl<V: Clone> RecentDigests<V> {
     pub fn new(max: usize) -> Self {
-        RecentDigests { max, known: HashSet::new(), order: VecDeque::new() }
+        RecentDigests { max, known: HashMap::new(), order: VecDeque::new() }
+    }
+
+    pub fn find(&self, bytes: &[u8]) -> Option<V> {
+        self.known.get(&digest(bytes)).cloned()
     }
 
     /// True if these bytes were not seen lately.
-    pub fn insert(&mut self, bytes: &[u8]) -> bool {
-        let digest = RequestDigest::of(bytes);
-        let digest: [u8; 16] = std::array::from_fn(|i| digest.as_bytes()[i]);
-        if !self.known.insert(digest) {
+    pub fn insert(&mut self, bytes: &[u8], value: V) -> bool {
+        let digest = digest(bytes);
+        if self.known.insert(digest, value).is_some() {
             return false;
         }
         self.order.push_back(digest);
@@ -32,17 +35,21 @@ impl RecentDigests {
     }
 }
 
+fn digest(bytes: &[u8]) -> [u8; 16] {
+    let digest = RequestDigest::of(bytes);
+    std::array::from_fn(|at| digest.as_bytes()[at])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn recent_digests_are_known_and_the_oldest_is_forgotten() {
+    fn a_value_is_found_by_its_bytes_alone_and_the_oldest_is_forgotten() {
         let mut recent = RecentDigests::new(2);
-        assert!(recent.insert(b"a") && !recent.insert(b"a"));
-        assert!(recent.insert(b"b") && recent.insert(b"c"));
-        assert!(!recent.insert(b"c"));
-        assert!(recent.insert(b"a"), "the oldest was forgotten");
-        assert_eq!(recent.known.len(), 2);
+        let are_new = [b"a", b"b", b"b", b"c"].map(|bytes| recent.insert(bytes, bytes[0]));
+        assert_eq!(are_new, [true, true, false, true]);
+        assert_eq!([b"a", b"b", b"c"].map(|bytes| recent.find(bytes)), [None, Some(b'b'), Some(b'c')]);
+        assert_eq!((recent.known.len(), recent.order.len()), (2, 2));
     }
 }

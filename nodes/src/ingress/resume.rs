@@ -12,20 +12,18 @@
 //! same time and get the same answer (rules 9 and 16).
 
 use super::activation::ATTEMPTS_MAX;
-use super::answer_cache::AnswerBasis;
 use super::buckets::{Buckets, PairBuckets, Rate};
-use super::context::{IngressContext, NoKey, SUITES_ALLOWED};
-use super::grant::grant_body;
+use super::context::{IngressContext, SUITES_ALLOWED};
+use super::grant::{AnswerBasis, grant_body};
 use super::in_progress::{FirstRequest, JoinResult};
 use super::inbound_message::InboundMessage;
 use super::parking::WaitCondition;
 use super::pool::Work;
-use super::queue::NoPlace;
 use super::settle::{EventWaiter, Moment};
 use super::{AdmissionOutput, Patience};
 use crate::bus::Outgoing;
 use bytes::Bytes;
-use events::envelope::resume::{ReceivedResume, VerifiedResume};
+use events::envelope::resume::{ReceivedResume, ResumeBody, VerifiedResume};
 use events::envelope::session::EpochBinding;
 use events::envelope::{Answer, EnvelopeError, ResumptionSecret, after_resume, seal_resume_answer};
 use events::identity::key::PublicKey;
@@ -126,12 +124,8 @@ impl Resumes {
         let ticket_key = &self.context.keyring.ticket_key;
         let parsed = ReceivedResume::parse(&received.payload).map_err(refused)?;
         let ticketed = parsed.check_ticket(ticket_key, view.generation, view.stamp).map_err(refused)?;
-        let secret: Result<ResumptionSecret, NoKey> = match &view.from {
-            Some((_, wrapped)) => {
-                self.context.unwrap_secret(Purpose::Resumption, device.as_bytes(), from_epoch, wrapped)
-            }
-            None => self.context.unwrap_decoy(ResumptionSecret::BYTES),
-        };
+        let secret =
+            self.context.resumption_secret(&device, from_epoch, view.from.as_ref().map(|from| &from.1));
         let secret = secret.or(Err(Failure::NoKey))?;
         match (ticketed.open(&secret), &view.from) {
             (Ok(verified), Some((slot, _))) => Ok((verified, secret, *slot)),
@@ -164,8 +158,7 @@ impl Resumes {
             }
         };
         // Committed but not applied here, so the grant is not known yet.
-        let tag = waiter.received.payload.last_chunk().copied().unwrap_or_default();
-        if self.context.batcher.fill(self.context.applied(), |queue| queue.is_under_way(&tag)) {
+        if self.context.is_under_way(&waiter.received.tag()) {
             return;
         }
         if let Some((stamp, grant)) = waiter.kept(&self.context) {
@@ -282,30 +275,19 @@ impl ResumeWaiter {
         if let Some(trace) = &mut self.received.trace {
             trace.propose();
         }
-        let (applied, known) = context
-            .projector
-            .read(|fold| (fold.applied(), fold.device(self.slot).map(|device| device.next_epoch())));
+        let known = context.projector.read(|fold| Some(fold.device(self.slot)?.next_epoch()));
         let Some(epoch) = expected.or(known) else {
             return self.unavailable(context);
         };
         let event = Event::from(self.event(context, epoch));
         // The first proposal of a message that lost a race is still in the queue's memory.
-        let tag = (self.attempts == 0).then(|| self.received.payload.last_chunk().copied()).flatten();
+        let tag = (self.attempts == 0).then(|| self.received.tag());
         if self.attempts == 0 {
             context.tell_connection(self.slot, self.verified.head.device, &self.received);
         }
         let seen = self.abilities(context);
         self.attempts += 1;
-        let waiter = EventWaiter::Resume(Box::new(self));
-        let placed = context
-            .batcher
-            .fill(applied, |queue| queue.introduced(seen.as_ref(), EventWaiter::Nobody, &event, tag, waiter));
-        match placed {
-            Ok(()) | Err(NoPlace::UnderWay(_)) => Vec::new(),
-            Err(NoPlace::Full(waiter) | NoPlace::Malformed(waiter, _)) => {
-                waiter.refuse(context, RejectionReason::Unavailable)
-            }
-        }
+        context.propose(seen, event, tag, EventWaiter::Resume(Box::new(self)))
     }
 
     /// The agent's abilities, if they differ from those that the log knows. This happens once per version.
@@ -325,6 +307,7 @@ impl ResumeWaiter {
 
     fn event(&self, context: &IngressContext, epoch: Epoch) -> SessionResumed {
         let VerifiedResume { head, body } = &self.verified;
+        let ResumeBody { boot, boot_count, firmware } = *body;
         let server_nonce = context.random();
         let binding = EpochBinding { device: head.device, epoch, offered: head.offered, suite: self.suite };
         let secret = after_resume(&self.secret, &head.client_nonce, &server_nonce, &binding);
@@ -339,9 +322,9 @@ impl ResumeWaiter {
             server_nonce,
             ticket_generation: head.ticket.generation,
             ticket_applied: head.ticket.applied,
-            boot: body.boot,
-            boot_count: body.boot_count,
-            firmware: body.firmware,
+            boot,
+            boot_count,
+            firmware,
             suite: self.suite,
             resumption: wrapped,
             source: self.received.source_id(),
@@ -434,7 +417,10 @@ fn answer(
         let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref()));
         for waiter in waiters {
             let (request, sealed) = waiter.seal(&context, grant.granted, &answer);
-            context.answered.lock().keep(&request.payload, AnswerBasis::Granted(grant.epoch), sealed.clone());
+            context
+                .answered
+                .lock()
+                .insert(&request.payload, (AnswerBasis::Granted(grant.epoch), sealed.clone()));
             context.outbox.send_blocking(Outgoing::to(request.inbox, sealed));
         }
     });

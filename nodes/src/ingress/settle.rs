@@ -11,7 +11,7 @@ use super::batcher::{BatchResult, Settle};
 use super::context::IngressContext;
 use super::in_progress::JoinResult;
 use super::inbound_message::InboundMessage;
-use super::queue::{Favour, NoPlace};
+use super::queue::Favour;
 use super::resume::ResumeWaiter;
 use super::tamper::ACKNOWLEDGEMENT;
 use super::verified_heartbeat::VerifiedHeartbeat;
@@ -172,20 +172,13 @@ impl<'a> AnswerPass<'a> {
             self.context.counters.verdicts.add(1);
             let waited = self.now_millis.saturating_sub(heartbeat.received.arrived_millis);
             self.context.projector.measures().verdict_seconds.observe(waited as f64 / 1000.0);
-            return self.burst.push(heartbeat.answer_with(&mut self.sealer, &verdict, words.as_deref()));
+            return self.burst.push(heartbeat.answer(&mut self.sealer, &verdict, words.as_deref()));
         }
-        match outcome.status {
-            // It was new when this node judged it, and another node answered it meanwhile. Nobody is charged for this
-            // race.
-            HeartbeatStatus::Replayed => {
-                let refused = heartbeat.received.refused(RejectionReason::Replayed);
-                self.burst.extend(self.context.refuse_unjudged(refused));
-            }
-            HeartbeatStatus::Again
-            | HeartbeatStatus::Committed
-            | HeartbeatStatus::Retried
-            | HeartbeatStatus::EpochStale
-            | HeartbeatStatus::CloneEvidence => {}
+        // It was new when this node judged it, and another node answered it meanwhile. Nobody is charged for this
+        // race.
+        if outcome.status == HeartbeatStatus::Replayed {
+            let refused = heartbeat.received.refused(RejectionReason::Replayed);
+            self.burst.extend(self.context.refuse_unjudged(refused));
         }
     }
 
@@ -225,17 +218,12 @@ impl<'a> AnswerPass<'a> {
                 // Another content of the same sequence is in progress, so the sender must ask again.
                 JoinResult::Companion | JoinResult::Full(()) => continue,
             }
-            let (event, tag) = (heartbeat.event(), heartbeat.tag());
+            let (event, tag) = (heartbeat.event(), heartbeat.received.tag());
             let waiter = EventWaiter::Heartbeat(Box::new(heartbeat));
             let placed = self.context.batcher.fill(self.context.applied(), |queue| {
                 queue.event(&event, Favour::Favoured, Some(tag), waiter)
             });
-            match placed {
-                Ok(()) | Err(NoPlace::UnderWay(_)) => {}
-                Err(NoPlace::Full(waiter) | NoPlace::Malformed(waiter, _)) => {
-                    self.burst.extend(waiter.refuse(self.context, RejectionReason::Unavailable));
-                }
-            }
+            self.burst.extend(self.context.refuse_unplaced(placed));
         }
     }
 

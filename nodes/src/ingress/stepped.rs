@@ -7,7 +7,7 @@
 //! ```
 
 use super::batcher::{BatchResult, Settle};
-use super::dispatcher::LANES;
+use super::dispatcher::{LANES, Lane};
 use super::intake::{Intake, Signals};
 use super::pool::Pool;
 use super::queue::Contents;
@@ -18,7 +18,6 @@ use crate::bus::{Bus, MemBus, Message, Outgoing};
 use crate::egress::Outbox;
 use crate::proposer::ProposeError;
 use crate::shared_projector::SharedProjector;
-use events::batch::BatchId;
 use events::ids::LogIndex;
 use futures::FutureExt;
 use projector::{ApplyError, Outcomes};
@@ -33,11 +32,6 @@ pub struct SteppedIngress {
     sent: Vec<Outgoing>,
     /// Lanes that have nothing in flight. Each numbers its batches under its own boot number.
     idle: Vec<Lane>,
-}
-
-struct Lane {
-    boot: u64,
-    counter: u64,
 }
 
 /// A batch that is being committed, with the messages that wait for its outcomes.
@@ -71,7 +65,7 @@ impl SteppedIngress {
             answers: Answers { context },
             bursts,
             sent: Vec::new(),
-            idle: boots.into_iter().map(|boot| Lane { boot, counter: 0 }).collect(),
+            idle: boots.into_iter().map(Lane::new).collect(),
         }
     }
 
@@ -114,9 +108,7 @@ impl SteppedIngress {
             return None;
         }
         let mut lane = self.idle.pop()?;
-        lane.counter += 1;
-        let id = BatchId { node: self.answers.context.node, boot: lane.boot, counter: lane.counter };
-        let taken = inner.queue.lock().take(id);
+        let taken = inner.queue.lock().take(lane.next(self.answers.context.node));
         let begun_millis = self.answers.context.now_millis();
         let (contents, rows, events) = (taken.contents, taken.rows, taken.events);
         match taken.batch.encode() {

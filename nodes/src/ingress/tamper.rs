@@ -6,16 +6,13 @@ use super::AdmissionOutput;
 use super::buckets::{Buckets, Rate};
 use super::context::{IngressContext, NoKey};
 use super::inbound_message::InboundMessage;
-use super::queue::{Favour, NoPlace};
 use super::settle::EventWaiter;
 use crate::bus::Outgoing;
 use crate::bus::subject::Sender;
 use bytes::Bytes;
 use events::envelope::header::PROTOCOL_VERSION;
 use events::envelope::{MessageKind, TamperReport};
-use events::identity::lot::TamperKey;
 use events::ids::{LotId, RecordDigest, SourceId};
-use events::keyring::Purpose;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::{Event, TamperReported};
 use std::sync::Arc;
@@ -100,34 +97,17 @@ impl TamperReports {
     fn verify(&self, received: &InboundMessage, lot: LotId) -> Result<Option<TamperReport>, NoKey> {
         let wrapped =
             self.context.projector.read(|fold| fold.lot(&lot).map(|known| known.tamper_key.clone()));
-        let key: Result<TamperKey, NoKey> = match &wrapped {
-            Some(wrapped) => self.context.unwrap_secret(Purpose::TamperKey, lot.as_bytes(), 0, wrapped),
-            None => self.context.unwrap_decoy(TamperKey::BYTES),
-        };
+        let key = self.context.tamper_key(lot, wrapped.as_ref());
         let report = TamperReport::verify(&received.payload, &key?).ok();
         Ok(report.filter(|_| wrapped.is_some()))
     }
 
     fn propose(&self, received: InboundMessage, report: &TamperReport, admitted: &mut AdmissionOutput) {
-        let event = Event::from(TamperReported {
-            lot: report.lot,
-            record: report.record,
-            reason: report.reason,
-            mismatched: report.mismatched,
-            source: received.charged_id(),
-        });
-        let tag = received.payload.last_chunk().copied();
-        let waiter = EventWaiter::Tamper(Box::new(received));
-        let placed = self
-            .context
-            .batcher
-            .fill(self.context.applied(), |queue| queue.event(&event, Favour::Common, tag, waiter));
-        match placed {
-            Ok(()) | Err(NoPlace::UnderWay(_)) => {}
-            Err(NoPlace::Full(waiter) | NoPlace::Malformed(waiter, _)) => {
-                admitted.answers.extend(waiter.refuse(&self.context, RejectionReason::Unavailable));
-            }
-        }
+        let TamperReport { lot, record, reason, mismatched, random: _ } = *report;
+        let event =
+            Event::from(TamperReported { lot, record, reason, mismatched, source: received.charged_id() });
+        let (tag, waiter) = (received.tag(), EventWaiter::Tamper(Box::new(received)));
+        admitted.answers.extend(self.context.propose(None, event, Some(tag), waiter));
     }
 }
 

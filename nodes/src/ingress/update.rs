@@ -4,7 +4,7 @@
 //! Reports of updates come the same way, sealed under their device's epoch. A report without news is acknowledged and
 //! not logged, so that the owner of a terminal cannot fill the log.
 
-use super::context::{IngressContext, NoKey};
+use super::context::IngressContext;
 use super::heartbeat::wrapped_session;
 use super::inbound_message::InboundMessage;
 use super::update_budget::UpdateBudget;
@@ -12,8 +12,7 @@ use crate::bus::Outgoing;
 use crate::bus::subject::Sender;
 use bytes::Bytes;
 use events::envelope::header::message_kind;
-use events::envelope::{Header, MessageKind, ResumptionSecret, UpdateReport};
-use events::keyring::Purpose;
+use events::envelope::{Header, MessageKind, UpdateReport};
 use events::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan, UpdateAnswer, UpdateRequest};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::rejection::RejectionReason;
@@ -67,11 +66,7 @@ impl Updates {
         if !self.budget.take(&received.source_id(), known, self.context.now_millis()) {
             return self.context.refuse(received.refused(RejectionReason::RateExceeded));
         }
-        let (device, epoch) = (header.device.as_bytes(), header.epoch);
-        let secret: Result<ResumptionSecret, NoKey> = match &wrapped {
-            Some(wrapped) => self.context.unwrap_secret(Purpose::Resumption, device, epoch, wrapped),
-            None => self.context.unwrap_decoy(ResumptionSecret::BYTES),
-        };
+        let secret = self.context.resumption_secret(&header.device, header.epoch, wrapped.as_ref());
         let Ok(secret) = secret else {
             return self.context.refuse_unjudged(received.refused(RejectionReason::Unavailable));
         };
@@ -82,7 +77,7 @@ impl Updates {
         let event = UpdateReported { device: header.device, rollout, attempt, result, words };
         if self.context.projector.read(|fold| fold.is_news(&event)) {
             if self.context.projector.read(|fold| fold.awaits_report(&event)) {
-                let tag = received.payload.last_chunk().copied();
+                let tag = Some(received.tag());
                 self.context.propose_for_nobody(&event.into(), tag);
             }
             // Without an answer the terminal repeats it until it is in the log.

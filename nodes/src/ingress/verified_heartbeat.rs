@@ -2,7 +2,6 @@
 
 use super::in_progress::FirstRequest;
 use super::inbound_message::InboundMessage;
-use super::queue::MessageTag;
 use super::sessions::Session;
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
@@ -36,14 +35,9 @@ impl VerifiedHeartbeat {
         (header, body, spooled): (Header, HeartbeatBody, Vec<SpooledBody>),
         received: InboundMessage,
     ) -> Self {
+        let Header { epoch, sequence, acked, seen, kind: _, suite: _, device: _ } = header;
         let request = RequestDigest::of(&received.payload);
-        let heard = HeardHeader {
-            epoch: header.epoch,
-            sequence: header.sequence,
-            digest: request.content(),
-            acked: header.acked,
-            seen: header.seen,
-        };
+        let heard = HeardHeader { epoch, sequence, digest: request.content(), acked, seen };
         VerifiedHeartbeat {
             session,
             heard,
@@ -93,12 +87,6 @@ impl VerifiedHeartbeat {
         }
     }
 
-    /// The tag at the end of its bytes.
-    #[must_use]
-    pub fn tag(&self) -> MessageTag {
-        self.received.payload.last_chunk().copied().unwrap_or_default()
-    }
-
     /// From here on it waits for the log.
     pub fn wait_for_the_log(&mut self) {
         if let Some(trace) = &mut self.received.trace {
@@ -106,20 +94,9 @@ impl VerifiedHeartbeat {
         }
     }
 
-    /// Seals the verdict.
-    #[must_use]
-    pub fn answer(self, sealer: &mut Sealer, verdict: &VerdictBody) -> Outgoing {
-        self.answer_with(sealer, verdict, None)
-    }
-
     /// Seals the verdict, with the words of its notice if it has some.
     #[must_use]
-    pub fn answer_with(
-        mut self,
-        sealer: &mut Sealer,
-        verdict: &VerdictBody,
-        words: Option<&str>,
-    ) -> Outgoing {
+    pub fn answer(mut self, sealer: &mut Sealer, verdict: &VerdictBody, words: Option<&str>) -> Outgoing {
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
         let sealed = match words {

@@ -1,10 +1,9 @@
 //! Summarises refusals in regular windows, so that an attack leaves one bounded event per window in the log.
 
 use super::context::IngressContext;
-use super::queue::{Favour, NoPlace};
+use super::queue::Favour;
 use super::settle::EventWaiter;
 use events::vocabulary::Event;
-use events::vocabulary::rejection::RejectionReason;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -34,8 +33,6 @@ pub(super) fn close(context: &IngressContext) {
     let waiter = EventWaiter::Summary(Box::new(summary));
     let placed =
         context.batcher.fill(context.applied(), |queue| queue.event(&event, Favour::Favoured, None, waiter));
-    if let Err(NoPlace::Full(waiter) | NoPlace::UnderWay(waiter) | NoPlace::Malformed(waiter, _)) = placed {
-        // Its counts are added to the next window.
-        waiter.refuse(context, RejectionReason::Unavailable);
-    }
+    // Without a place, its counts are added to the next window.
+    context.refuse_unplaced(placed);
 }

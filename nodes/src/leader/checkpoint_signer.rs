@@ -9,7 +9,7 @@ use crate::applied_tree::Head;
 use crate::proposer::{ProposeError, Proposer};
 use crate::shared_projector::SharedProjector;
 use events::identity::key::SigningKey;
-use events::ids::{ClusterId, NodeId};
+use events::ids::ClusterId;
 use events::log::checkpoint::Checkpoint;
 use events::vocabulary::CheckpointSigned;
 use projector::view::CheckpointView;
@@ -17,11 +17,6 @@ use projector::{Decline, Outcome};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-
-/// Members of a lower level halt at a checkpoint.
-const LEVEL_THAT_KNOWS_CHECKPOINTS: u16 = 5;
-/// From this level on, members know an origin that names the generation.
-const LEVEL_THAT_KNOWS_GENERATIONS: u16 = 10;
 
 /// Why nothing was signed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,8 +29,6 @@ pub enum SignCheckpointError {
         "this node's log differs from an earlier checkpoint; find out which node's log was altered: `muster log verify`"
     )]
     LogDiffers,
-    #[error("node {0} has not said yet that it knows checkpoints: it runs an older version or was not heard")]
-    OlderMember(NodeId),
     #[error(
         "this node does not serve now: it is behind the others or reaches no majority, and what it would sign lies far back \
          by the time it is committed"
@@ -60,7 +53,6 @@ pub struct CheckpointSigner {
 impl CheckpointSigner {
     /// Signs all that was applied here, and gets it committed.
     pub async fn checkpoint(&self) -> Result<CheckpointView, SignCheckpointError> {
-        self.check_members()?;
         let tree = self.projector.tree();
         if tree.compared().borrow().difference.is_some() {
             return Err(SignCheckpointError::LogDiffers);
@@ -94,9 +86,10 @@ impl CheckpointSigner {
         let Head { size, root } = self.projector.tree().head().ok_or(SignCheckpointError::TreeUnknown)?;
         let generation = self.projector.read(|fold| fold.generation());
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
-        let signature = match self.levels.below(LEVEL_THAT_KNOWS_GENERATIONS) {
-            None => checkpoint.signature(&self.key),
-            Some(_) => checkpoint.signature_for_older_members(&self.key),
+        // Members of level 9 do not know an origin that names the generation.
+        let signature = match self.projector.read(|fold| self.levels.all_know(fold, 10)) {
+            true => checkpoint.signature(&self.key),
+            false => checkpoint.signature_for_older_members(&self.key),
         };
         Ok(CheckpointSigned { generation, size, root, signature })
     }
@@ -108,22 +101,5 @@ impl CheckpointSigner {
             .projector
             .read(|fold| fold.checkpoints().next_back().map(|last| fold.stamp().millis_since(last.at)));
         every.saturating_sub(Duration::from_millis(since.unwrap_or(0)))
-    }
-
-    /// The first checkpoint waits until every member knows what it is: one that does not would halt.
-    fn check_members(&self) -> Result<(), SignCheckpointError> {
-        if self.projector.read(|fold| fold.checkpoints().next().is_some()) {
-            return Ok(());
-        }
-        match self.levels.below(LEVEL_THAT_KNOWS_CHECKPOINTS) {
-            Some(peer) => Err(SignCheckpointError::OlderMember(peer)),
-            None => Ok(()),
-        }
-    }
-
-    /// Whether every member knows the events that came with the level of checkpoints.
-    #[must_use]
-    pub fn members_know(&self) -> bool {
-        self.check_members().is_ok()
     }
 }

@@ -22,7 +22,7 @@ use tokio::sync::broadcast;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// A tick is committed when nothing else was for this long, so that timers run.
-pub const TICK_AFTER: Duration = Duration::from_secs(1);
+const TICK_AFTER: Duration = Duration::from_secs(1);
 /// How often a leader checks whether anything was committed.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -136,9 +136,6 @@ impl Duties {
 
     /// Rewraps secrets from this slot on. Returns where the next step begins, and after which time.
     async fn rewrap(&self, from: Slot) -> (Slot, Duration) {
-        if !self.checkpoint_signer.members_know() {
-            return (from, rewrap::AGAIN_AFTER);
-        }
         match self.rewrapper.step(from).await {
             Ok(Some(next)) => (next, rewrap::REST),
             Ok(None) => (0, rewrap::FROM_THE_FIRST_AFTER),
@@ -179,9 +176,8 @@ impl Duties {
     }
 
     async fn propose(&self, events: Vec<Event>) {
-        match self.proposer.propose_events(&events).await {
-            Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "a leader's own batch was not committed"),
+        if let Err(error) = self.proposer.propose_events(&events).await {
+            tracing::warn!(%error, "a leader's own batch was not committed");
         }
     }
 }

@@ -6,9 +6,6 @@ use super::levels::MemberLevels;
 use events::vocabulary::{Event, LevelRaised, PoliciesAdopted, ScenariosAdopted};
 use projector::{Projector, SNAPSHOT_VERSION, policy};
 
-/// The level of state with which members know policies and cases.
-pub const LEVEL_THAT_KNOWS_POLICIES: u16 = 10;
-
 const BY: &str = "muster";
 const REASON: &str = "shipped with this version; `muster policy adopt` takes others in their place";
 

@@ -1,5 +1,10 @@
-//! The level that each other member reported. A leader proposes new kinds of events only if all members know them,
-//! since a member of a lower level halts at an unknown event.
+//! Which events all members know. A node proposes no other, since a member halts at an event that it cannot read.
+//!
+//! | level | all members know it |
+//! |---|---|
+//! | 9 | always: no release had a lower one |
+//! | 10 | once each has reported it, or the log holds a `LevelRaised` |
+//! | from 11 on | once the log holds its `LevelRaised`, which the leader writes when each has reported it |
 //!
 //! A member that is cut off or repairs its log reports nothing. So the last report is remembered, also over restarts
 //! of this node: a lost member must not block functions that all others know.
@@ -10,6 +15,7 @@ use crate::storage::error::StorageError;
 use crate::storage::json_file;
 use events::ids::NodeId;
 use parking_lot::Mutex;
+use projector::Projector;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -71,6 +77,16 @@ impl MemberLevels {
         }
     }
 
+    /// Whether every member can read events of this level.
+    #[must_use]
+    pub fn all_know(&self, fold: &Projector, level: u16) -> bool {
+        match level {
+            ..=9 => true,
+            10 => fold.has_level(11) || self.below(10).is_none(),
+            11.. => fold.has_level(level),
+        }
+    }
+
     /// A member that did not report this level or a higher one.
     #[must_use]
     pub fn below(&self, level: u16) -> Option<NodeId> {
@@ -121,25 +137,21 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_was_never_heard_knows_the_first_release_and_nothing_else() {
+        let dir = tempfile::tempdir().unwrap();
+        let levels = open(&[2], &dir);
+        let known = || [9, 10, 11].map(|level| levels.all_know(&Projector::new(), level));
+        assert_eq!(known(), [true, false, false]);
+        levels.hear(&said(2, 11));
+        levels.hear(&PeerReports::new());
+        assert_eq!(known(), [true, true, false], "level 11 begins with its event in the log");
+    }
+
+    #[test]
     fn a_damaged_file_is_dropped_and_does_not_stop_the_start() {
         let dir = tempfile::tempdir().unwrap();
         open(&[2], &dir).hear(&said(2, 6));
         std::fs::write(dir.path().join(LEVELS_FILE), "{\"2\":9}\n").unwrap();
         assert_eq!(open(&[2], &dir).below(6), Some(2));
-    }
-
-    #[test]
-    fn a_member_counts_once_it_reported_the_level() {
-        let dir = tempfile::tempdir().unwrap();
-        let levels = open(&[2, 3], &dir);
-        assert_eq!(levels.below(5), Some(2));
-        levels.of.lock().insert(2, Some(5));
-        assert_eq!(levels.below(5), Some(3));
-        levels.of.lock().insert(3, Some(4));
-        assert_eq!(levels.below(5), Some(3));
-        levels.of.lock().insert(3, Some(6));
-        levels.hear(&PeerReports::new());
-        assert_eq!(levels.below(5), None, "what was heard once is remembered");
-        assert_eq!(open(&[], &dir).below(5), None);
     }
 }

@@ -93,7 +93,6 @@ fn turn_of(own: NodeId, leader: NodeId, members: &[Member], timers: &RaftTimers)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Pace;
 
     fn member(id: NodeId, region: &str) -> Member {
         let (name, address) = (format!("node-{id}"), String::new());
@@ -102,17 +101,8 @@ mod tests {
 
     #[test]
     fn members_stand_for_election_in_the_order_of_preference() {
-        let Pace { heartbeat_ms, election_ms_min, election_ms_max } = Pace::for_round_trip(150);
-        let timers = RaftTimers {
-            round_trip_ms: 150,
-            heartbeat_ms,
-            election_ms_min,
-            election_ms_max,
-            proposal_ms_max: 5_000,
-            snapshot_entries: 1,
-            keep_entries: 0,
-            leader_regions: ["us", "eu"].map(|region| region.parse().unwrap()).into(),
-        };
+        let leader_regions = ["us", "eu"].map(|region| region.parse().unwrap()).into();
+        let timers = RaftTimers { leader_regions, ..RaftTimers::for_round_trip(150) };
         let members = [(1, "eu"), (2, "ap"), (3, "us"), (4, "ap"), (5, "us")].map(|(id, at)| member(id, at));
         let turns = |leader| [1, 2, 3, 4, 5].map(|own| turn_of(own, leader, &members, &timers));
         assert_eq!(turns(3), [Some(0), Some(1), None, Some(2), None], "a learner never stands");

@@ -15,7 +15,6 @@ mod addresses;
 mod backfill;
 mod check;
 pub mod core;
-pub mod counters;
 mod error;
 mod form;
 mod history_verifier;

@@ -1,7 +1,6 @@
 //! A running node: its start and its end, in an order that loses no message.
 
 use super::core::{Core, CoreDeps};
-use super::counters::ingress_by_name;
 use super::opening::blocking;
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
@@ -13,7 +12,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::config::NodeConfig;
 use crate::entropy::{Entropy, OsEntropy};
 use crate::gate::{self, Gate, GateDeps, Networks};
-use crate::ingress::{Ingress, IngressDeps, IngressHandle, IngressLimits};
+use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster, TonicTransport};
 use crate::storage::backup::RESTORING_FILE;
@@ -58,7 +57,7 @@ impl NodeDeps {
 pub struct Node {
     core: Core,
     peers: PeerServer,
-    ingress: IngressHandle,
+    ingress: Ingress,
     gate: Option<Gate>,
     networks: Networks,
     api: ApiServer,
@@ -143,16 +142,19 @@ impl Node {
             entropy: deps.entropy.clone(),
             serving: core.serving(),
         });
-        let ingress = Ingress::start(IngressDeps {
+        let parts = IngressParts {
             networks: gate.is_some().then(|| networks.clone()),
-            bus: deps.bus,
             projector: core.projector().clone(),
-            log: Arc::new(core.proposer().clone()),
             keyring: keyring.clone(),
             clock: deps.clock,
             entropy: deps.entropy.clone(),
             node: config.node,
             limits: IngressLimits { gate: config.nats.gate, ..IngressLimits::from(&config.limits) },
+        };
+        let ingress = Ingress::start(IngressDeps {
+            parts,
+            bus: deps.bus,
+            log: Arc::new(core.proposer().clone()),
             serving: core.serving(),
         });
         let (counters, levels) = (ingress.counters_reader(), ingress.levels_reader());
@@ -181,7 +183,7 @@ impl Node {
                 joined: ingress.joined(),
                 measures,
                 more_counters: Arc::new(move || {
-                    let mut all = ingress_by_name(&counters());
+                    let mut all = counters().by_name();
                     all.extend(at_gate.iter().flat_map(|gate| gate.by_name()));
                     all
                 }),

@@ -17,14 +17,10 @@ use rustls::pki_types::ServerName;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tonic::client::Grpc;
-use tonic::codegen::Service;
-use tonic::codegen::http::Uri;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request};
@@ -143,7 +139,15 @@ async fn open_line(
         .initial_connection_window_size(Some(4 << 20))
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(connect_within);
-    let connector = Connector { address: to.address, server_name, tls };
+    // The certificate must carry the peer's name.
+    let connector = tower::service_fn(move |_| {
+        let (address, server_name, tls) = (to.address.clone(), server_name.clone(), tls.clone());
+        async move {
+            let stream = any_address(address, TcpStream::connect).await?;
+            stream.set_nodelay(true)?;
+            io::Result::Ok(TokioIo::new(tls.connect(server_name, stream).await?))
+        }
+    });
     let channel = endpoint.connect_with_connector(connector).await.map_err(|e| unreachable(&chain(&e)))?;
 
     let mut grpc = Grpc::new(channel)
@@ -184,33 +188,5 @@ fn refusal(node: NodeId, status: &tonic::Status) -> PeerError {
             PeerError::Malformed { node, why: status.message().to_owned() }
         }
         _ => PeerError::Unreachable { node, why: chain(status) },
-    }
-}
-
-/// Opens TCP and TLS to one peer; the certificate must carry the peer's name.
-#[derive(Clone)]
-struct Connector {
-    address: String,
-    server_name: ServerName<'static>,
-    tls: TlsConnector,
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<TcpStream>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _uri: Uri) -> Self::Future {
-        let Connector { address, server_name, tls } = self.clone();
-        Box::pin(async move {
-            let stream = any_address(address, TcpStream::connect).await?;
-            stream.set_nodelay(true)?;
-            let stream = tls.connect(server_name, stream).await?;
-            Ok(TokioIo::new(stream))
-        })
     }
 }

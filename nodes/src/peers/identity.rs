@@ -62,13 +62,16 @@ pub(super) struct LineHead {
 }
 
 impl LineHead {
-    pub(super) fn write(self, metadata: &mut MetadataMap) {
-        let heads = [
+    fn heads(self) -> [(&'static str, String); 3] {
+        [
             (CLUSTER_HEAD, self.cluster.to_string()),
             (FROM_HEAD, self.from.to_string()),
             (TO_HEAD, self.to.to_string()),
-        ];
-        for (head, value) in heads {
+        ]
+    }
+
+    pub(super) fn write(self, metadata: &mut MetadataMap) {
+        for (head, value) in self.heads() {
             if let Ok(value) = value.parse() {
                 metadata.insert(head, value);
             }
@@ -77,12 +80,7 @@ impl LineHead {
 
     /// Checks the heads of a line against what they must be.
     pub(super) fn check(self, heads: &http::HeaderMap) -> Result<(), IdentityError> {
-        let expected = [
-            (CLUSTER_HEAD, self.cluster.to_string()),
-            (FROM_HEAD, self.from.to_string()),
-            (TO_HEAD, self.to.to_string()),
-        ];
-        for (head, expected) in expected {
+        for (head, expected) in self.heads() {
             let got = heads.get(head).and_then(|v| v.to_str().ok()).unwrap_or("");
             if got != expected {
                 return Err(IdentityError::Head { head, got: got.chars().take(64).collect(), expected });

@@ -11,11 +11,8 @@ use crate::rare_log::RareLog;
 use crate::reloadable::Reloadable;
 use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use std::convert::Infallible;
-use std::future::Ready;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -30,11 +27,12 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::body::Body;
-use tonic::codegen::{Service, http};
-use tonic::server::{Grpc, StreamingService};
+use tonic::codegen::http;
+use tonic::server::Grpc;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 use tonic::{Status, Streaming};
+use tower::service_fn;
 
 /// A handshake that takes longer is aborted. Three round trips over the longest distance fit.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(3);
@@ -74,6 +72,7 @@ impl PeerServer {
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
         tokio::spawn(accept(listener, tls, gate.clone(), proven, stopping.clone()));
         let endpoint = Endpoint { gate, service, stopping: stopping.clone() };
+        let endpoint = service_fn(move |request| serve_line(endpoint.clone(), request).boxed());
         let task = tokio::spawn(async move {
             let mut until = stopping;
             let until = async move {
@@ -247,64 +246,36 @@ impl Endpoint {
     }
 }
 
-impl Service<http::Request<Body>> for Endpoint {
-    type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let peer = match self.check_head(&request) {
-            Ok(peer) => peer,
-            Err(error) => {
-                PeerCounters::count(&self.gate.counters.heads_refused);
-                tracing::warn!(%error, "refused a peer's line by its head");
-                let refusal = Status::permission_denied(error.to_string()).into_http();
-                return Box::pin(std::future::ready(Ok(refusal)));
-            }
-        };
-        if request.uri().path() != LINE_PATH {
-            let refusal = Status::unimplemented("the peers' wire has one method, Line").into_http();
-            return Box::pin(std::future::ready(Ok(refusal)));
-        }
-        let line = LineServer { peer, endpoint: self.clone() };
-        Box::pin(async move {
-            let mut grpc = Grpc::new(BytesCodec)
-                .max_decoding_message_size(FRAME_BYTES_MAX)
-                .max_encoding_message_size(FRAME_BYTES_MAX);
-            Ok(grpc.streaming(line, request).await)
-        })
-    }
-}
-
 /// The server's end of one line. All its calls are answered within the task that writes the answers, so that none
 /// moves between threads.
-struct LineServer {
-    peer: ProvenPeer,
+async fn serve_line(
     endpoint: Endpoint,
-}
-
-impl StreamingService<Bytes> for LineServer {
-    type Response = Bytes;
-    type ResponseStream = BoxStream<'static, Result<Bytes, Status>>;
-    type Future = Ready<Result<tonic::Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, calls: tonic::Request<Streaming<Bytes>>) -> Self::Future {
-        let (peer, endpoint) = (self.peer, self.endpoint.clone());
-        let mut stopping = endpoint.stopping.clone();
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Infallible> {
+    let peer = match endpoint.check_head(&request) {
+        Ok(peer) => peer,
+        Err(error) => {
+            PeerCounters::count(&endpoint.gate.counters.heads_refused);
+            tracing::warn!(%error, "refused a peer's line by its head");
+            return Ok(Status::permission_denied(error.to_string()).into_http());
+        }
+    };
+    if request.uri().path() != LINE_PATH {
+        return Ok(Status::unimplemented("the peers' wire has one method, Line").into_http());
+    }
+    let line = service_fn(move |calls: tonic::Request<Streaming<Bytes>>| {
+        let (endpoint, mut stopping) = (endpoint.clone(), endpoint.stopping.clone());
         let stopped = async move {
             let _ = stopping.wait_for(|stopping| *stopping).await;
         };
-        let answers = calls
-            .into_inner()
-            .map(move |call| answer(peer, endpoint.clone(), call))
-            .buffer_unordered(UNDER_WAY_MAX)
-            .take_until(stopped);
+        let answers = calls.into_inner().map(move |call| answer(peer, endpoint.clone(), call));
+        let answers = answers.buffer_unordered(UNDER_WAY_MAX).take_until(stopped);
         std::future::ready(Ok(tonic::Response::new(answers.boxed())))
-    }
+    });
+    let mut grpc = Grpc::new(BytesCodec)
+        .max_decoding_message_size(FRAME_BYTES_MAX)
+        .max_encoding_message_size(FRAME_BYTES_MAX);
+    Ok(grpc.streaming(line, request).await)
 }
 
 async fn answer(peer: ProvenPeer, endpoint: Endpoint, call: Result<Bytes, Status>) -> Result<Bytes, Status> {

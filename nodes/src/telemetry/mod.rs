@@ -148,7 +148,7 @@ fn exporter(
         .with_attribute(KeyValue::new("service.instance.id", node.to_owned()))
         .build();
     Ok(SdkTracerProvider::builder()
-        .with_sampler(RatioSampler::new(config.trace_ratio))
+        .with_sampler(RatioSampler(config.trace_ratio))
         .with_batch_exporter(exporter)
         .with_resource(resource)
         .build())

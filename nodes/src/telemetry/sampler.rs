@@ -6,13 +6,7 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::{Sampler, SamplingResult, ShouldSample};
 
 #[derive(Clone, Debug)]
-pub(super) struct RatioSampler(f64);
-
-impl RatioSampler {
-    pub fn new(ratio: f64) -> Self {
-        RatioSampler(ratio)
-    }
-}
+pub(super) struct RatioSampler(pub f64);
 
 impl ShouldSample for RatioSampler {
     fn should_sample(
@@ -46,7 +40,7 @@ mod tests {
 
     /// How many of a thousand traces with such a parent are exported.
     fn told(ratio: f64, parent: Option<(TraceFlags, bool)>) -> usize {
-        let sampler = RatioSampler::new(ratio);
+        let sampler = RatioSampler(ratio);
         let is_told = |n: &u128| {
             let trace = TraceId::from((n + 1) * (u128::MAX / 1_001));
             let parent = parent.map(|(flags, remote)| {

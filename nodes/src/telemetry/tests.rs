@@ -20,13 +20,7 @@ use tonic::{Request, Response, Status};
 const PATIENCE: Duration = Duration::from_secs(10);
 
 fn config(filter: &str) -> TelemetryConfig {
-    TelemetryConfig {
-        otlp_endpoint: None,
-        ca_file: None,
-        trace_ratio: 1.0,
-        format: LogFormat::Human,
-        filter: filter.to_owned(),
-    }
+    TelemetryConfig { filter: filter.to_owned(), ..TelemetryConfig::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

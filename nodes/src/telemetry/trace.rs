@@ -1,9 +1,9 @@
 //! The trace context in messages: a W3C `traceparent`, in a NATS header or between peers.
 
-use opentelemetry::Context;
-use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
+use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::TraceContextExt;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
+use std::collections::HashMap;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
@@ -17,7 +17,8 @@ const TRACEPARENT_BYTES_MAX: usize = 64;
 /// message.
 pub fn continue_from(span: &Span, traceparent: Option<&str>) {
     let Some(traceparent) = traceparent.filter(|text| text.len() <= TRACEPARENT_BYTES_MAX) else { return };
-    let context = TraceContextPropagator::new().extract(&One(traceparent));
+    let context = TraceContextPropagator::new()
+        .extract(&HashMap::from([(TRACEPARENT.to_owned(), traceparent.to_owned())]));
     if context.span().span_context().is_valid() {
         // Without the exporting layer there is no trace to continue.
         let _ = span.set_parent(context);
@@ -27,35 +28,9 @@ pub fn continue_from(span: &Span, traceparent: Option<&str>) {
 /// The traceparent of `span`, if it is part of a trace.
 #[must_use]
 pub fn traceparent_of(span: &Span) -> Option<String> {
-    traceparent(&span.context())
-}
-
-fn traceparent(context: &Context) -> Option<String> {
-    let mut head = Head(None);
-    TraceContextPropagator::new().inject_context(context, &mut head);
-    head.0
-}
-
-struct One<'a>(&'a str);
-
-impl Extractor for One<'_> {
-    fn get(&self, key: &str) -> Option<&str> {
-        (key == TRACEPARENT).then_some(self.0)
-    }
-
-    fn keys(&self) -> Vec<&str> {
-        vec![TRACEPARENT]
-    }
-}
-
-struct Head(Option<String>);
-
-impl Injector for Head {
-    fn set(&mut self, key: &str, value: String) {
-        if key == TRACEPARENT && !value.is_empty() {
-            self.0 = Some(value);
-        }
-    }
+    let mut headers = HashMap::new();
+    TraceContextPropagator::new().inject_context(&span.context(), &mut headers);
+    headers.remove(TRACEPARENT)
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
 //! Counters of deliveries, for the metrics.
 
+use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counters of one webhook since the process started.
-#[derive(Debug)]
+#[derive(Default)]
 pub struct WebhookCounters {
     name: String,
-    pub(super) delivered: AtomicU64,
-    pub(super) refused: AtomicU64,
-    pub(super) failed: AtomicU64,
-    pub(super) gaps: AtomicU64,
+    pub(super) delivered: Counter,
+    pub(super) refused: Counter,
+    pub(super) failed: Counter,
+    pub(super) gaps: Counter,
 }
 
 /// The values of one webhook in one scrape.
@@ -34,8 +34,7 @@ pub type WebhookReadings = Arc<dyn Fn() -> Vec<WebhookReading> + Send + Sync>;
 
 impl WebhookCounters {
     pub(super) fn new(name: &str) -> Self {
-        let [delivered, refused, failed, gaps] = [const { AtomicU64::new(0) }; 4];
-        WebhookCounters { name: name.to_owned(), delivered, refused, failed, gaps }
+        WebhookCounters { name: name.to_owned(), ..WebhookCounters::default() }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -45,15 +44,11 @@ impl WebhookCounters {
     pub(super) fn read(&self, waiting: u64) -> WebhookReading {
         WebhookReading {
             name: self.name.clone(),
-            delivered: self.delivered.load(Ordering::Relaxed),
-            refused: self.refused.load(Ordering::Relaxed),
-            failed: self.failed.load(Ordering::Relaxed),
-            gaps: self.gaps.load(Ordering::Relaxed),
+            delivered: self.delivered.get(),
+            refused: self.refused.get(),
+            failed: self.failed.get(),
+            gaps: self.gaps.get(),
             waiting,
         }
     }
-}
-
-pub(super) fn count(counter: &AtomicU64) {
-    counter.fetch_add(1, Ordering::Relaxed);
 }

@@ -1,6 +1,5 @@
 //! Reads the changes for one receiver, from the feed or the log, and gives them to its outbox.
 
-use super::counters::count;
 use super::event::{CloudEvent, EventKind};
 use super::outbox::{Destination, Outbox};
 use crate::config::WebhookConfig;
@@ -112,7 +111,7 @@ impl DeliveryWorker {
                     %why,
                     "changes in between are not kept any more and will not be delivered"
                 );
-                count(&self.to.counters.gaps);
+                self.to.counters.gaps.inc();
                 let now = self.to.clock.now();
                 outbox.send(&CloudEvent::gap(self.to.cluster, self.generation(), (after, from), now)).await;
             }

@@ -10,7 +10,7 @@
 //! | the event that was taken last, again | if the receiver took this type before, or nothing else helped for minutes |
 //! | the first waiting event of each other type | if the receiver never took this type |
 
-use super::counters::{WebhookCounters, count};
+use super::counters::WebhookCounters;
 use super::cursors::Cursors;
 use super::event::CloudEvent;
 use super::receiver::{Answer, Receiver};
@@ -157,7 +157,7 @@ impl Outbox {
             doubted.clear();
         }
         if let Some(first) = self.waiting.front() {
-            count(&self.to.counters.failed);
+            self.to.counters.failed.inc();
             tracing::warn!(
                 webhook = self.to.counters.name(),
                 event = first.id,
@@ -203,12 +203,12 @@ impl Outbox {
         self.pause = RETRY_FIRST;
         self.store_cursor();
         if *answer == Answer::Taken {
-            count(&self.to.counters.delivered);
+            self.to.counters.delivered.inc();
             self.takes.insert(event.kind, true);
             self.last_taken = Some(event);
             return;
         }
-        count(&self.to.counters.refused);
+        self.to.counters.refused.inc();
         let status = if let Answer::Refused(status) = answer { *status } else { 400 };
         let webhook = self.to.counters.name();
         tracing::warn!(
@@ -229,7 +229,7 @@ impl Outbox {
             }
             answer @ (Answer::Taken | Answer::Refused(_) | Answer::Doubted) => return Some(answer),
         };
-        count(&self.to.counters.failed);
+        self.to.counters.failed.inc();
         let (webhook, retry_ms) =
             (self.to.counters.name(), u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
         tracing::warn!(webhook, event = event.id, why, retry_ms, "not delivered: tried again");

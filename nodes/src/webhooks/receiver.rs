@@ -11,7 +11,6 @@ use std::error::Error;
 use std::time::{Duration, SystemTime};
 
 const CLOUD_EVENT: &str = "application/cloudevents+json";
-const AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));
 
 /// The result of one attempt.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +56,7 @@ impl Receiver {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
-            .user_agent(AGENT)
+            .user_agent(crate::USER_AGENT)
             .timeout(Duration::from_millis(hook.timeout_ms))
             // The addresses of a name share this time, so that a dead one does not use all of it.
             .connect_timeout(Duration::from_millis(hook.timeout_ms))

@@ -22,7 +22,7 @@ use nodes::clock::{Clock, SystemClock};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::ingress::buckets::Rate;
 use nodes::ingress::testing::LocalLog;
-use nodes::ingress::{Ingress, IngressCounters, IngressDeps, IngressHandle, IngressLimits};
+use nodes::ingress::{Ingress, IngressCounters, IngressDeps, IngressLimits, IngressParts};
 use nodes::shared_projector::SharedProjector;
 use projector::{Outcome, Projector};
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Clock for TestClock {
 pub(crate) struct Node {
     pub(crate) bus: MemBus,
     pub(crate) fold: SharedProjector,
-    pub(crate) ingress: IngressHandle,
+    pub(crate) ingress: Ingress,
     pub(crate) serving: watch::Sender<bool>,
 }
 
@@ -153,21 +153,20 @@ impl World {
         bus: Arc<dyn Bus>,
         fold: SharedProjector,
         limits: IngressLimits,
-    ) -> (IngressHandle, watch::Sender<bool>) {
+    ) -> (Ingress, watch::Sender<bool>) {
         let (serving, is_serving) = watch::channel(true);
         self.started += 1;
-        let ingress = Ingress::start(IngressDeps {
-            bus,
+        let parts = IngressParts {
             networks: None,
             projector: fold,
-            log: Arc::new(self.log.clone()),
             keyring: Arc::clone(&self.keyring),
             clock: Arc::clone(&self.clock) as Arc<dyn Clock>,
             entropy: Arc::new(OsEntropy),
             node: self.started,
             limits,
-            serving: is_serving,
-        });
+        };
+        let ingress =
+            Ingress::start(IngressDeps { parts, bus, log: Arc::new(self.log.clone()), serving: is_serving });
         (ingress, serving)
     }
 

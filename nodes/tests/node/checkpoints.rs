@@ -16,15 +16,14 @@ use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use projector::view::CheckpointView;
 use std::sync::Arc;
 
-/// Signs at `node`; the first one waits until the others were heard.
+/// Signs at `node`; it waits until that node serves.
 pub(crate) async fn sign(members: &Members, node: NodeId) -> CheckpointView {
     let core = members.core(node);
-    let (mut reports, mut serving) = (core.reports(), core.serving());
+    let mut serving = core.serving();
     in_time("a checkpoint", async {
         loop {
             match core.checkpoint_signer().checkpoint().await {
                 Ok(signed) => return signed,
-                Err(SignCheckpointError::OlderMember(_)) => reports.changed().await.unwrap(),
                 Err(SignCheckpointError::NotServing) => {
                     drop(serving.wait_for(|serving| *serving).await.unwrap())
                 }

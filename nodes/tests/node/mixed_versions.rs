@@ -4,20 +4,22 @@ use crate::automation::Strayed;
 use crate::checkpoints::{all_compared, sign};
 use crate::support::in_time;
 use crate::support::members::Members;
+use crate::support::served::served_by;
 use events::ids::NodeId;
 use events::limits::DIGEST_INDEX_INTERVAL;
 use events::vocabulary::Tick;
 use futures::future::BoxFuture;
+use nodes::api::shapes::{Done, RefusalCode};
 use nodes::applied_tree::Verdict;
-use nodes::leader::checkpoint_signer::SignCheckpointError;
 use nodes::node::core::Core;
 use nodes::peers::watch::PeerReports;
 use nodes::peers::{PeerReply, PeerRequest, PeerService};
 use projector::StateDigest;
+use serde_json::json;
 use std::sync::Arc;
 
-/// Knows no checkpoints.
-const OLD: u16 = 4;
+/// The level of the first release.
+const OLD: u16 = 9;
 
 /// What a member says of itself whose program is older: another level, and so another digest of the same state.
 struct Older(Arc<dyn PeerService>);
@@ -67,27 +69,26 @@ async fn go_on_to(members: &Members, index: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_signed_before_the_last_member_knows_checkpoints_and_then_all_hold_one_against_their_logs()
-{
-    let (members, leader, older) = mixed().await;
-    heard(members.core(leader), older, |status| status.level == OLD).await;
-    let refused = members.core(leader).checkpoint_signer().checkpoint().await;
-    assert_eq!(refused, Err(SignCheckpointError::OlderMember(older)));
-    assert_eq!(
-        members.core(leader).checkpoint_signer().levels.below(OLD),
-        None,
-        "it is known to be that old, not unknown"
-    );
-    assert_eq!(members.core(leader).projector().read(|fold| fold.checkpoints().count()), 0);
+async fn an_older_member_holds_back_only_the_writes_that_it_cannot_read_and_never_the_emergency_stop() {
+    // Each looks older to the others from the start, so that no leader raises the level.
+    let served = served_by(Members::start_behind(3, |service| Arc::new(Older(service))).await, |_| {}).await;
+    let (members, core) = (&served.members, served.members.core(1));
+    heard(core, 2, |status| status.level == OLD).await;
+    let signed = json!({ "by": "kim", "reason": "an upgrade is under way" });
+    let _: Done = served.done("/v1/breaker/trip", &signed).await;
+    let checkpoint = sign(members, 1).await;
+    assert_eq!(all_compared(members, checkpoint.index).await, [Verdict::Equal; 3]);
 
-    // It stays silent for a while, as whoever is restarted does.
-    members.board.cut_off(older);
-    let refused = members.core(leader).checkpoint_signer().checkpoint().await;
-    assert_eq!(refused, Err(SignCheckpointError::OlderMember(older)));
-    members.board.plug_in(older, members.core(older).receiver());
-    members.board.heal();
-    let signed = sign(&members, members.leader().await).await;
-    assert_eq!(all_compared(&members, signed.index).await, [Verdict::Equal; 3]);
+    let (_, refusal) = served.refused("/v1/sources/eu.shop-7/ban", &signed).await;
+    assert_eq!(refusal.code, RefusalCode::Unavailable);
+    assert!(refusal.message.contains("level 10: node 2"), "{refusal:?}");
+    assert_eq!(core.projector().read(|fold| fold.bans().count()), 0);
+
+    members.all().for_each(|(node, core)| members.board.plug_in(node, core.receiver()));
+    let mut applied = core.projector().applied();
+    let raised = applied.wait_for(|_| core.projector().read(|fold| fold.has_level(11)));
+    in_time("the new level", raised).await.unwrap();
+    let _: Done = served.done("/v1/sources/eu.shop-7/ban", &signed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -150,38 +150,6 @@ fn rewrap(author: &mut Author, device: DeviceId) {
     });
 }
 
-/// Kinds that came after level 9; they stand in the golden log of the version that brought them.
-const AFTER_LEVEL_9: &[&str] = &[
-    "CodesRefused",
-    "ConnectionSeen",
-    "ScenariosAdopted",
-    "SubjectAllowed",
-    "AllowanceEnded",
-    "LicenseTokenRecalled",
-    "WriteKeyed",
-    "WriteConditioned",
-    "UnitsLabelled",
-    "ReferenceSet",
-    "PoliciesAdopted",
-    "CaseDecided",
-    "StepApproved",
-    "StepRejected",
-    "HeldStepAllowed",
-    "HeldStepDropped",
-    "ConfirmationWithdrawn",
-    "FlagConfirmed",
-    "UpdatePlanned",
-    "UpdateReported",
-    "UpdateRetried",
-    "UpdatePushed",
-    "DeviceGroupChanged",
-    "SourceBanned",
-    "SourceUnbanned",
-    "AbilitiesSeen",
-    "ChallengeOrdered",
-    "LevelRaised",
-];
-
 #[test]
 fn golden_log_of_level_9_replays_to_its_pinned_digest() {
     replays_to_its_pinned_digest("0.1-level-9");
@@ -220,18 +188,18 @@ fn replays_to_its_pinned_digest(version: &str) {
 
 #[test]
 fn golden_log_of_level_9_holds_every_kind_that_the_version_knew() {
-    holds_every_kind_but("0.1-level-9", AFTER_LEVEL_9);
+    holds_every_kind_of("0.1-level-9", 9);
 }
 
 /// Kinds that come with a later version belong into that version's golden log.
 #[track_caller]
-fn holds_every_kind_but(version: &str, later: &[&str]) {
+fn holds_every_kind_of(version: &str, level: u16) {
     let [data, folder, keyring, file] = &flags(&golden(version));
     let stat = muster_json(&["log", "stat", data, folder, keyring, file]);
     let held: Vec<_> = stat["events"].as_object().unwrap().keys().cloned().collect();
-    let missing = Event::NAMES.iter().filter(|name| !held.iter().any(|held| held == *name));
-    let missing: Vec<_> = missing.filter(|name| !later.contains(name)).collect();
-    assert!(missing.is_empty(), "{missing:?}");
+    for (name, since) in Event::NAMES.iter().zip(Event::LEVELS) {
+        assert_eq!(held.iter().any(|held| held == name), *since <= level, "{name}");
+    }
     let exported = muster(&["replay", "export", data, folder, keyring, file]);
     assert_eq!(exported.code, 0, "{}", exported.stderr);
     for line in exported.stdout.lines() {

@@ -1,5 +1,5 @@
-//! Completes the document for client generators: a name for each operation and variant, and a description of each
-//! answer.
+//! Completes the document: what all routes have in common and, for client generators, a name for each operation and
+//! variant and a description of each answer.
 
 use crate::api::clock_times;
 use crate::api::own_writes::MIN_INDEX;
@@ -11,6 +11,17 @@ const BARE: [&str; 15] = [
     "show", "list", "create", "pause", "resume", "abort", "transfer", "renew", "suspend", "reissue", "add",
     "remove", "issue", "void", "sign",
 ];
+/// Requests by POST that look at no `Idempotency-Key`: they write nothing, or what they write twice does no harm.
+const WITHOUT_KEY: [&str; 8] = [
+    "/v1/checkpoints",
+    "/v1/codes/find",
+    "/v1/leader/transfer",
+    "/v1/manifests",
+    "/v1/policies/check",
+    "/v1/scenarios/back-test",
+    "/v1/scenarios/check",
+    "/v1/snapshot",
+];
 const SCHEMAS: &str = "#/components/schemas/";
 
 /// Completes a document that utoipa made of the handlers.
@@ -21,7 +32,14 @@ pub(super) fn complete(document: &mut Value) {
         for (method, operation) in members_of(operations) {
             name_operation(operation, &noun);
             shorten_summary(operation);
+            if !path.starts_with("/health/") {
+                let refusal = json!({ "schema": { "$ref": format!("{SCHEMAS}Refusal") } });
+                operation["responses"]["default"] = json!({ "content": { "application/json": refusal } });
+            }
             describe_answers(operation);
+            if method == "post" && !WITHOUT_KEY.contains(&path.as_str()) {
+                add_idempotency_key(operation);
+            }
             if method == "get" && path.starts_with("/v1/") {
                 add_read_parameters(operation);
             }
@@ -77,6 +95,18 @@ fn shorten_summary(operation: &mut Value) {
     } else {
         operation["description"] = rest.into();
     }
+}
+
+/// It follows the parameters of the path: generated clients take them in this order.
+fn add_idempotency_key(operation: &mut Value) {
+    let schema = json!({ "type": ["string", "null"] });
+    let mut parameters = operation["parameters"].as_array().cloned().unwrap_or_default();
+    let at = parameters.iter().take_while(|parameter| parameter["in"] == "path").count();
+    parameters.insert(
+        at,
+        json!({ "name": "Idempotency-Key", "in": "header", "required": false, "schema": schema }),
+    );
+    operation["parameters"] = parameters.into();
 }
 
 /// What every read takes, whatever its own query is.

@@ -5,9 +5,9 @@
 //! costs its source a token, and neither a P-384 operation nor a token of the device.
 
 use crate::bus::Outgoing;
-use crate::ingress::answer_cache::AnswerBasis;
 use crate::ingress::buckets::{Buckets, PairBuckets, Rate};
-use crate::ingress::context::{IngressContext, NoKey};
+use crate::ingress::context::IngressContext;
+use crate::ingress::grant::AnswerBasis;
 use crate::ingress::in_progress::{FirstRequest, JoinResult};
 use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::parking::WaitCondition;
@@ -15,7 +15,6 @@ use crate::ingress::{AdmissionOutput, Patience};
 use events::envelope::ReceivedActivation;
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
-use events::keyring::Purpose;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Wrapped;
@@ -153,7 +152,7 @@ impl Gates {
                 return self.refuse(received, RejectionReason::RateExceeded, admitted);
             }
         };
-        if self.is_committed(&received) {
+        if self.context.is_under_way(&received.tag()) {
             return None;
         }
         if !repeats && !self.buckets.take(device, now) {
@@ -189,12 +188,8 @@ impl Gates {
         let heard_after = parsed.ticket().applied;
         let ticket_key = &self.context.keyring.ticket_key;
         let ticketed = parsed.check_ticket(ticket_key, view.generation, view.stamp).map_err(refused)?;
-        let pre_shared: Result<PreSharedKey, NoKey> = match &view.known {
-            Some(known) => {
-                self.context.unwrap_secret(Purpose::PreSharedKey, device.as_bytes(), 0, &known.pre_shared)
-            }
-            None => self.context.unwrap_decoy(PreSharedKey::BYTES),
-        };
+        let pre_shared =
+            self.context.pre_shared_key(&device, view.known.as_ref().map(|known| &known.pre_shared));
         let pre_shared = pre_shared.or(Err(Failure::NoKey))?;
         match ticketed.check_mac(&pre_shared) {
             Ok(_) if view.known.is_some() => Ok((pre_shared, heard_after)),
@@ -222,12 +217,6 @@ impl Gates {
         };
         self.context.failures.note(&received, self.context.now_millis());
         self.refuse::<()>(received, reason, admitted);
-    }
-
-    /// Whether the same message is committed and not applied here yet.
-    fn is_committed(&self, received: &InboundMessage) -> bool {
-        let tag = received.payload.last_chunk().copied().unwrap_or_default();
-        self.context.batcher.fill(self.context.applied(), |queue| queue.is_under_way(&tag))
     }
 
     fn refuse<T>(

@@ -17,18 +17,18 @@ mod gates;
 mod open;
 
 use super::AdmissionOutput;
-use super::answer_cache::AnswerBasis;
 use super::context::IngressContext;
-use super::grant::grant_body;
+use super::grant::{AnswerBasis, grant_body};
 use super::in_progress::FirstRequest;
 use super::inbound_message::InboundMessage;
 use super::pool::Work;
-use super::queue::NoPlace;
 use super::settle::{EventWaiter, Moment};
 use crate::bus::Outgoing;
 use bytes::Bytes;
 use events::envelope::session::EpochBinding;
-use events::envelope::{Answer, VerifiedActivation, after_activation, seal_activation_answer};
+use events::envelope::{
+    ActivationBody, Answer, VerifiedActivation, after_activation, seal_activation_answer,
+};
 use events::identity::key::PublicKey;
 use events::ids::{CodeDigest, Epoch, LogIndex, Slot};
 use events::keyring::Purpose;
@@ -97,32 +97,21 @@ impl ActivationWaiter {
         if let Some(trace) = &mut self.received.trace {
             trace.propose();
         }
-        let (applied, known) = context.projector.read(|fold| {
-            let claimed = self.verified.body.epoch_claimed;
-            let known = fold.device(self.slot).map(|device| device.epoch_for_activation(claimed));
-            (fold.applied(), known)
-        });
+        let claimed = self.verified.body.epoch_claimed;
+        let known =
+            context.projector.read(|fold| Some(fold.device(self.slot)?.epoch_for_activation(claimed)));
         let Some(epoch) = expected.or(known) else {
             return self.unavailable(context);
         };
         let event = Event::from(self.event(context, epoch));
         // The first proposal of a message that lost a race is still in the queue's memory.
-        let tag = (self.attempts == 0).then(|| self.received.payload.last_chunk().copied()).flatten();
+        let tag = (self.attempts == 0).then(|| self.received.tag());
         if self.attempts == 0 {
             context.tell_connection(self.slot, self.verified.device, &self.received);
         }
         let seen = self.abilities(context);
         self.attempts += 1;
-        let waiter = EventWaiter::Activation(Box::new(self));
-        let placed = context
-            .batcher
-            .fill(applied, |queue| queue.introduced(seen.as_ref(), EventWaiter::Nobody, &event, tag, waiter));
-        match placed {
-            Ok(()) | Err(NoPlace::UnderWay(_)) => Vec::new(),
-            Err(NoPlace::Full(waiter) | NoPlace::Malformed(waiter, _)) => {
-                waiter.refuse(context, RejectionReason::Unavailable)
-            }
-        }
+        context.propose(seen, event, tag, EventWaiter::Activation(Box::new(self)))
     }
 
     /// The agent's abilities, for the log, once all members know that event.
@@ -140,6 +129,17 @@ impl ActivationWaiter {
     fn event(&self, context: &IngressContext, epoch: Epoch) -> DeviceActivated {
         let VerifiedActivation { device, offered, ticket, body, exporter, transcript, signature } =
             &self.verified;
+        // The code, the record and the components were judged before.
+        let ActivationBody {
+            boot,
+            boot_count,
+            firmware,
+            epoch_claimed,
+            code: _,
+            record: _,
+            random: _,
+            components: _,
+        } = *body;
         let server_nonce = context.random();
         let binding = EpochBinding { device: *device, epoch, offered: *offered, suite: self.suite };
         let secret = after_activation(exporter, &server_nonce, &binding);
@@ -154,12 +154,12 @@ impl ActivationWaiter {
             mismatched: self.mismatched.clone(),
             ticket_generation: ticket.generation,
             ticket_applied: ticket.applied,
-            boot: body.boot,
-            boot_count: body.boot_count,
-            firmware: body.firmware,
+            boot,
+            boot_count,
+            firmware,
             suite: self.suite,
             epoch,
-            epoch_claimed: body.epoch_claimed,
+            epoch_claimed,
             server_nonce,
             resumption: wrap(secret.as_bytes()),
             source: self.received.source_id(),
@@ -210,7 +210,7 @@ impl ActivationWaiter {
         // The transcript identifies an activation (rule 17), so a repetition, by the agent or by an attacker who
         // captured it, does not count as another guess. A guess that had to wait first still counts once.
         let refusal = [&self.verified.transcript[..], &[reason as u8]].concat();
-        if context.refused_transcripts.lock().insert(&refusal) {
+        if context.refused_transcripts.lock().insert(&refusal, ()) {
             let (source, device) = (self.received.charged_id(), self.verified.device);
             match self.code.filter(|_| reason == RejectionReason::CodeRefused) {
                 Some(code) => context.charge_code(code, device, source),
@@ -245,7 +245,7 @@ impl ActivationWaiter {
             let request = &received.payload;
             let sealed: Bytes =
                 seal_activation_answer(exporter, request, index, context.random(), answer).into();
-            context.answered.lock().keep(request, said.clone(), sealed.clone());
+            context.answered.lock().insert(request, (said.clone(), sealed.clone()));
             Outgoing::to(received.inbox, sealed)
         };
         std::iter::once(self.received).chain(self.first.companions()).map(seal).collect()

@@ -120,5 +120,5 @@ fn report(context: &IngressContext, waiter: &ActivationWaiter) {
         mismatched: waiter.mismatched.iter().fold(0, bits),
         source: waiter.received.charged_id(),
     });
-    context.propose_for_nobody(&event, waiter.received.payload.last_chunk().copied());
+    context.propose_for_nobody(&event, Some(waiter.received.tag()));
 }

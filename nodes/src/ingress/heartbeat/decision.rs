@@ -7,6 +7,7 @@ use crate::ingress::queue::Favour;
 use crate::ingress::verified_heartbeat::VerifiedHeartbeat;
 use events::envelope::{HeartbeatStatus, VerdictBody};
 use events::ids::Epoch;
+use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::DirectiveId;
 use projector::{DeviceView, Judgement, Projector};
 
@@ -87,11 +88,14 @@ pub(super) fn decide(
     }
 }
 
-/// Whether the columns of a batch hold all that the heartbeat says.
+/// Whether the columns of a batch hold all that the heartbeat says. Of a routine heartbeat the log keeps only its row,
+/// so each field of the body is either compared here, in the row, or may be lost.
 fn says_nothing_new(device: &DeviceView<'_>, heartbeat: &VerifiedHeartbeat) -> bool {
-    let obeyed = heartbeat.body.obeyed > DirectiveId::default() && device.directive().is_some();
+    // `condition` is in the row. `number` and `uptime_seconds` differ in each heartbeat, and are not kept.
+    let HeartbeatBody { firmware, obeyed, condition: _, number: _, uptime_seconds: _ } = heartbeat.body;
+    let obeyed = obeyed > DirectiveId::default() && device.directive().is_some();
     heartbeat.spooled.is_empty()
-        && device.firmware() == heartbeat.body.firmware
+        && device.firmware() == firmware
         && !obeyed
         && is_own_source(device, heartbeat)
 }

@@ -23,6 +23,7 @@ use nodes::storage::error::StorageError;
 use nodes::telemetry::measures::Measures;
 use projector::StateDigest;
 use std::collections::BTreeMap;
+use std::convert::identity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -38,7 +39,11 @@ pub struct Members {
     measures: BTreeMap<NodeId, Arc<Measures>>,
     webhooks: Vec<WebhookConfig>,
     running: BTreeMap<NodeId, Core>,
+    front: Front,
 }
+
+/// What stands between a member and its peers.
+type Front = fn(Arc<dyn PeerService>) -> Arc<dyn PeerService>;
 
 pub fn timers() -> RaftTimers {
     RaftTimers {
@@ -60,16 +65,20 @@ impl Members {
     }
 
     pub async fn start_with(count: NodeId, timers: RaftTimers) -> Self {
-        Members::begin(timers, on_one_disk(count, OsDisk), vec![]).await
+        Members::begin(timers, on_one_disk(count, OsDisk), vec![], identity).await
+    }
+
+    pub async fn start_behind(count: NodeId, front: Front) -> Self {
+        Members::begin(timers(), on_one_disk(count, OsDisk), vec![], front).await
     }
 
     pub async fn on_disk(count: NodeId, disk: impl Disk) -> Self {
-        Members::begin(timers(), on_one_disk(count, disk), vec![]).await
+        Members::begin(timers(), on_one_disk(count, disk), vec![], identity).await
     }
 
     /// Members that tell others what changed.
     pub async fn telling(count: NodeId, webhooks: Vec<WebhookConfig>) -> Self {
-        Members::begin(timers(), on_one_disk(count, OsDisk), webhooks).await
+        Members::begin(timers(), on_one_disk(count, OsDisk), webhooks, identity).await
     }
 
     /// Whoever is opened from now on tells these.
@@ -79,13 +88,14 @@ impl Members {
 
     /// Members, each on a disk of its own.
     pub async fn start_on(timers: RaftTimers, disks: BTreeMap<NodeId, Arc<dyn Disk>>) -> Self {
-        Members::begin(timers, disks, vec![]).await
+        Members::begin(timers, disks, vec![], identity).await
     }
 
     async fn begin(
         timers: RaftTimers,
         disks: BTreeMap<NodeId, Arc<dyn Disk>>,
         webhooks: Vec<WebhookConfig>,
+        front: Front,
     ) -> Self {
         let count = disks.len() as NodeId;
         let mut members = Members {
@@ -99,6 +109,7 @@ impl Members {
             measures: (1..=count).map(|node| (node, Arc::default())).collect(),
             webhooks,
             running: BTreeMap::new(),
+            front,
         };
         for node in 1..=count {
             give_birth_on(&*members.disks[&node], &members.data(node), node);
@@ -138,7 +149,10 @@ impl Members {
     /// As [`Members::open`], for a disk that may be refused.
     pub async fn try_open(&mut self, node: NodeId) -> Result<(), NodeError> {
         let core = Core::open(self.core_deps(node)).await?;
-        self.board.plug_in(node, Arc::new(Gated { roster: core.roster().clone(), service: core.receiver() }));
+        self.board.plug_in(
+            node,
+            Arc::new(Gated { roster: core.roster().clone(), service: (self.front)(core.receiver()) }),
+        );
         core.run();
         self.running.insert(node, core);
         Ok(())

@@ -11,7 +11,6 @@ use nodes::bus::BusHealth;
 use nodes::config::{AccessRole, ApiClient, ApiConfig, ApiToken, NodeConfig, TokenDigest};
 use nodes::entropy::OsEntropy;
 use nodes::ingress::IngressCounters;
-use nodes::node::counters::ingress_by_name;
 use nodes::peers::PeerCounters;
 use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
@@ -54,7 +53,12 @@ pub async fn served_among(count: NodeId, change: impl FnOnce(&mut ApiConfig)) ->
 
 /// As [`served_among`]; `change` has the last word on the whole configuration.
 pub async fn served_under(count: NodeId, change: impl FnOnce(&mut NodeConfig)) -> Served {
-    let members = Members::start(count).await;
+    served_by(Members::start(count).await, change).await
+}
+
+/// As [`served_under`], in front of the first of these members.
+pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -> Served {
+    let count = members.all().count() as NodeId;
     let core = members.core(1);
     let authority = Authority::new();
     let mut config = config(members.dir.path(), 1, count, timers());
@@ -93,7 +97,7 @@ pub async fn served_under(count: NodeId, change: impl FnOnce(&mut NodeConfig)) -
         bus: bus_health,
         joined: is_joined,
         measures: core.projector().measures().clone(),
-        more_counters: Arc::new(|| ingress_by_name(&one_of_each())),
+        more_counters: Arc::new(|| one_of_each().by_name()),
         missing_history: core.gaps().missing(),
         unproven_history: core.gaps().unproven(),
         webhooks: core.webhook_readings().clone(),

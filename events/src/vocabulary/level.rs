@@ -1,0 +1,43 @@
+//! Which members can read an event. A member halts at a kind of event that it does not know, and also at a known event
+//! that names a hardware component that it does not know.
+
+use super::Event;
+use super::shared::ComponentKind;
+
+impl Event {
+    /// The lowest state level with which a member can read this event.
+    #[must_use]
+    pub fn level(&self) -> u16 {
+        self.level_with(ComponentKind::level)
+    }
+
+    /// As [`Event::level`], if components had these levels.
+    #[must_use]
+    pub fn level_with(&self, level_of: impl Fn(ComponentKind) -> u16) -> u16 {
+        let components = match self {
+            Event::LotCreated(lot) => [&lot.required[..], &lot.optional[..]].concat(),
+            Event::DeviceProvisioned(unit) => unit.components.iter().map(|digest| digest.kind).collect(),
+            Event::DeviceActivated(activated) => activated.mismatched.clone(),
+            // `tests/formats/golden.rs` checks that no other event names a component.
+            _ => Vec::new(),
+        };
+        components.into_iter().map(level_of).fold(self.level_of_kind(), u16::max)
+    }
+}
+
+impl ComponentKind {
+    /// The state level from which members know this component. A new one has the level that is not released yet.
+    #[must_use]
+    pub const fn level(self) -> u16 {
+        match self {
+            ComponentKind::SocSerial
+            | ComponentKind::EmmcCid
+            | ComponentKind::MacAddress
+            | ComponentKind::BoardSerial
+            | ComponentKind::TpmEndorsement
+            | ComponentKind::RadioSerial
+            | ComponentKind::PanelSerial
+            | ComponentKind::VendorDefined => 9,
+        }
+    }
+}

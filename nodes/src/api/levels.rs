@@ -1,0 +1,53 @@
+//! Refuses a write that a member could not read. Every write of the API passes here, so a handler needs no check of its own.
+
+use super::ApiState;
+use super::refusal::Refused;
+use super::shapes::RefusalCode;
+use events::vocabulary::Event;
+
+/// Whether every member can read events of this level.
+pub(super) fn all_know(state: &ApiState, level: u16) -> bool {
+    state.read(|fold| state.deps.checkpoint_signer.levels.all_know(fold, level))
+}
+
+/// Refuses unless every member can read all of these events.
+pub(super) fn require_known(state: &ApiState, events: &[Event]) -> Result<(), Refused> {
+    let Some(newest) = events.iter().max_by_key(|event| event.level()) else { return Ok(()) };
+    require(state, newest.level(), &format!("the event `{}` of this request", newest.name())).map_err(
+        |mut refused| {
+            refused.0.what_to_do += meanwhile(newest);
+            refused
+        },
+    )
+}
+
+/// Refuses unless every member has this level. `what` is what needs it.
+pub(super) fn require(state: &ApiState, level: u16, what: &str) -> Result<(), Refused> {
+    if all_know(state, level) {
+        return Ok(());
+    }
+    let who = match state.deps.checkpoint_signer.levels.below(level) {
+        Some(member) => format!("node {member} runs an older version, or was never reachable from this node"),
+        None => "the leader has not raised the level yet".to_owned(),
+    };
+    let what_to_do = "upgrade all members (`muster cluster status` names the older ones), then send it again";
+    Err(Refused::new(
+        RefusalCode::Unavailable,
+        format!("{what} needs state level {level}: {who}"),
+        what_to_do,
+    ))
+}
+
+/// What works until then.
+fn meanwhile(event: &Event) -> &'static str {
+    match event {
+        Event::SourceBanned(_) => {
+            "; to ban a source with a static user now, remove that user from the NATS servers"
+        }
+        Event::UpdatePlanned(_) => "; rollouts without a plan work meanwhile",
+        Event::LotCreated(_) | Event::DeviceProvisioned(_) => {
+            "; older members do not know one of its hardware components"
+        }
+        _ => "; meanwhile a person may restrict and reinstate devices, and stop automation",
+    }
+}
