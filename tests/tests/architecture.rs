@@ -145,8 +145,12 @@ fn crates_import_in_one_direction() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+const PROJECTOR_LAYERS: &[&str] =
+    &["parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
+
 /// The top-level modules of a crate: each may import those before it.
-const MODULES_IN_ORDER: [(&str, &[&str]); 2] = [
+const MODULES_IN_ORDER: [(&str, &[&str]); 3] = [
+    ("projector", PROJECTOR_LAYERS),
     (
         "nodes",
         &[
@@ -218,6 +222,43 @@ fn modules_import_in_one_direction() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The code of one layer of the projector.
+fn layer_of_projector(layer: &str) -> String {
+    let dir = root().join("projector/src").join(layer);
+    let paths =
+        sources_of("projector").into_iter().filter(|path| path.starts_with(&dir) && !is_for_tests(path));
+    let texts: Vec<_> = paths.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    texts.iter().flat_map(|text| code(text)).flat_map(|(_, line)| [line, "\n"]).collect()
+}
+
+/// A method needs no import, so a layer could call one that a higher layer adds to its types.
+#[test]
+fn no_layer_of_the_projector_calls_a_method_of_a_higher_one() {
+    let mut below = String::new();
+    for layer in PROJECTOR_LAYERS {
+        let text = layer_of_projector(layer);
+        for block in text.split("\nimpl ").skip(1).filter_map(|rest| rest.split("\n}").next()) {
+            let of = block.split([' ', '<']).next().unwrap();
+            let is_lower_type =
+                [" {", "<", "("].iter().any(|end| below.contains(&format!("struct {of}{end}")));
+            let methods = block.split(" fn ").skip(1).filter_map(|rest| rest.split(['(', '<']).next());
+            for method in methods.filter(|_| is_lower_type) {
+                let is_called =
+                    below.contains(&format!(".{method}(")) && !below.contains(&format!("fn {method}("));
+                assert!(!is_called, "`{of}::{method}` of `{layer}` is called below it");
+            }
+        }
+        below += &text;
+    }
+}
+
+/// Otherwise a new field in an answer would change snapshots and digests.
+#[test]
+fn no_type_of_the_state_is_part_of_an_answer() {
+    let state = layer_of_projector("state");
+    assert!(state.contains("struct State {") && !state.contains("ToSchema"));
 }
 
 #[test]

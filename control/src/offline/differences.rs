@@ -15,7 +15,7 @@ use events::time::Timestamp;
 use nodes::storage::log_reader::HistoryEntry;
 use projector::reasons::evidence;
 use projector::view::{FlagSubject, FlagView};
-use projector::{Change, Projector, WantOperation};
+use projector::{Change, Flag, Projector, WantOperation};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -189,22 +189,22 @@ pub(super) fn compare(
             devices.push(DeviceDifference { device: device.id(), changes });
         }
     }
-    let is_of_device = |flag: &&FlagView| matches!(flag.subject, FlagSubject::Device(_));
-    let is_other = |flag: &&FlagView| {
+    let is_of_device = |flag: &&Flag| matches!(flag.subject, FlagSubject::Device(_));
+    let is_other = |flag: &&Flag| {
         before.flag(&flag.id).is_none_or(|old| old.cleared != flag.cleared) && !is_of_device(flag)
     };
-    let flags = after.flags().filter(is_other).cloned().collect();
+    let flags = after.flags().filter(is_other).map(Into::into).collect();
     Differences { from, to, first_other_entry, devices, flags, flags_only: None }
 }
 
 /// Finds the flags (by kind, subject and time) that only one of two folds of a log has.
 pub(super) fn flags_only(from: &Projector, to: &Projector) -> FlagsOnly {
-    let lacks = |other: &Projector, flag: &FlagView| {
+    let lacks = |other: &Projector, flag: &Flag| {
         !other.flags_of(&flag.subject).any(|one| one.kind == flag.kind && one.raised == flag.raised)
     };
     FlagsOnly {
-        from: from.flags().filter(|flag| lacks(to, flag)).cloned().collect(),
-        to: to.flags().filter(|flag| lacks(from, flag)).cloned().collect(),
+        from: from.flags().filter(|flag| lacks(to, flag)).map(Into::into).collect(),
+        to: to.flags().filter(|flag| lacks(from, flag)).map(Into::into).collect(),
     }
 }
 
@@ -386,7 +386,8 @@ fn told(change: &Change, state: &Projector) -> Option<(DeviceId, String)> {
     let (device, _) = fact_of(change)?;
     let what = match change {
         Change::FlagRaised { flag, kind, .. } => {
-            let shown = state.flag(flag).map(|flag| format!(", {}", evidence(flag))).unwrap_or_default();
+            let shown =
+                state.flag(flag).map(|flag| format!(", {}", evidence(&flag.evidence))).unwrap_or_default();
             format!("flag {kind} raised{shown}")
         }
         Change::License { from, to, .. } => format!("license {from:?} → {to:?}").to_lowercase(),

@@ -13,7 +13,7 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::{SourceBanned, SourceUnbanned};
 use projector::view::{BanView, FlagSubject};
-use projector::{Projector, names};
+use projector::{Ban, Projector, names};
 
 /// Bans a source: its messages are refused, NATS refuses its logins, and its connections are closed within a second.
 /// A terminal that came through the gate is `gate.<device>`.
@@ -80,10 +80,10 @@ pub(super) async fn unban(
 pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BanQuery>) -> Answer<BanPage> {
     let BanQuery { source, .. } = &query;
     let ask = PageRequest::new(&state, format!("bans {source:?}"), query.after.as_ref(), query.limit)?;
-    let is_wanted = |ban: &&BanView| {
+    let is_wanted = |ban: &&Ban| {
         ban.index >= ask.from && source.as_ref().is_none_or(|wanted| ban.source.is_meant_by(wanted))
     };
-    let mut bans: Vec<BanView> = state.read(|fold| fold.bans().filter(is_wanted).cloned().collect());
+    let mut bans: Vec<BanView> = state.read(|fold| fold.bans().filter(is_wanted).map(Into::into).collect());
     bans.sort_by(|a, b| (a.index, &a.source).cmp(&(b.index, &b.source)));
     // A page ends with an entry of the log, which may hold several.
     let first = bans.first().map_or(0, |ban| ban.index);

@@ -14,17 +14,17 @@ use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
     responses((status = 200, body = FlagDetail)))]
 pub(super) async fn show(state: ApiState, Id(id): Id<FlagId>) -> Answer<FlagDetail> {
     let detail = state.read(|fold| {
-        let flag = fold.flag(&id)?.clone();
+        let flag = fold.flag(&id)?;
         let view = |device| Some(fold.device(fold.slot_of(&device)?)?.summary());
         Some(FlagDetail {
-            right: fold.is_right(&flag),
+            right: fold.is_right(flag),
             says: flag.says(),
-            members: fold.members_of(&flag),
+            members: fold.members_of(flag),
             devices: flag.devices().filter_map(view).collect(),
             case: fold.cases_of(&flag.subject).into_iter().find(|case| case.flag == id),
             ladders: fold.ladders_of(&flag.subject),
             steps: fold.step_hits(&id),
-            flag,
+            flag: flag.into(),
         })
     });
     detail.map(Json).ok_or_else(|| Refused::not_found(id))

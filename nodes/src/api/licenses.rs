@@ -17,8 +17,8 @@ use events::vocabulary::{
     Event, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
     LicenseTransferred, WriteKeyed, WriteSubject,
 };
-use projector::Decline;
-use projector::view::{LicenseView, OperationView};
+use projector::view::LicenseView;
+use projector::{Decline, Order};
 
 /// One license: its state, and what people did to it.
 #[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
@@ -132,7 +132,7 @@ async fn take_away(
     let done = commit_with(state, key, event, recalled.then_some(recall)).await?;
     let license = read(state, &license)?;
     let token = state.read(|fold| {
-        let recall = |order: &&OperationView| order.directive.kind == OperationKind::SuspendLicense;
+        let recall = |order: &&Order| order.directive.kind == OperationKind::SuspendLicense;
         let order = fold.operations_of(&device).rev().find(recall).filter(|_| recalled);
         let at_the_latest = fold.stamp().plus_millis(u64::from(license.plan.lease_seconds) * 1_000);
         let until = order.map_or(at_the_latest, |order| order.directive.expires);

@@ -16,8 +16,8 @@ use axum::http::header::USER_AGENT;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use projector::names::same;
-use projector::view::{Charts, FlagSubject, FlagView, LicenseView, OperationView, StationView};
-use projector::{DeviceView, Projector};
+use projector::view::{Charts, FlagSubject, LicenseView, OperationView, StationView};
+use projector::{DeviceView, Flag, Order, Projector};
 
 /// Items that one page looks at, matching or not, in one read of the fold.
 const LOOKED_AT_MAX: usize = 4_000;
@@ -100,12 +100,12 @@ pub(super) async fn device(state: ApiState, Id(id): Id<DeviceId>) -> Answer<Devi
     let detail = state.read(|fold| {
         let view = fold.device(fold.slot_of(&id)?)?;
         let latest = fold.operations_of(&id).rev().take(OPERATIONS_SHOWN);
-        let mut operations: Vec<OperationView> = latest.cloned().collect();
+        let mut operations: Vec<OperationView> = latest.map(Into::into).collect();
         operations.reverse();
         Some(DeviceDetail {
             summary: view.summary(),
             license: view.license().and_then(|license| fold.license(&license)),
-            flags: view.flags().cloned().collect(),
+            flags: view.flags().map(Into::into).collect(),
             operations,
             explanation: Some(view.explain()),
             cases: fold.cases_of(&FlagSubject::Device(id)),
@@ -149,11 +149,11 @@ pub(super) async fn flags(
         (FlagSubject::Source(on), None, Some(source)) => on.is_meant_by(source),
         _ => false,
     };
-    let is_by = |flag: &FlagView| {
+    let is_by = |flag: &Flag| {
         let found = flag.found.as_ref();
         scenario.as_ref().is_none_or(|wanted| found.is_some_and(|found| same(&found.scenario, wanted)))
     };
-    let is_wanted = |flag: &FlagView| {
+    let is_wanted = |flag: &Flag| {
         let (index, at) = flag.last_changed();
         open.is_none_or(|open| open == flag.cleared.is_none())
             && since_index.is_none_or(|since| index >= since)
@@ -167,6 +167,7 @@ pub(super) async fn flags(
             fold.flag_numbered(at).filter(|item| is_wanted(item)).cloned()
         });
         let right = flags.iter().filter_map(|flag| Some((flag.id, fold.is_right(flag)?))).collect();
+        let flags = flags.iter().map(Into::into).collect();
         FlagPage { flags, right, through: Some(fold.applied()), next, warning: None }
     });
     let warning = of_empty_page(&state, (&page.flags, &query.after), |fold| {
@@ -197,7 +198,7 @@ pub(super) async fn operations(
     let open = open_as_meant(*open, &heads);
     let name = format!("operations {open:?} {kind:?} {device:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
-    let is_wanted = |operation: &OperationView| {
+    let is_wanted = |operation: &Order| {
         open.is_none_or(|open| open == operation.settled.is_none())
             && kind.is_none_or(|wanted| operation.directive.kind == wanted)
     };
@@ -206,7 +207,7 @@ pub(super) async fn operations(
             fold.operation_numbered(at).filter(|item| is_wanted(item)).cloned()
         }),
         Some(device) => {
-            let theirs: Vec<&OperationView> = fold.operations_of(device).collect();
+            let theirs: Vec<&Order> = fold.operations_of(device).collect();
             let count = u32::try_from(theirs.len()).unwrap_or(u32::MAX);
             from_end(&ask, count, |at| {
                 theirs.get(at as usize).copied().filter(|item| is_wanted(item)).cloned()
@@ -215,7 +216,7 @@ pub(super) async fn operations(
     });
     let warning =
         of_empty_page(&state, (&operations, &query.after), |fold| [unknown_names::device(fold, *device)]);
-    Ok(Json(OperationPage { operations, next, warning }))
+    Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
 }
 
 /// Licenses in the order in which they were created.

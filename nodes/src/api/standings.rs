@@ -6,10 +6,9 @@ use events::case_notice::reason;
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use projector::Projector;
 use projector::policy::PROVEN;
 use projector::scenario::{Scenario, ScenarioSet, Status};
-use projector::view::FlagView;
+use projector::{Flag, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Findings are counted for so long, however often the set changed meanwhile.
@@ -27,7 +26,7 @@ enum Origin<'a> {
 }
 
 impl<'a> Origin<'a> {
-    fn of(flag: &'a FlagView) -> Self {
+    fn of(flag: &'a Flag) -> Self {
         match &flag.found {
             Some(found) => Origin::Scenario(&found.scenario, found.version),
             None => Origin::Protocol(flag.kind),
@@ -49,7 +48,7 @@ struct Tally {
 
 impl Tally {
     /// `is_right` is what people said of it, if anybody did.
-    fn take(&mut self, flag: &FlagView, is_right: Option<bool>) {
+    fn take(&mut self, flag: &Flag, is_right: Option<bool>) {
         self.raised += 1;
         self.last = self.last.max(Some(flag.raised_at));
         self.confirmed += u32::from(is_right == Some(true));

@@ -4,7 +4,8 @@ use events::envelope::{Directive, HeartbeatStatus, VerdictBody};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
-use projector::outcome::{DirectiveView, HeartbeatOutcome, HeartbeatStatus as Judged};
+use projector::DirectiveView;
+use projector::outcome::{HeartbeatOutcome, HeartbeatStatus as Judged};
 
 /// The verdict of an outcome at (`index`, `stamp`) of the log; none for what is not answered by a verdict: a replay
 /// (charged to its source) and a row that must be proposed again.

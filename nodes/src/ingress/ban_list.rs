@@ -20,7 +20,7 @@ impl BanList {
                 return;
             }
             self.revision = fold.bans_revision();
-            let name = |ban: &projector::view::BanView| match ban.source.at_gate() {
+            let name = |ban: &projector::Ban| match ban.source.at_gate() {
                 Some(who) => who.into(),
                 None => ban.source.as_str().replacen('.', ".up.", 1).into(),
             };

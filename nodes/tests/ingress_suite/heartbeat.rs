@@ -283,7 +283,7 @@ async fn a_stream_of_contradictory_heartbeats_adds_only_four_events_to_an_open_c
     for inbox in &mut inboxes {
         answered(inbox).await;
     }
-    let flagged = |flag: &projector::view::FlagView| flag.kind == FlagKind::Clone && flag.cleared.is_none();
+    let flagged = |flag: &projector::Flag| flag.kind == FlagKind::Clone && flag.cleared.is_none();
     assert!(world.nodes[0].fold.read(|fold| fold.flags().any(flagged)));
     let counts = |event: &Event| !matches!(event, Event::RejectionSummary(_));
     let grown = world.events().iter().filter(|event| counts(event)).count() + world.rows() - before;

@@ -12,7 +12,7 @@ use control::files::{create_dir, write_public};
 use control::output::Table;
 use control::times;
 use nodes::api::shapes::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
-use projector::scenario::cases::CaseResult;
+use projector::scenario::CaseResult;
 use projector::scenario::{SHIPPED, Scenario, ScenarioSet, shipped};
 use projector::view::{FlagSubject, FlagView};
 use serde::Serialize;

@@ -1,18 +1,18 @@
 //! Activation with a code, and re-key without one (protocol.md rules 6 and 16).
 
+use super::changes::Change;
 use super::holder::HolderPlace;
+use super::judgement::epoch_after;
+use super::outcome::Outcome;
 use super::step::Step;
-use crate::changes::Change;
-use crate::judgement::epoch_after;
-use crate::outcome::Outcome;
-use crate::signal::{Signal, SignalKind, minutes_between};
+use crate::rules::signal::{Signal, SignalKind, minutes_between};
 use crate::state::index::Index;
 use crate::state::license::{CodeStatus, License, license_id};
 use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
 use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
-use crate::view::LicenseState;
+use crate::vocabulary::LicenseState;
 use events::ids::{CodeDigest, Epoch, Generation, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -146,13 +146,13 @@ impl Step<'_> {
             mismatched: !event.mismatched.is_empty(),
             ..Signal::of_device(kind, event.device)
         });
-        let Some(record) = self.state.records.get_mut(slot) else {
+        let Some(record) = self.state.stored.records.get_mut(slot) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
         record.remember_transcript(transcript);
         // An activation with or without a code satisfies the demand of a restore. Only a re-key delays further
         // re-keys.
-        record.incidents.rekeyed_in = self.state.generation;
+        record.incidents.rekeyed_in = self.state.stored.generation;
         if event.code.is_none() {
             record.incidents.rekeyed_at = self.now;
         }
@@ -166,7 +166,7 @@ impl Step<'_> {
             server_nonce: event.server_nonce,
             resumption: event.resumption.into(),
             suite: event.suite,
-            generation: self.state.generation,
+            generation: self.state.stored.generation,
             granted: self.index,
             granted_at: self.now,
             boot: event.boot,
@@ -182,8 +182,8 @@ impl Step<'_> {
     /// Turns an unused code into the device's license; none if nothing had to be redeemed.
     fn redeem(&mut self, slot: Slot, digest: &CodeDigest, source: u32) -> Option<LicenseId> {
         let at = self.state.code_at(digest)?;
-        let code = self.state.codes.get(at).filter(|code| code.status == CodeStatus::Unused)?;
-        let batch = self.state.code_batches.get_mut(code.batch)?;
+        let code = self.state.stored.codes.get(at).filter(|code| code.status == CodeStatus::Unused)?;
+        let batch = self.state.stored.code_batches.get_mut(code.batch)?;
         batch.used += 1;
         let (batch_id, reseller) = (batch.batch, batch.reseller.clone());
         let expires = match batch.plan.term_seconds {

@@ -1,11 +1,11 @@
 //! Bans of sources, and their end. What a person orders comes first: automation neither replaces nor shortens it.
 
+use super::changes::Change;
+use super::decide::POLICY;
+use super::decide::ban::admit_ban;
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::changes::Change;
-use crate::decide::POLICY;
-use crate::decide::ban::admit_ban;
-use crate::outcome::{Decline, Outcome};
-use crate::view::BanView;
+use crate::state::bans::Ban;
 use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
@@ -69,7 +69,7 @@ impl Step<'_> {
     fn ban(&mut self, event: SourceBanned) {
         let SourceBanned { source, until, cause } = event;
         self.changed(Change::SourceBanned { source: source.clone(), until });
-        self.state.bans.insert(BanView { source, until, cause, index: self.index, at: self.now });
+        self.state.bans.insert(Ban { source, until, cause, index: self.index, at: self.now });
     }
 
     pub(crate) fn source_unbanned(&mut self, event: &SourceUnbanned) -> Outcome {
@@ -84,7 +84,7 @@ impl Step<'_> {
 
     /// A person ended this ban: the findings about the source lead to nothing more, and automation leaves it alone for a
     /// while. If automation had banned it, the person found that wrong.
-    pub(crate) fn let_in(&mut self, ban: BanView, by: &str, reason: &str) {
+    pub(crate) fn let_in(&mut self, ban: Ban, by: &str, reason: &str) {
         self.changed(Change::SourceUnbanned { source: ban.source.clone(), by: by.to_owned() });
         if !self.state.has_policies() {
             return;

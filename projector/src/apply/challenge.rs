@@ -1,14 +1,16 @@
 //! Challenges: what every terminal that uses an identity must prove, and what it has proven. `contest` judges it.
 
+use super::operation::clipped;
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, DirectiveView, Outcome};
-use crate::state::State;
+use super::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::holder::{Challenge, ChallengeResult, HEARD_ENOUGH, Proof};
 use crate::state::session::Session;
 use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
-use events::ids::Slot;
+use crate::vocabulary::DirectiveView;
+use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, Factor, Factors, Legitimacy, OperationKind};
@@ -17,7 +19,7 @@ use events::vocabulary::{AbilitiesSeen, ChallengeOrdered, DeviceActivated, Opera
 /// After a pause of the log of this length, in milliseconds, a terminal has its whole time for an answer again.
 const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
 
-impl State {
+impl WorkingState {
     /// Whether one of those who use the identity answers challenges.
     #[must_use]
     pub(crate) fn can_answer_challenge(&self, slot: Slot) -> bool {
@@ -27,15 +29,40 @@ impl State {
     }
 
     /// The factors of the challenge that is ordered because of a finding.
-    pub(super) fn factors_asked(&self, slot: Slot, cause: &Cause) -> Factors {
+    pub(crate) fn factors_asked(&self, slot: Slot, cause: &Cause) -> Factors {
         let Cause::Flag(flag) = cause else { return Factors::NONE };
-        let Some(device) = self.records.get(slot).map(|record| record.factory.device) else {
+        let Some(device) = self.device_at(slot) else {
             return Factors::NONE;
         };
         let rung = self.wanting(&device, OperationKind::Challenge, *flag).and_then(|key| self.rung_of(&key));
         let names = rung.map(|rung| rung.factors.as_slice()).unwrap_or_default();
         let named = |factor: &Factor| names.iter().any(|name| name == factor.as_str());
         Factor::ALL.iter().copied().filter(named).collect()
+    }
+
+    /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.
+    #[must_use]
+    pub(crate) fn asks(&self, slot: Slot, epoch: Epoch) -> Factors {
+        let Some(record) = self.records.get(slot) else { return Factors::NONE };
+        let incidents = &record.incidents;
+        let (session, proof) =
+            match self.holder_of(slot, epoch).and_then(|at| incidents.contest.holders.get(at)) {
+                Some(holder) => (&holder.session, &holder.proof),
+                None => (&record.session, &incidents.contest.proof),
+            };
+        if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE }
+    }
+
+    /// Where a challenge cannot decide between several terminals, each is asked for the code besides.
+    pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
+        match self.has_level(11) && self.is_left_to_people(slot) && self.is_contested(slot) {
+            true => Proof {
+                asked: proof.asked.and(Factors::CODE),
+                proven: proof.proven.without(Factors::CODE),
+                ..*proof
+            },
+            false => *proof,
+        }
     }
 }
 
@@ -74,7 +101,7 @@ impl Step<'_> {
         if !self.state.has_policies() || !self.state.can_answer_challenge(slot) {
             return Outcome::Declined(Decline::NoAnswer);
         }
-        let cause = super::operation::clipped(Cause::Operator { name: by, reason });
+        let cause = clipped(Cause::Operator { name: by, reason });
         let (kind, id) = (
             OperationKind::Challenge,
             DirectiveId { generation: self.state.generation, index: self.index, ordinal },
@@ -107,7 +134,7 @@ impl Step<'_> {
         self.state.timers.set(until, Timer::DirectiveExpires, slot);
     }
 
-    pub(super) fn require_proof(&mut self, slot: Slot, factors: Factors) {
+    pub(crate) fn require_proof(&mut self, slot: Slot, factors: Factors) {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let proven = if brought_code(record) { Factors::CODE } else { Factors::NONE };
         record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
@@ -142,8 +169,8 @@ impl Step<'_> {
     }
 
     /// A terminal whose time for an answer ended while the cluster was down has not failed. It is asked again.
-    pub(super) fn ask_again_after_outage(&mut self, slot: Slot) {
-        let before = self.state.round.last_entry();
+    pub(crate) fn ask_again_after_outage(&mut self, slot: Slot) {
+        let before = self.state.round.last_entry;
         if !self.state.has_level(11) || self.now.millis_since(before) < OUTAGE_MILLIS {
             return;
         }
@@ -161,7 +188,7 @@ impl Step<'_> {
     }
 
     /// Records what a granted activation proves for the terminal in the device's row.
-    pub(super) fn prove(&mut self, slot: Slot, event: &DeviceActivated, signed_ticket: bool) {
+    pub(crate) fn prove(&mut self, slot: Slot, event: &DeviceActivated, signed_ticket: bool) {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let since = record.incidents.contest.challenge.map_or(0, |challenge| challenge.since);
         if record.incidents.contest.proof.asked.is_empty() && event.code.is_none() {
@@ -181,7 +208,7 @@ impl Step<'_> {
     }
 
     /// Closes the order; missing proofs are still asked for.
-    pub(super) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
+    pub(crate) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
         let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
         if let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) {
             self.settle_operation(slot, asked.order, settlement);

@@ -1,11 +1,11 @@
 //! Creation and restores of the cluster, and the signed heads of its log.
 
+use super::effects::Effect;
+use super::notes::Note;
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::effects::Effect;
-use crate::outcome::{Decline, Outcome};
-use crate::settings::QUIET_AFTER_RESTORE_MILLIS;
-use crate::signal::Note;
-use crate::view::CheckpointView;
+use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
+use crate::state::checkpoints::CheckpointView;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, LevelRaised};
 

@@ -1,9 +1,8 @@
 //! Activation codes: issued and voided.
 
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, Outcome};
-use crate::state::license::{Code, CodeStatus};
-use crate::view::CodeBatchView;
+use crate::state::license::{Code, CodeBatch, CodeStatus};
 use events::limits::CODES_PER_EVENT_MAX;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{CodeVoided, CodesIssued};
@@ -32,7 +31,7 @@ impl Step<'_> {
         for digest in event.codes {
             if self.state.code_at(&digest).is_none() {
                 let code = self.state.codes.push(Code { digest, batch: at, status: CodeStatus::Unused });
-                self.state.index.add_code(&self.state.codes, code);
+                self.state.index.add_code(&self.state.stored.codes, code);
                 added += 1;
             }
         }
@@ -46,7 +45,7 @@ impl Step<'_> {
     }
 
     fn open_batch(&mut self, event: &CodesIssued) -> u32 {
-        let batch = CodeBatchView {
+        let batch = CodeBatch {
             batch: event.batch,
             plan: event.plan.clone(),
             reseller: event.reseller.clone(),

@@ -10,16 +10,16 @@
 //!
 //! A silent terminal has not failed; it is asked when it is heard again.
 
+use super::claimants::Claimant;
+use super::decide::POLICY;
 use super::holder::HolderPlace;
 use super::step::Step;
-use super::together::Claimant;
-use crate::decide::POLICY;
-use crate::signal::{Detail, Signal, SignalKind};
-use crate::state::State;
+use super::working_state::WorkingState;
+use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::holder::{Challenge, ChallengeResult, Holder, Proof};
 use crate::state::row::Row;
 use crate::state::session::Session;
-use crate::view::FlagSubject;
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
@@ -39,11 +39,11 @@ enum Claim {
 }
 
 /// Whether another terminal with the identity is restricted or revoked.
-pub(super) fn is_bound(holder: &Holder) -> bool {
+pub(crate) fn is_bound(holder: &Holder) -> bool {
     matches!(holder.row.legitimacy, Legitimacy::Restricted | Legitimacy::Revoked)
 }
 
-impl State {
+impl WorkingState {
     fn claim(&self, row: &Row, session: &Session, proof: &Proof, asked: &Challenge) -> Claim {
         if proof.is_complete() {
             return Claim::Proven;
@@ -119,7 +119,7 @@ impl State {
 
 impl Step<'_> {
     /// Checks whether a new proof decides who owns the identity.
-    pub(super) fn weigh_answer(&mut self, slot: Slot, place: HolderPlace, brought_code: bool) {
+    pub(crate) fn weigh_answer(&mut self, slot: Slot, place: HolderPlace, brought_code: bool) {
         if brought_code && self.state.is_contested(slot) {
             return self.settle_by_code(slot, place);
         }
@@ -184,7 +184,7 @@ impl Step<'_> {
         self.end_challenge(slot, Settlement::Obeyed);
         self.judge(slot, if has_rival { ChallengeResult::ForOne } else { ChallengeResult::Undecided });
         self.clear_name(slot);
-        let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) else { return };
+        let Some(device) = self.state.device_at(slot) else { return };
         self.challenge_settled(&FlagSubject::Device(device), !has_rival);
         if has_rival {
             self.relieve_owner(slot);
@@ -217,7 +217,7 @@ impl Step<'_> {
     fn relieve_owner(&mut self, slot: Slot) {
         self.mark_throttled(slot, false);
         self.release_license(slot);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
+        if let Some(device) = self.state.device_at(slot) {
             self.pass_over_license(&FlagSubject::Device(device));
         }
     }
@@ -258,7 +258,7 @@ impl Step<'_> {
     }
 
     /// Applies the restriction to the other terminals only.
-    pub(super) fn spare(&mut self, slot: Slot) {
+    pub(crate) fn spare(&mut self, slot: Slot) {
         self.judge(slot, ChallengeResult::ForOne);
         self.clear_name(slot);
         self.relieve_owner(slot);
@@ -290,7 +290,7 @@ impl Step<'_> {
     }
 
     /// A person reinstated all of them.
-    pub(super) fn forgive_others(&mut self, slot: Slot) {
+    pub(crate) fn forgive_others(&mut self, slot: Slot) {
         self.judge(slot, ChallengeResult::Undecided);
         let is_there = self.state.records.get(slot).is_some_and(|record| record.incidents.contest.coded != 0);
         if let Some(record) = self.state.records.get_mut(slot).filter(|_| is_there) {
@@ -300,8 +300,8 @@ impl Step<'_> {
 
     /// An order that restricted them ended. Those that lost against the owner are forgotten, if the finding is closed with
     /// it.
-    pub(super) fn lift_others(&mut self, slot: Slot) {
-        let device = self.state.records.get(slot).map(|record| record.factory.device);
+    pub(crate) fn lift_others(&mut self, slot: Slot) {
+        let device = self.state.device_at(slot);
         let closes = |device| !self.state.bound_for(&FlagSubject::Device(device)).is_empty();
         if self.state.is_settled(slot) && device.is_some_and(closes) {
             return;
@@ -331,7 +331,7 @@ impl Step<'_> {
         }
         self.end_challenge(slot, if nobody { Settlement::Refused } else { Settlement::Obeyed });
         self.judge(slot, ChallengeResult::Undecided);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
+        if let Some(device) = self.state.device_at(slot) {
             self.challenge_settled(&FlagSubject::Device(device), false);
         }
     }
@@ -343,7 +343,7 @@ impl Step<'_> {
         }
         self.end_challenge(slot, Settlement::Refused);
         self.judge(slot, ChallengeResult::ForPeople);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
+        if let Some(device) = self.state.device_at(slot) {
             self.leave_challenge_to_people(&FlagSubject::Device(device));
         }
     }
@@ -362,7 +362,7 @@ impl Step<'_> {
     }
 
     fn signal_challenge(&mut self, slot: Slot, kind: SignalKind, factors: Factors) {
-        let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) else { return };
+        let Some(device) = self.state.device_at(slot) else { return };
         for factor in factors.iter() {
             self.signal(Signal::of_device(kind, device).with(Detail::Factor(factor)));
         }

@@ -1,7 +1,7 @@
 //! Events of the factory: lots, stations, devices.
 
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, Outcome};
 use crate::state::device::{FactoryData, Record};
 use crate::state::factory::{Lot, Station};
 use crate::state::index::Index;
@@ -159,9 +159,9 @@ impl Step<'_> {
         let factory = FactoryData::new(event, self.index);
         let burned =
             HistoryEvent::Burned { at: factory.burned_at, station: factory.station, unit: factory.unit };
-        let slot = self.state.rows.push(Row::new(self.state.generation));
+        let slot = self.state.stored.rows.push(Row::new(self.state.stored.generation));
         self.state.records.push(Record::new(factory));
-        self.state.index.add_device(&self.state.records, slot);
+        self.state.index.add_device(&self.state.stored.records, slot);
         Index::recount(&mut self.state.index.legitimacy, None, Legitimacy::Provisioned);
         self.add_history(slot, burned);
         self.add_history(slot, HistoryEvent::Imported);

@@ -1,14 +1,14 @@
 //! Flags: raised by detectors, cleared by people.
 
+use super::changes::Change;
+use super::effects::Notice;
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::changes::Change;
-use crate::effects::Notice;
-use crate::outcome::{Decline, Outcome};
-use crate::signal::{Detail, Signal, SignalKind};
-use crate::state::State;
+use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::state::flag::{Flag, Review, ScenarioMatch};
 use crate::state::story::HistoryEvent;
 use crate::text::clip;
-use crate::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, LogIndex, Slot};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
@@ -17,14 +17,6 @@ use sha2::{Digest, Sha256};
 
 /// Log indices that a flag lists as its evidence.
 const EVIDENCE_KEPT: usize = 16;
-
-impl State {
-    /// Indices of the open flags about a subject.
-    pub(crate) fn open_flags_of(&self, subject: &FlagSubject) -> Vec<u32> {
-        let flags = self.index.flags_of.get(subject).into_iter().flatten().copied();
-        flags.filter(|at| self.flags.get(*at).is_some_and(|flag| flag.cleared.is_none())).collect()
-    }
-}
 
 impl Step<'_> {
     /// Raises a flag, or adds to the open one of the same kind and subject. True if it was raised.
@@ -46,7 +38,7 @@ impl Step<'_> {
         subject: FlagSubject,
         evidence: &[LogIndex],
         count: u64,
-        found: Option<ScenarioFinding>,
+        found: Option<ScenarioMatch>,
     ) -> bool {
         if found.is_none() {
             self.note_proof(kind, &subject, evidence, count);
@@ -72,7 +64,7 @@ impl Step<'_> {
         }
         let number = self.state.flags.len();
         let first = evidence.first().copied().unwrap_or(self.index);
-        let mut flag = FlagView {
+        let mut flag = Flag {
             id: flag_id(kind, &subject, first, number),
             kind,
             subject,
@@ -151,7 +143,7 @@ impl Step<'_> {
         let Some(flag) = self.state.flags.get_mut(at).filter(|flag| flag.confirmed.is_none()) else {
             return false;
         };
-        flag.confirmed = Some(Box::new(FlagDecision { index, stamp, by: clip(by), reason: clip(reason) }));
+        flag.confirmed = Some(Box::new(Review { index, stamp, by: clip(by), reason: clip(reason) }));
         true
     }
 
@@ -159,7 +151,7 @@ impl Step<'_> {
     pub(crate) fn clear_flag(&mut self, at: u32, by: &str, reason: &str) {
         let Some(flag) = self.state.flags.get_mut(at) else { return };
         flag.cleared =
-            Some(FlagDecision { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
+            Some(Review { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
         let (id, kind, subject) = (flag.id, flag.kind, flag.subject.clone());
         self.state.buckets.empty(kind, &subject);
         self.empty_scenarios(kind, &subject);
@@ -186,7 +178,7 @@ impl Step<'_> {
     }
 }
 
-fn add_evidence(flag: &mut FlagView, evidence: &[LogIndex]) {
+fn add_evidence(flag: &mut Flag, evidence: &[LogIndex]) {
     for index in evidence {
         if flag.evidence.len() < EVIDENCE_KEPT && !flag.evidence.contains(index) {
             flag.evidence.push(*index);

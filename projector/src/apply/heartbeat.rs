@@ -1,13 +1,14 @@
 //! Heartbeats that came as events, since they contain more than a routine one.
 
+use super::detect::rollback;
+use super::judgement::Judgement;
+use super::outcome::{HeartbeatStatus, Outcome};
 use super::step::Step;
-use crate::detect::rollback;
-use crate::judgement::Judgement;
-use crate::outcome::{DirectiveView, HeartbeatStatus, Outcome};
-use crate::signal::{Detail, Signal, SignalKind};
+use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device::UNHEEDED_MAX;
 use crate::state::row::{HeardHeader, marks};
 use crate::state::window::SequenceStatus;
+use crate::vocabulary::DirectiveView;
 use events::ids::{LogIndex, Sequence, Slot};
 use events::vocabulary::HeartbeatObserved;
 use events::vocabulary::operation::Settlement;
@@ -114,7 +115,9 @@ impl Step<'_> {
     /// A body's number stays the same across epochs, so that a body that was sent again under a new epoch counts once
     /// (protocol.md rule 8). `highest` is the highest sequence of the epoch before this one.
     fn is_new_body(&mut self, slot: Slot, event: &HeartbeatObserved, highest: Sequence) -> bool {
-        let (Some(row), Some(record)) = (self.state.rows.get(slot), self.state.records.get_mut(slot)) else {
+        let (Some(row), Some(record)) =
+            (self.state.stored.rows.get(slot), self.state.stored.records.get_mut(slot))
+        else {
             return false;
         };
         let number = event.body.number;
@@ -122,9 +125,9 @@ impl Step<'_> {
     }
 
     fn count_heartbeat(&mut self, slot: Slot, source: u32) {
-        let Some(row) = self.state.rows.get_mut(slot) else { return };
+        let Some(row) = self.state.stored.rows.get_mut(slot) else { return };
         row.heartbeats += 1;
-        if let Some(source) = self.state.sources.get_mut(source) {
+        if let Some(source) = self.state.stored.sources.get_mut(source) {
             source.hear(self.now, row.is_licensed());
         }
         self.state.heartbeats += 1;
@@ -154,7 +157,7 @@ impl Step<'_> {
         let (DirectiveView { id, kind, .. }, unheeded) = (directed.view, directed.unheeded);
         if unheeded == UNHEEDED_MAX {
             let told = Detail::Operation(kind);
-            if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
+            if let Some(device) = self.state.device_at(slot) {
                 self.signal(Signal::of_device(SignalKind::Disobeyed, device).with(told));
             }
             self.settle(slot, id, Settlement::Refused);

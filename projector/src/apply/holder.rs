@@ -11,12 +11,13 @@
 
 use super::contest::is_bound;
 use super::step::Step;
-use crate::state::State;
+use super::working_state::WorkingState;
 use crate::state::holder::{ChallengeResult, HOLDERS_KEPT, Holder, Proof};
+use crate::state::index::Index;
 use crate::state::row::{Row, marks};
 use crate::state::session::{Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Session, SupersededEpoch};
 use crate::state::window::Window;
-use crate::view::FlagSubject;
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{BootId, Epoch, Slot};
 use events::limits::PENDING_SUCCESSORS_MAX;
 use events::vocabulary::shared::{Factors, FlagKind, Legitimacy};
@@ -31,7 +32,7 @@ pub(crate) enum HolderPlace {
     Unknown,
 }
 
-impl State {
+impl WorkingState {
     /// Whether several terminals are known to use this identity, and its owner is not decided yet.
     #[must_use]
     pub(crate) fn is_contested(&self, slot: Slot) -> bool {
@@ -54,6 +55,14 @@ impl State {
             None if self.is_contested(slot) => HolderPlace::Unknown,
             None => HolderPlace::Device,
         }
+    }
+
+    /// Exchanges the terminal at this place with the one in the device's row. A second call restores the order.
+    pub(crate) fn exchange(&mut self, slot: Slot, at: usize) {
+        let Some((row, record)) = self.stored.device_mut(slot) else { return };
+        let before = row.legitimacy;
+        record.exchange(row, at);
+        Index::recount(&mut self.index.legitimacy, Some(before), row.legitimacy);
     }
 }
 
@@ -83,7 +92,7 @@ impl Step<'_> {
 
     /// A terminal resumes from an epoch that another one continued, so it gets a session of its own. None if all
     /// places are taken.
-    pub(super) fn part(&mut self, slot: Slot, from: Epoch) -> Option<usize> {
+    pub(crate) fn part(&mut self, slot: Slot, from: Epoch) -> Option<usize> {
         let record = self.state.records.get_mut(slot)?;
         let at = record.session.superseded.iter().position(|old| old.link.epoch == from)?;
         let SupersededEpoch { link, window, generation, .. } = record.session.superseded.remove(at);
@@ -108,7 +117,7 @@ impl Step<'_> {
     }
 
     /// While several terminals are known, pending epochs of different agent starts belong to different terminals.
-    pub(super) fn part_pending(&mut self, slot: Slot, links: Vec<Link>) {
+    pub(crate) fn part_pending(&mut self, slot: Slot, links: Vec<Link>) {
         for link in links {
             let Some(row) = self.state.rows.get(slot) else { return };
             let row = Row { epoch: 0, window: Window::default(), last_heard: link.granted_at, ..row.clone() };
@@ -118,7 +127,7 @@ impl Step<'_> {
     }
 
     /// Keeps a place for a terminal that asks for its first session.
-    pub(super) fn add_unknown(&mut self, slot: Slot) -> Option<usize> {
+    pub(crate) fn add_unknown(&mut self, slot: Slot) -> Option<usize> {
         let row = self.state.rows.get(slot)?;
         let row = Row { epoch: 0, window: Window::default(), last_heard: self.now, ..row.clone() };
         self.add_holder(slot, row, Session::default())
@@ -166,16 +175,16 @@ impl Step<'_> {
         Some(silent)
     }
 
-    pub(super) fn remove_holder(&mut self, slot: Slot, at: usize) {
+    pub(crate) fn remove_holder(&mut self, slot: Slot, at: usize) {
         if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.contest.holders.remove(at);
         }
     }
 
     /// From now on this terminal is in the device's row.
-    pub(super) fn give_place_to(&mut self, slot: Slot, at: usize) {
+    pub(crate) fn give_place_to(&mut self, slot: Slot, at: usize) {
         self.state.exchange(slot, at);
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.keep_directives(row, at);
         }
     }

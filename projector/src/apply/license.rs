@@ -1,18 +1,18 @@
 //! Changes of a license by people: transfer, renewal, suspension and its end, reissue. Each is idempotent by its
 //! content, and recorded with who did it and why.
 
+use super::changes::Change;
+use super::judgement::may_redeem;
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::changes::Change;
-use crate::judgement::may_redeem;
-use crate::outcome::{Decline, Outcome};
-use crate::signal::{Signal, SignalKind};
+use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::Record;
-use crate::state::license::{Code, CodeStatus};
+use crate::state::license::{Code, CodeStatus, LicenseChange};
 use crate::state::row::marks;
 use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use crate::text::clip;
-use crate::view::{LicenseMove, LicenseMoveView, LicenseState};
+use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeDigest, LicenseId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
@@ -100,7 +100,7 @@ impl Step<'_> {
     }
 
     fn take_license(&mut self, slot: Slot, license: LicenseId, to: events::ids::DeviceId) {
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = None;
             row.set(marks::LICENSED, false);
         }
@@ -115,7 +115,7 @@ impl Step<'_> {
         let Some(license) = self.state.licenses.get_mut(at) else { return };
         license.slot = slot;
         let active = license.state == LicenseState::Active;
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = Some(at);
             row.set(marks::LICENSED, active);
             // The next verdict brings the first lease.
@@ -153,7 +153,7 @@ impl Step<'_> {
         if let Some(license) = self.state.licenses.get_mut(at) {
             license.expires = event.expires;
         }
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.license = Some(at);
             // The device's token ends with the former term, so the next verdict brings another.
             row.lease_due = Timestamp::ZERO;
@@ -190,7 +190,7 @@ impl Step<'_> {
     }
 
     /// Whoever ended the suspension of a license, its case is over, and the next verdict brings a new token.
-    pub(super) fn end_suspension(&mut self, slot: Slot) {
+    pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
         // Before the first adoption the fold judges as earlier levels did.
         if self.state.has_policies()
@@ -201,7 +201,7 @@ impl Step<'_> {
     }
 
     /// Automation holds the device's license no more. True if it did until now.
-    pub(super) fn let_license_go(&mut self, slot: Slot) -> bool {
+    pub(crate) fn let_license_go(&mut self, slot: Slot) -> bool {
         let held_by = |record: &Record| record.incidents.license_held_by;
         let Some(order) = self.state.records.get(slot).and_then(held_by) else { return false };
         if let Some(record) = self.state.records.get_mut(slot) {
@@ -240,7 +240,7 @@ impl Step<'_> {
         code.status = CodeStatus::Replaced(at);
         let batch = code.batch;
         let new = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(at) });
-        self.state.index.add_code(&self.state.codes, new);
+        self.state.index.add_code(&self.state.stored.codes, new);
         if let Some(batch) = self.state.code_batches.get_mut(batch) {
             batch.issued += 1;
             batch.used += 1;
@@ -262,10 +262,10 @@ impl Step<'_> {
             return outcome;
         }
         let (by, reason) = (clip(by), clip(reason));
-        let view = LicenseMoveView { index: self.index, stamp: self.now, license, what, by, reason };
-        let at = self.state.moves.push(view.clone());
-        self.state.index.add_move(at, &view);
-        self.changed(Change::LicenseMoved(view));
+        let change = LicenseChange { index: self.index, stamp: self.now, license, what, by, reason };
+        let at = self.state.moves.push(change.clone());
+        self.state.index.add_move(at, &change);
+        self.changed(Change::LicenseMoved((&change).into()));
         Outcome::Accepted
     }
 

@@ -7,47 +7,63 @@
 //! ```
 
 mod activation;
-mod again;
+mod approval;
 mod ban;
+mod case;
 mod challenge;
+pub(crate) mod changes;
+pub(crate) mod claimants;
 mod cluster;
 mod codes;
 mod contest;
 mod cool_down;
+pub(crate) mod decide;
+mod detect;
+pub(crate) mod effects;
 mod factory;
 mod flag;
+mod grant;
 mod heartbeat;
-pub(crate) mod holder;
+mod holder;
+pub(crate) mod judgement;
 mod license;
-pub(crate) mod moved;
+pub(crate) mod lookup;
+mod members;
 mod naming;
+pub(crate) mod notes;
 mod operation;
+pub mod outcome;
+pub(crate) mod projector;
 mod reaction;
 mod recall;
 mod rejection;
-pub(crate) mod request;
+mod repeated_batch;
+mod request;
 mod routine;
+mod scenarios;
 mod session;
-pub(crate) mod silence;
+mod signals;
 mod spool;
 mod steering;
 pub(crate) mod step;
 mod time;
-pub(crate) mod together;
+pub(crate) mod trial;
 mod update;
+pub(crate) mod working_state;
 
-use crate::effects::{AppliedEntry, WantOperation};
-use crate::outcome::{Decline, HeartbeatOutcomes, Outcome, Outcomes};
-use crate::projector::ApplyError;
-use crate::state::State;
+use crate::state::VERSION;
+use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
 use events::vocabulary::{Event, EventError, OperationOrdered, PoliciesAdopted};
+use outcome::{Decline, HeartbeatOutcomes, Outcome, Outcomes};
+use projector::ApplyError;
 use request::RequestStatus;
 use step::Step;
+use working_state::WorkingState;
 
 /// Whether `index` is the one that follows.
-pub(crate) fn check_next(state: &State, index: LogIndex) -> Result<(), ApplyError> {
+pub(crate) fn check_next(state: &WorkingState, index: LogIndex) -> Result<(), ApplyError> {
     let applied = state.applied;
     match index.checked_sub(applied) {
         Some(1) => Ok(()),
@@ -57,7 +73,11 @@ pub(crate) fn check_next(state: &State, index: LogIndex) -> Result<(), ApplyErro
 }
 
 /// Applies one entry. After an error the state is as it was.
-pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Result<AppliedEntry, ApplyError> {
+pub(crate) fn entry(
+    state: &mut WorkingState,
+    index: LogIndex,
+    payload: &[u8],
+) -> Result<AppliedEntry, ApplyError> {
     check_next(state, index)?;
     let unreadable = |source: BatchError| ApplyError::Entry { index, source };
     let (stamp, bytes) = split_stamp(payload).map_err(unreadable)?;
@@ -90,11 +110,11 @@ pub(crate) fn entry(state: &mut State, index: LogIndex, payload: &[u8]) -> Resul
 }
 
 fn is_later_level(event: &Event) -> bool {
-    matches!(event, Event::LevelRaised(raised) if raised.level > crate::snapshot::VERSION)
+    matches!(event, Event::LevelRaised(raised) if raised.level > VERSION)
 }
 
 /// An order at the last entry that is in no log.
-pub(crate) fn order_unlogged(state: &mut State, want: WantOperation, ordinal: u16) -> AppliedEntry {
+pub(crate) fn order_unlogged(state: &mut WorkingState, want: WantOperation, ordinal: u16) -> AppliedEntry {
     let (index, stamp) = (state.applied, state.stamp);
     let mut step = Step::begin(state, index, stamp);
     let WantOperation { kind, device, cause, expires } = want;
@@ -105,7 +125,7 @@ pub(crate) fn order_unlogged(state: &mut State, want: WantOperation, ordinal: u1
 }
 
 /// Policies that are in no log.
-pub(crate) fn adopt_unlogged(state: &mut State, text: String) -> Outcome {
+pub(crate) fn adopt_unlogged(state: &mut WorkingState, text: String) -> Outcome {
     let (index, stamp) = (state.applied, state.stamp);
     let (by, reason) = ("replay".to_owned(), "what would have been".to_owned());
     Step::begin(state, index, stamp).policies_adopted(PoliciesAdopted { text, by, reason })

@@ -1,7 +1,7 @@
 //! Labels and references.
 
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, Outcome};
 use crate::state::names::Names;
 use events::limits::{CODES_PER_EVENT_MAX, LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::vocabulary::{ReferenceSet, UnitsLabelled};

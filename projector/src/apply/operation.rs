@@ -1,16 +1,18 @@
 //! Operations: ordered by policy or a person with the same event, obeyed by the device, settled.
 
+use super::changes::Change;
+use super::decide;
+use super::effects::{Effect, Notice};
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::changes::Change;
-use crate::decide;
-use crate::effects::{Effect, Notice};
-use crate::outcome::{Decline, DirectiveView, Outcome};
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
+use crate::state::order::{Order, OrderResult};
 use crate::state::row::marks;
 use crate::state::story::HistoryEvent;
 use crate::state::timers::Timer;
 use crate::text::clip;
-use crate::view::{FlagSubject, LicenseState, OperationView, OrderEnd};
+use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::{DirectiveView, LicenseState};
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
@@ -57,7 +59,7 @@ impl Step<'_> {
 
     /// A flag never causes the same order twice; a person may repeat an order once the first is settled. An order that ends
     /// and one that does not are two, except in what was judged before policies were adopted.
-    pub(super) fn was_ordered(&self, event: &OperationOrdered) -> bool {
+    pub(crate) fn was_ordered(&self, event: &OperationOrdered) -> bool {
         match event.cause {
             Cause::Flag(flag) => {
                 self.state.index.ordered_for.contains(&(flag, event.kind))
@@ -66,7 +68,7 @@ impl Step<'_> {
             Cause::Operator { .. } => {
                 let tells_ends_apart = self.state.has_policies();
                 let ends = |at: Timestamp| tells_ends_apart && at > Timestamp::ZERO;
-                let same = |operation: &OperationView| {
+                let same = |operation: &Order| {
                     operation.directive.kind == event.kind
                         && operation.cause == event.cause
                         && ends(operation.directive.expires) == ends(event.expires)
@@ -131,18 +133,17 @@ impl Step<'_> {
     }
 
     fn license_is(&self, slot: Slot, state: LicenseState) -> bool {
-        let license = self.state.records.get(slot).and_then(|record| record.license);
-        license.and_then(|at| self.state.licenses.get(at)).is_some_and(|license| license.state == state)
+        self.state.license_at(slot).is_some_and(|license| license.state == state)
     }
 
-    pub(super) fn record_order(
+    pub(crate) fn record_order(
         &mut self,
         slot: Slot,
         directive: DirectiveView,
         event: &OperationOrdered,
     ) -> u32 {
         let by_person = matches!(event.cause, Cause::Operator { .. });
-        let operation = OperationView {
+        let operation = Order {
             directive,
             device: event.device,
             cause: event.cause.clone(),
@@ -207,7 +208,7 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn bind_one(&mut self, slot: Slot, at: u32, to: Legitimacy) {
+    pub(crate) fn bind_one(&mut self, slot: Slot, at: u32, to: Legitimacy) {
         if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.bound_by = Some(at);
         }
@@ -284,7 +285,7 @@ impl Step<'_> {
     }
 
     /// Sends the device a directive, if the operation has one; otherwise the order is settled at once.
-    pub(super) fn direct(&mut self, slot: Slot, at: u32, directive: DirectiveView) -> Outcome {
+    pub(crate) fn direct(&mut self, slot: Slot, at: u32, directive: DirectiveView) -> Outcome {
         if directive.kind == OperationKind::Notify {
             self.settle_operation(slot, at, Settlement::Obeyed);
             return Outcome::Ordered { directive: None };
@@ -305,7 +306,7 @@ impl Step<'_> {
         {
             self.settle(slot, oldest.view.id, Settlement::Expired);
         }
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             let named = if record.directives.is_empty() { self.index } else { 0 };
             record.directives.push(OpenDirective { view: directive, named, unheeded: 0 });
             row.set(marks::DIRECTED, true);
@@ -340,7 +341,7 @@ impl Step<'_> {
 
     /// Closes an order and removes its directive; verdicts then name the lowest remaining one.
     pub(crate) fn settle(&mut self, slot: Slot, id: DirectiveId, settlement: Settlement) {
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             let rekey = |d: &OpenDirective| d.view.id == id && d.view.kind == OperationKind::Rekey;
             if settlement == Settlement::Obeyed && record.directives.iter().any(rekey) {
                 record.incidents.rekey_demanded_until = self.now.plus_millis(REKEY_GRACE_MILLIS);
@@ -356,7 +357,7 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn settle_operation(&mut self, slot: Slot, at: u32, settlement: Settlement) {
+    pub(crate) fn settle_operation(&mut self, slot: Slot, at: u32, settlement: Settlement) {
         let Some(kind) = self.state.operations.get(at).map(|operation| operation.directive.kind) else {
             return;
         };
@@ -364,7 +365,7 @@ impl Step<'_> {
             return;
         }
         let Some(operation) = self.state.operations.get_mut(at) else { return };
-        operation.settled = Some(OrderEnd { index: self.index, stamp: self.now, settlement });
+        operation.settled = Some(OrderResult { index: self.index, stamp: self.now, settlement });
         let (device, order) = (operation.device, operation.directive.id);
         self.add_history(slot, HistoryEvent::Settled { kind, settlement });
         self.changed(Change::OperationSettled { device, order, kind, settlement });
@@ -372,7 +373,7 @@ impl Step<'_> {
 }
 
 /// Shortens the text of a person.
-pub(super) fn clipped(cause: Cause) -> Cause {
+pub(crate) fn clipped(cause: Cause) -> Cause {
     match cause {
         Cause::Flag(flag) => Cause::Flag(flag),
         Cause::Operator { name, reason } => Cause::Operator { name: clip(&name), reason: clip(&reason) },

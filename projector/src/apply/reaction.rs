@@ -1,17 +1,18 @@
 //! Adoption of policies, and effects of their steps besides the legitimacy.
 
+use super::changes::Change;
+use super::outcome::{Decline, Outcome};
+use super::projector::Projector;
 use super::step::{RENEWALS_PER_LEASE, Step};
-use crate::changes::Change;
-use crate::decide::climb::ClimbKey;
-use crate::outcome::{Decline, Outcome};
-use crate::policy;
-use crate::projector::Projector;
-use crate::scenario::adopted::Adoption;
-use crate::state::State;
+use super::working_state::WorkingState;
+use crate::rules::policy;
+use crate::state::climb::ClimbKey;
+use crate::state::detection::Adoption;
 use crate::state::incidents::Throttle;
-use crate::state::row::{Row, marks};
+use crate::state::row::marks;
 use crate::text::clip;
-use crate::view::{FlagSubject, LicenseState};
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{Epoch, FlagId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
@@ -21,23 +22,7 @@ use events::vocabulary::{OperationOrdered, PoliciesAdopted};
 /// The interval of a throttled device is multiplied by this, unless its policy names an interval.
 const THROTTLE_FACTOR: u32 = 10;
 
-impl State {
-    /// How long the terminal in a device's row waits between heartbeats.
-    #[must_use]
-    pub(crate) fn interval_of(&self, slot: Slot) -> u32 {
-        self.rows.get(slot).map_or(self.heartbeat_millis, |row| self.interval_in(slot, row))
-    }
-
-    /// As [`State::interval_of`], of the terminal in `row`, which may be another one with the device's identity.
-    #[must_use]
-    pub(crate) fn interval_in(&self, slot: Slot, row: &Row) -> u32 {
-        if !row.has(marks::THROTTLED) {
-            return self.heartbeat_millis;
-        }
-        let throttle = self.records.get(slot).and_then(|record| record.incidents.throttle);
-        throttle.map_or(self.heartbeat_millis, |throttle| throttle.interval_millis)
-    }
-
+impl WorkingState {
     /// The interval of a throttled device: never shorter than the usual one, nor so long that its license ends before a
     /// verdict brings the next token.
     fn throttled_millis(&self, slot: Slot, asked: Option<u32>) -> u32 {
@@ -51,7 +36,7 @@ impl State {
 
     /// After which time a lease of the device's license is renewed; none without a license.
     fn lease_renewal_millis(&self, slot: Slot) -> Option<u32> {
-        let license = self.licenses.get(self.records.get(slot)?.license?)?;
+        let license = self.license_at(slot)?;
         let batch = self.code_batches.get(self.codes.get(license.code)?.batch)?;
         let millis = u64::from(batch.plan.lease_seconds) * 1000 / RENEWALS_PER_LEASE;
         (millis > 0).then(|| u32::try_from(millis).unwrap_or(u32::MAX))
@@ -128,7 +113,7 @@ impl Step<'_> {
 
     /// Suspends a license by automation until the order ends. A person's suspension has no end, and takes the place of
     /// automation's.
-    pub(super) fn hold_license(&mut self, slot: Slot, order: u32, cause: &Cause) {
+    pub(crate) fn hold_license(&mut self, slot: Slot, order: u32, cause: &Cause) {
         self.let_license_go(slot);
         if let (Cause::Flag(_), Some(record)) = (cause, self.state.records.get_mut(slot)) {
             record.incidents.license_held_by = Some(order);
@@ -136,7 +121,7 @@ impl Step<'_> {
     }
 
     /// Gives back a license that automation suspended.
-    pub(super) fn release_license(&mut self, slot: Slot) {
+    pub(crate) fn release_license(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get(slot) else { return };
         if let (Some(license), Some(_)) = (record.license, record.incidents.license_held_by) {
             self.set_license_state(license, LicenseState::Active);
@@ -145,7 +130,7 @@ impl Step<'_> {
 
     /// Gives back what does not end with the restriction: a license and the usual interval that were taken for this
     /// finding.
-    pub(super) fn give_back_for(&mut self, slot: Slot, flag: FlagId) {
+    pub(crate) fn give_back_for(&mut self, slot: Slot, flag: FlagId) {
         let Some(record) = self.state.records.get(slot) else { return };
         let is_for_it = |order: u32| {
             self.state.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag))
@@ -161,21 +146,21 @@ impl Step<'_> {
     }
 
     /// Slows a device down, or only the other terminals with its identity if its owner proved itself.
-    pub(super) fn throttle(&mut self, slot: Slot, order: u32, cause: &Cause) {
+    pub(crate) fn throttle(&mut self, slot: Slot, order: u32, cause: &Cause) {
         let asked = match cause {
             Cause::Flag(flag) => self.state.interval_asked(slot, flag),
             Cause::Operator { .. } => None,
         };
         let interval_millis = self.state.throttled_millis(slot, asked);
         let spares_owner = self.state.spares_owner(slot, OperationKind::Throttle, cause);
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.incidents.throttle = Some(Throttle { by: order, interval_millis });
             row.set(marks::THROTTLED, !spares_owner);
         }
         self.for_others(slot, |step| step.mark_throttled(slot, true));
     }
 
-    pub(super) fn end_throttle(&mut self, slot: Slot) {
+    pub(crate) fn end_throttle(&mut self, slot: Slot) {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         if record.incidents.throttle.is_none() {
             return;
@@ -185,7 +170,7 @@ impl Step<'_> {
         self.for_others(slot, |step| step.mark_throttled(slot, false));
     }
 
-    pub(super) fn mark_throttled(&mut self, slot: Slot, on: bool) {
+    pub(crate) fn mark_throttled(&mut self, slot: Slot, on: bool) {
         if let Some(row) = self.state.rows.get_mut(slot) {
             row.set(marks::THROTTLED, on);
         }

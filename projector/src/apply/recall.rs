@@ -1,9 +1,9 @@
 //! Recalls the token of a license that a device lost, since the token stays valid until its lease ends.
 
+use super::outcome::{Decline, Outcome};
 use super::step::{RENEWALS_PER_LEASE, Step};
-use crate::outcome::{Decline, DirectiveView, Outcome};
 use crate::state::license::License;
-use crate::view::{LicenseMove, LicenseState};
+use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
 use events::ids::{DeviceId, LicenseId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;

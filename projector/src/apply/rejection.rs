@@ -1,9 +1,9 @@
 //! Summaries of refusals, and tamper reports.
 
+use super::detect::{code_bruteforce, replay, tamper};
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::detect::{code_bruteforce, replay, tamper};
-use crate::outcome::{Decline, Outcome};
-use crate::signal::{CodeTrouble, Detail, Signal, SignalKind};
+use crate::rules::signal::{CodeTrouble, Detail, Signal, SignalKind};
 use crate::state::incidents::RefusalCount;
 use crate::state::license::CodeStatus;
 use events::limits::{REFUSED_CODES_MAX, REJECTION_ENTRIES_MAX};

@@ -1,8 +1,8 @@
 //! Writes with an idempotency key or a condition: the other events of the batch are applied once per key, and only if the
 //! condition holds.
 
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, Outcome};
 use events::ids::LogIndex;
 use events::vocabulary::{RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
 
@@ -83,7 +83,7 @@ impl Step<'_> {
             }
             RequestStatus::NewWrite(WriteKeyed { caller, key, content, bytes: _ }) => {
                 let (written, known) = ((key, content, self.index), &mut self.state.index.keyed_writes);
-                self.state.keyed_writes.remember(caller, written, self.now, known);
+                self.state.stored.keyed_writes.remember(caller, written, self.now, known);
             }
             RequestStatus::No | RequestStatus::Settled(_) => {}
         }

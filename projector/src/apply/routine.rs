@@ -6,8 +6,8 @@
 //!                            (memory answers together)                         └─▶ judge everything ─▶ an outcome of its own
 //! ```
 
+use super::outcome::{HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus};
 use super::step::Step;
-use crate::outcome::{HeartbeatOutcome, HeartbeatOutcomes, HeartbeatStatus};
 use crate::state::row::{Row, marks};
 use crate::state::story::HistoryEvent;
 use crate::state::window::SequenceStatus;
@@ -174,7 +174,7 @@ fn status_of_row(place: SequenceStatus) -> HeartbeatStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::State;
+    use crate::apply::working_state::WorkingState;
     use crate::state::source::Source;
     use events::batch::{Batch, BatchId, access};
     use events::time::Timestamp;
@@ -183,10 +183,11 @@ mod tests {
     const NOW: Timestamp = Timestamp::from_millis(50);
 
     /// Devices in every state that a row is judged by.
-    fn state() -> impl Strategy<Value = State> {
+    fn state() -> impl Strategy<Value = WorkingState> {
         let row = (0u32..3, any::<bool>(), prop::sample::select(Legitimacy::ALL), 0u8..8, 0u64..100, 0u32..4);
         prop::collection::vec(row, 1..80).prop_map(|rows| {
-            let mut state = State { stamp: NOW, heartbeat_millis: 60_000, ..State::default() };
+            let mut state = WorkingState::default();
+            (state.stamp, state.heartbeat_millis) = (NOW, 60_000);
             for name in ["shop-1", "shop-2", "shop-3"] {
                 state.sources.push(Source::new(name.parse().unwrap(), Timestamp::ZERO));
             }

@@ -1,15 +1,15 @@
 //! Resume: the ratchet, its forks, and what they prove (protocol.md rules 4 and 5).
 
+use super::detect::rollback;
+use super::outcome::{Grant, Outcome};
 use super::step::Step;
-use crate::detect::rollback;
-use crate::outcome::{Grant, Outcome};
-use crate::signal::{Signal, SignalKind};
+use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::HeldLease;
 use crate::state::row::marks;
 use crate::state::session::{Fork, Link, Origin, Standing};
 use crate::state::story::HistoryEvent;
 use crate::state::window::Window;
-use crate::view::SessionStart;
+use crate::vocabulary::SessionStart;
 use events::ids::{DeviceId, Epoch, LogIndex, Slot};
 use events::vocabulary::SessionResumed;
 use events::vocabulary::rejection::RejectionReason;
@@ -167,7 +167,7 @@ impl Step<'_> {
         let Some(answer) = self.state.grant(slot, &link) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             row.next_epoch = link.epoch + 1;
             record.session.grant(link);
         }
@@ -184,8 +184,7 @@ impl Step<'_> {
     /// The first message in a pending epoch makes it the current one.
     pub(crate) fn confirm(&mut self, slot: Slot, epoch: Epoch) {
         let generation = self.state.generation;
-        let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot))
-        else {
+        let Some((row, record)) = self.state.device_mut(slot) else {
             return;
         };
         let before = record.session.current.as_ref().map(|link| (link.boot, link.boot_count));
@@ -248,7 +247,7 @@ impl Step<'_> {
         let epoch = current.epoch;
         let first = record.session.alternates(&resumed.link, &fork);
         let until = self.now.plus_millis(self.state.settings.suspicion_ms);
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.session.remember_fork(from, fork);
             row.set(marks::FORKED, true);
         }

@@ -3,8 +3,8 @@
 //! Invariant: spooled bodies affect only counts and lines for people. Their times are the terminal's claim, so they
 //! change neither when the device was last heard, nor its condition, nor any finding.
 
+use super::outcome::{HeartbeatStatus, Outcome};
 use super::step::Step;
-use crate::outcome::{HeartbeatStatus, Outcome};
 use crate::state::story::SpoolSummary;
 use events::ids::Slot;
 use events::limits::SPOOLED_BODIES_MAX;
@@ -24,8 +24,7 @@ impl Step<'_> {
     }
 
     fn take_spooled(&mut self, slot: Slot, spooled: &[SpooledBody]) {
-        let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot))
-        else {
+        let Some((row, record)) = self.state.device_mut(slot) else {
             return;
         };
         let running = row.boot_count;
@@ -44,7 +43,7 @@ impl Step<'_> {
         let count = u64::from(brought.bodies);
         record.spooled += count;
         row.heartbeats += count;
-        self.state.heartbeats += count;
         record.story.add_spool(self.index, self.now, brought);
+        self.state.heartbeats += count;
     }
 }

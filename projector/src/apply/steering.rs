@@ -2,12 +2,13 @@
 //!
 //! A terminal can only report its own result.
 
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, Outcome};
+use super::working_state::WorkingState;
 use crate::state::steering::{Report, Steering};
-use crate::state::update::{Rollout, UpdateAttempt, UpdateResult};
+use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
-use crate::view::RolloutEnding;
+use crate::vocabulary::{RolloutEnding, RolloutStanding};
 use events::ids::{DeviceId, LotId, Slot};
 use events::limits::{
     GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
@@ -76,8 +77,8 @@ impl Step<'_> {
 
     /// Removes the results of these lots from a rollout.
     fn take_out(&mut self, at: u32, lots: &[LotId]) {
-        let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
-        let of_lots = self.state.records.iter().filter(|record| lots.contains(&record.factory.lot));
+        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
+        let of_lots = self.state.stored.records.iter().filter(|record| lots.contains(&record.factory.lot));
         for tried in of_lots.filter_map(|record| record.incidents.tried).filter(|tried| tried.rollout == at) {
             rollout.offered = rollout.offered.saturating_sub(1);
             rollout.recount(tried.result, UpdateResult::Open);
@@ -119,14 +120,11 @@ impl Step<'_> {
             let steering = rollout.steering.get_or_insert_with(|| Box::new(Steering::late()));
             steering.attempt = attempt.saturating_add(1);
             rollout.end = None;
-            rollout.standing = crate::state::update::RolloutStanding::Running;
+            rollout.standing = RolloutStanding::Running;
             (rollout.by, rollout.reason) = (clip(&event.by), clip(&event.reason));
             rollout.begin_phase(rollout.phase, now);
             let without = rollout.without.clone();
-            self.state
-                .index
-                .active_rollouts
-                .insert(at, crate::state::update::ActiveRollout { offer, without });
+            self.state.index.active_rollouts.insert(at, ActiveRollout { offer, without });
         }
         self.review_rollouts();
         self.fill_phase(at);
@@ -135,16 +133,16 @@ impl Step<'_> {
     }
 
     fn forget_failures(&mut self, at: u32) {
-        let Some(rollout) = self.state.rollouts.get_mut(at) else { return };
+        let Some(rollout) = self.state.stored.rollouts.get_mut(at) else { return };
         let failed = |slot: &Slot| {
-            let tried = self.state.records.get(*slot).and_then(|record| record.incidents.tried);
-            let row = self.state.rows.get(*slot);
+            let tried = self.state.stored.records.get(*slot).and_then(|record| record.incidents.tried);
+            let row = self.state.stored.rows.get(*slot);
             tried.is_some_and(|tried| tried.rollout == at && matches!(tried.result, UpdateResult::Failed(_)))
                 && row.is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0)
         };
-        let again: Vec<Slot> = (0..self.state.records.len() as Slot).filter(failed).collect();
+        let again: Vec<Slot> = (0..self.state.stored.records.len() as Slot).filter(failed).collect();
         for slot in again {
-            let Some(record) = self.state.records.get_mut(slot) else { continue };
+            let Some(record) = self.state.stored.records.get_mut(slot) else { continue };
             let Some(tried) = record.incidents.tried.take() else { continue };
             if !rollout.without.contains(&record.factory.lot) {
                 rollout.offered = rollout.offered.saturating_sub(1);
@@ -306,7 +304,7 @@ impl Step<'_> {
     }
 }
 
-impl crate::state::State {
+impl WorkingState {
     /// Whether a device's report contains anything new.
     pub(crate) fn is_news(&self, slot: Slot, report: &UpdateReported) -> bool {
         let Some(at) = self.index.rollouts.get(&report.rollout) else { return false };

@@ -1,28 +1,29 @@
 //! An entry that is being applied: the state, the entry's index, and the collected effects.
 
+use super::changes::Change;
+use super::effects::{Effect, Notice};
+use super::notes::Note;
+use super::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
 use super::request::RequestStatus;
-use crate::changes::Change;
-use crate::effects::{Effect, Notice};
-use crate::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
-use crate::signal::{Note, Signal};
-use crate::state::State;
+use super::working_state::WorkingState;
+use crate::rules::signal::Signal;
 use crate::state::device::HeldLease;
 use crate::state::index::Index;
 use crate::state::license::license_id;
 use crate::state::row::marks;
 use crate::state::source::Source;
 use crate::state::story::HistoryEvent;
-use crate::view::LicenseState;
+use crate::vocabulary::LicenseState;
 use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::AbilitiesSeen;
 use events::vocabulary::shared::Legitimacy;
 
 /// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
-pub(super) const RENEWALS_PER_LEASE: u64 = 8;
+pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
 
 pub(crate) struct Step<'a> {
-    pub state: &'a mut State,
+    pub state: &'a mut WorkingState,
     pub index: LogIndex,
     pub now: Timestamp,
     pub effects: Vec<Effect>,
@@ -43,7 +44,7 @@ pub(crate) struct Step<'a> {
 
 impl<'a> Step<'a> {
     /// Time never goes back, whatever the stamp says.
-    pub(crate) fn begin(state: &'a mut State, index: LogIndex, stamp: Timestamp) -> Self {
+    pub(crate) fn begin(state: &'a mut WorkingState, index: LogIndex, stamp: Timestamp) -> Self {
         state.applied = index;
         state.stamp = state.stamp.max(stamp);
         let now = state.stamp;
@@ -92,7 +93,7 @@ impl<'a> Step<'a> {
                 return self.add_history(slot, HistoryEvent::OtherStands { epoch, to });
             }
             self.add_history(slot, HistoryEvent::Legitimacy { from, to });
-            if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
+            if let Some(device) = self.state.device_at(slot) {
                 self.changed(Change::Legitimacy { device, from, to });
             }
         }
@@ -144,7 +145,7 @@ impl<'a> Step<'a> {
             LicenseState::Expired => HistoryEvent::LicenseExpired { license },
         };
         self.add_history(slot, what);
-        if let Some(device) = self.state.records.get(slot).map(|record| record.factory.device) {
+        if let Some(device) = self.state.device_at(slot) {
             self.changed(Change::License { license, device, from, to });
         }
     }
@@ -185,7 +186,7 @@ impl<'a> Step<'a> {
     }
 
     /// What the node reported about the resume or activation of this agent start.
-    pub(super) fn take_seen(&mut self, device: &DeviceId, boot: &BootId) -> Option<AbilitiesSeen> {
+    pub(crate) fn take_seen(&mut self, device: &DeviceId, boot: &BootId) -> Option<AbilitiesSeen> {
         self.seen.take().filter(|seen| seen.device == *device && seen.boot == *boot)
     }
 

@@ -1,14 +1,16 @@
 //! Applies everything that is due at this entry's time.
 
+use super::changes::Change;
+use super::decide;
+use super::effects::{Effect, Notice};
+use super::notes::Note;
+use super::outcome::Outcome;
 use super::step::Step;
-use crate::changes::Change;
-use crate::decide;
-use crate::effects::{Effect, Notice};
-use crate::outcome::Outcome;
-use crate::signal::Note;
+use crate::state::breaker::PeriodCount;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
-use crate::view::{BreakerView, FlagSubject, LicenseState};
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
@@ -77,7 +79,8 @@ impl Step<'_> {
     }
 
     pub(crate) fn breaker_opened(&mut self) {
-        let BreakerView { restricted, limit, period, .. } = self.state.breaker_view();
+        let PeriodCount { period, restricted, limit } =
+            self.state.breaker.deciding_count(self.now, &self.state.limits());
         self.notice(Notice::BreakerOpened { restricted, limit });
         self.changed(Change::AutomationStopped { restricted, limit, period });
     }
@@ -124,7 +127,7 @@ impl Step<'_> {
     }
 
     fn heal_forks(&mut self, slot: Slot) {
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.session.heal(self.now);
             row.set(marks::FORKED, false);
         }
@@ -132,7 +135,7 @@ impl Step<'_> {
 
     /// Forgets former forks, after a person checked them.
     pub(crate) fn forget_forks(&mut self, slot: Slot) {
-        if let (Some(row), Some(record)) = (self.state.rows.get_mut(slot), self.state.records.get_mut(slot)) {
+        if let Some((row, record)) = self.state.device_mut(slot) {
             record.session.forks.clear();
             row.set(marks::FORKED, false);
         }

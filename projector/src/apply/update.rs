@@ -3,11 +3,13 @@
 //! An offer needs neither an event nor an order for each device: it is derived from the state when a heartbeat is
 //! answered. So a rollout to a million devices costs only a few entries of the log.
 
+use super::changes::Change;
+use super::outcome::{Decline, HeartbeatOutcome, Outcome};
 use super::step::Step;
-use crate::outcome::{Decline, DirectiveView, HeartbeatOutcome, Outcome};
-use crate::state::update::{ActiveRollout, Rollout, RolloutStanding, UpdateAttempt, UpdateResult};
+use crate::state::factory::Lot;
+use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
-use crate::view::RolloutEnding;
+use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStanding};
 use events::ids::{RolloutId, Slot};
 use events::limits::UPDATE_PHASES_MAX;
 use events::update::{Offer, PERMILLE, SignedOffer, failure_in};
@@ -36,7 +38,7 @@ impl Step<'_> {
     }
 
     /// The offer of a new rollout, or else the event's outcome.
-    pub(super) fn read_offer(&self, signed: &[u8]) -> Result<Offer, Outcome> {
+    pub(crate) fn read_offer(&self, signed: &[u8]) -> Result<Offer, Outcome> {
         let offer = SignedOffer::parse(signed).map_err(|_| Outcome::Declined(Decline::Malformed))?;
         let offer = offer.unverified().clone();
         let Some(known) = self.state.index.rollouts.get(&offer.rollout) else { return Ok(offer) };
@@ -44,7 +46,7 @@ impl Step<'_> {
         Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::UpdateConflict) })
     }
 
-    pub(super) fn new_rollout(
+    pub(crate) fn new_rollout(
         &self,
         ordinal: u16,
         signed: Vec<u8>,
@@ -75,7 +77,7 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn begin_rollout(&mut self, rollout: Rollout, offer: Offer) {
+    pub(crate) fn begin_rollout(&mut self, rollout: Rollout, offer: Offer) {
         let (phase, now) = (rollout.phase, self.now);
         let at = self.state.rollouts.push(rollout);
         self.state.index.rollouts.insert(offer.rollout, at);
@@ -87,7 +89,7 @@ impl Step<'_> {
         self.report_rollout(at);
     }
 
-    pub(super) fn check_update(&self, offer: &Offer, rules: &RolloutRules) -> Result<(), Decline> {
+    pub(crate) fn check_update(&self, offer: &Offer, rules: &RolloutRules) -> Result<(), Decline> {
         if !is_well_formed(rules) || offer.not_after <= self.now {
             return Err(Decline::Malformed);
         }
@@ -111,10 +113,10 @@ impl Step<'_> {
     }
 
     /// Rollouts under way that are for a lot of this offer too.
-    pub(super) fn overlapping(&self, offer: &Offer) -> Vec<u32> {
+    pub(crate) fn overlapping(&self, offer: &Offer) -> Vec<u32> {
         let shares = |under_way: &ActiveRollout| {
             let lots = self.state.lots.iter();
-            let both = |(id, lot): (&events::ids::LotId, &crate::state::factory::Lot)| {
+            let both = |(id, lot): (&events::ids::LotId, &Lot)| {
                 under_way.covers(id, &lot.sku) && offer.scope.covers(id, &lot.sku)
             };
             lots.into_iter().any(both)
@@ -259,14 +261,14 @@ impl Step<'_> {
         }
     }
 
-    pub(super) fn offered_version(&self, at: u32) -> Option<u32> {
+    pub(crate) fn offered_version(&self, at: u32) -> Option<u32> {
         match self.state.index.active_rollouts.get(&at) {
             Some(active) => Some(active.offer.firmware),
             None => self.state.rollouts.get(at).and_then(Rollout::offer).map(|offer| offer.firmware),
         }
     }
 
-    pub(super) fn settle_update(
+    pub(crate) fn settle_update(
         &mut self,
         slot: Slot,
         at: u32,
@@ -286,7 +288,7 @@ impl Step<'_> {
     pub(crate) fn report_rollout(&mut self, at: u32) {
         if let Some(rollout) = self.state.rollouts.get(at) {
             let (rollout, phase, standing) = (rollout.id(), rollout.shown_phase(), rollout.shown_standing());
-            self.changed(crate::changes::Change::Update { rollout, phase, standing });
+            self.changed(Change::Update { rollout, phase, standing });
         }
     }
 }

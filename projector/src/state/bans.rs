@@ -4,7 +4,7 @@
 
 use super::State;
 use super::cool_downs::CoolDowns;
-use crate::view::{BanView, FlagSubject};
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{LogIndex, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
@@ -14,10 +14,20 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A limit for bans, which automation can order too.
 pub(crate) const BANS_MAX: usize = 16_384;
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ban {
+    pub source: SourceId,
+    /// Zero is without end.
+    pub until: Timestamp,
+    pub cause: Cause,
+    pub index: LogIndex,
+    pub at: Timestamp,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bans {
     /// By what is refused: see [`refused_name`].
-    bans: BTreeMap<String, BanView>,
+    bans: BTreeMap<String, Ban>,
     /// Index of the last order.
     last: LogIndex,
     /// When the next of them ends; zero if none does.
@@ -29,7 +39,7 @@ pub(crate) struct Bans {
 }
 
 /// The gate authenticated a terminal, so its ban applies in all regions; a shop's name belongs to one region.
-pub(super) fn refused_name(source: &SourceId) -> &str {
+pub(crate) fn refused_name(source: &SourceId) -> &str {
     source.at_gate().unwrap_or(source.as_str())
 }
 
@@ -49,12 +59,12 @@ impl State {
 }
 
 impl Bans {
-    pub(crate) fn get(&self, source: &SourceId) -> Option<&BanView> {
+    pub(crate) fn get(&self, source: &SourceId) -> Option<&Ban> {
         self.bans.get(refused_name(source))
     }
 
     /// The ban of this source, if a person ordered it.
-    pub(crate) fn of_person(&self, source: &SourceId) -> Option<&BanView> {
+    pub(crate) fn of_person(&self, source: &SourceId) -> Option<&Ban> {
         self.get(source).filter(|ban| matches!(ban.cause, Cause::Operator { .. }))
     }
 
@@ -67,24 +77,24 @@ impl Bans {
         self.bans.len() >= BANS_MAX
     }
 
-    pub(crate) fn insert(&mut self, ban: BanView) {
+    pub(crate) fn insert(&mut self, ban: Ban) {
         self.last = ban.index;
         self.bans.insert(refused_name(&ban.source).to_owned(), ban);
         self.changed();
     }
 
-    pub(crate) fn remove(&mut self, source: &SourceId) -> Option<BanView> {
+    pub(crate) fn remove(&mut self, source: &SourceId) -> Option<Ban> {
         let ban = self.bans.remove(refused_name(source));
         self.changed();
         ban
     }
 
     /// Forgets bans that ended, and returns them.
-    pub(crate) fn pass_time(&mut self, now: Timestamp) -> Vec<BanView> {
+    pub(crate) fn pass_time(&mut self, now: Timestamp) -> Vec<Ban> {
         if self.next_end == Timestamp::ZERO || self.next_end > now {
             return Vec::new();
         }
-        let is_over = |_: &String, ban: &mut BanView| ban.until > Timestamp::ZERO && ban.until <= now;
+        let is_over = |_: &String, ban: &mut Ban| ban.until > Timestamp::ZERO && ban.until <= now;
         let ended = self.bans.extract_if(.., is_over).map(|(_, ban)| ban).collect();
         self.changed();
         ended
@@ -96,7 +106,7 @@ impl Bans {
         self.next_end = ends.min().unwrap_or(Timestamp::ZERO);
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &BanView> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Ban> {
         self.bans.values()
     }
 

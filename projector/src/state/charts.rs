@@ -6,42 +6,53 @@
 
 use super::State;
 use super::pages::Pages;
-use crate::view::{ChartBar, Charts as ChartsView, RegionBar, SessionStart};
+use crate::vocabulary::SessionStart;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-const HOUR_MILLIS: u64 = 3_600_000;
-const HOURS_OF_A_DAY: u64 = 24;
-const HOURS_KEPT: u64 = 48;
-const DAYS_KEPT: u64 = 366;
+pub(crate) const HOUR_MILLIS: u64 = 3_600_000;
+
+pub(crate) const HOURS_OF_A_DAY: u64 = 24;
+
+pub(crate) const HOURS_KEPT: u64 = 48;
+
+pub(crate) const DAYS_KEPT: u64 = 366;
+
 /// Regions that a bar distinguishes; others are counted together.
 const REGIONS_MAX: usize = 32;
+
 const OTHER_REGIONS: &str = "(others)";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Charts {
     /// The present hour, counted since 1970; 0 before the first entry.
-    hour: u64,
+    pub hour: u64,
     /// What the sources of each region had counted when it began.
-    counted_before: BTreeMap<String, u64>,
-    hours: Ring,
-    days: Ring,
+    pub counted_before: BTreeMap<String, u64>,
+    pub hours: Ring,
+    pub days: Ring,
 }
 
 /// Bars by their number, the newest in the place of the oldest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Ring(Pages<Bar>);
+pub(crate) struct Ring(Pages<Bar>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Bar {
+pub(crate) struct Bar {
     /// Counted since 1970, in hours or days.
-    number: u64,
-    regions: BTreeMap<String, RegionBar>,
-    flags: BTreeMap<FlagKind, u32>,
-    sessions: BTreeMap<SessionStart, u32>,
+    pub number: u64,
+    pub regions: BTreeMap<String, RegionCount>,
+    pub flags: BTreeMap<FlagKind, u32>,
+    pub sessions: BTreeMap<SessionStart, u32>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RegionCount {
+    pub heartbeats: u64,
+    pub silent: u32,
 }
 
 impl Ring {
@@ -58,7 +69,7 @@ impl Ring {
     }
 
     /// Bars that are not older than `kept`, the oldest first.
-    fn newest(&self, now: u64, kept: u64) -> impl Iterator<Item = &Bar> {
+    pub(crate) fn newest(&self, now: u64, kept: u64) -> impl Iterator<Item = &Bar> {
         let mut bars: Vec<_> =
             self.0.iter().filter(|bar| bar.number > 0 && bar.number + kept > now).collect();
         bars.sort_by_key(|bar| bar.number);
@@ -115,11 +126,11 @@ impl Charts {
         self.count(|_| {});
     }
 
-    fn since_it_began(&self, found: &RegionCounts) -> BTreeMap<String, RegionBar> {
+    pub(crate) fn since_it_began(&self, found: &RegionCounts) -> BTreeMap<String, RegionCount> {
         let regions = found.heartbeats.iter().map(|(region, counted)| {
             let before = self.counted_before.get(region).copied().unwrap_or_default();
             let silent = found.silent.get(region).copied().unwrap_or_default();
-            (region.clone(), RegionBar { heartbeats: counted.saturating_sub(before), silent })
+            (region.clone(), RegionCount { heartbeats: counted.saturating_sub(before), silent })
         });
         regions.collect()
     }
@@ -127,10 +138,10 @@ impl Charts {
 
 /// Counts of the fleet by region.
 #[derive(Default)]
-struct RegionCounts {
+pub(crate) struct RegionCounts {
     /// Counted by sources since they were first heard.
-    heartbeats: BTreeMap<String, u64>,
-    silent: BTreeMap<String, u32>,
+    pub heartbeats: BTreeMap<String, u64>,
+    pub silent: BTreeMap<String, u32>,
 }
 
 impl State {
@@ -140,7 +151,7 @@ impl State {
         self.charts.advance(self.stamp, found);
     }
 
-    fn counted_by_region(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn counted_by_region(&self) -> BTreeMap<String, u64> {
         let mut counted = BTreeMap::new();
         for source in self.sources.iter() {
             add(&mut counted, source.name.region().unwrap_or(""), source.heartbeats);
@@ -164,34 +175,6 @@ impl State {
             add(&mut silent, region, count);
         }
         silent
-    }
-
-    /// The bars as they stand; the last ones are not over yet.
-    #[must_use]
-    pub(crate) fn charts_view(&self) -> ChartsView {
-        let charts = &self.charts;
-        let found = RegionCounts { heartbeats: self.counted_by_region(), silent: BTreeMap::new() };
-        let under_way = charts.since_it_began(&found);
-        let bar = |bar: &Bar, hours: u64| {
-            let mut regions = bar.regions.clone();
-            if bar.number == charts.hour / hours {
-                for (region, now) in &under_way {
-                    regions.entry(region.clone()).or_default().heartbeats += now.heartbeats;
-                }
-            }
-            ChartBar {
-                began: Timestamp::from_millis(bar.number * hours * HOUR_MILLIS),
-                regions,
-                flags: bar.flags.clone(),
-                sessions: bar.sessions.clone(),
-            }
-        };
-        let day = charts.hour / HOURS_OF_A_DAY;
-        ChartsView {
-            hours: charts.hours.newest(charts.hour, HOURS_KEPT).map(|hour| bar(hour, 1)).collect(),
-            days: charts.days.newest(day, DAYS_KEPT).map(|day| bar(day, HOURS_OF_A_DAY)).collect(),
-            silent: BTreeMap::new(),
-        }
     }
 }
 

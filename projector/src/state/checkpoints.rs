@@ -1,6 +1,9 @@
 //! The last signed heads of the log. Their number is bounded; the smallest is dropped.
 
-use crate::view::CheckpointView;
+use events::ids::{ClusterId, Generation, LogIndex};
+use events::log::checkpoint::Checkpoint;
+use events::log::merkle::TreeHash;
+use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -35,5 +38,26 @@ impl Checkpoints {
         self.0.len() <= CHECKPOINTS_KEPT
             && self.0.iter().all(|checkpoint| checkpoint.size <= checkpoint.index)
             && self.0.iter().zip(self.0.iter().skip(1)).all(|(one, next)| one.size < next.size)
+    }
+}
+
+/// A signed head of the log, and the entry that carries it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointView {
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub generation: Generation,
+    /// Number of entries that it covers: those before index `size`.
+    pub size: u64,
+    pub root: TreeHash,
+    /// Key id ‖ signature.
+    pub signature: Vec<u8>,
+}
+
+impl CheckpointView {
+    /// What was signed.
+    #[must_use]
+    pub fn checkpoint(&self, cluster: ClusterId) -> Checkpoint {
+        Checkpoint { cluster, generation: Some(self.generation), size: self.size, root: self.root }
     }
 }

@@ -2,14 +2,15 @@
 
 use super::incidents::{Incidents, LazyBox};
 use super::inline_list::InlineList;
-use super::kept::InlineSecret;
+use super::numbers::Numbers;
 use super::pages::{PAGE_BYTES_MAX, Pages};
 use super::rare_list::RareList;
 use super::row::{Row, marks};
+use super::secret::InlineSecret;
 use super::session::{Link, Origin, Session};
 use super::story::Story;
 use super::window::Window;
-use crate::outcome::DirectiveView;
+use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, LotId, RecordDigest, StationId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::{ComponentDigest, DeviceProvisioned};
@@ -39,7 +40,7 @@ pub(crate) struct Record {
     /// See [`Record::transcripts`]. Empty if there is only that of the current epoch, which knows it.
     other_transcripts: RareList<[u8; 32]>,
     /// Bodies that were counted.
-    pub numbers: super::numbers::Numbers,
+    pub numbers: Numbers,
     /// Those of them that came from a spool.
     pub spooled: u64,
     /// Index of the license that the device owns.
@@ -126,7 +127,7 @@ impl Record {
             factory,
             session: Session::default(),
             other_transcripts: RareList::default(),
-            numbers: super::numbers::Numbers::default(),
+            numbers: Numbers::default(),
             spooled: 0,
             license: None,
             held: HeldLease::default(),
@@ -257,7 +258,7 @@ impl<'de> Deserialize<'de> for Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frozen::tests::record;
+    use crate::history::frozen::tests::record;
 
     #[test]
     fn transcripts_are_read_and_stored_as_one_list() {

@@ -9,7 +9,6 @@
 use super::State;
 use super::device::{HeldLease, OpenDirective};
 use super::incidents::EmptyValue;
-use super::index::Index;
 use super::numbers::Numbers;
 use super::rare_list::RareList;
 use super::row::Row;
@@ -156,38 +155,5 @@ impl State {
             Some(holder) => Some((&holder.row, &holder.session)),
             None => Some((row, &record.session)),
         }
-    }
-
-    /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.
-    #[must_use]
-    pub(crate) fn asks(&self, slot: Slot, epoch: Epoch) -> Factors {
-        let Some(record) = self.records.get(slot) else { return Factors::NONE };
-        let incidents = &record.incidents;
-        let (session, proof) =
-            match self.holder_of(slot, epoch).and_then(|at| incidents.contest.holders.get(at)) {
-                Some(holder) => (&holder.session, &holder.proof),
-                None => (&record.session, &incidents.contest.proof),
-            };
-        if session.answers_challenges() { self.with_code(slot, proof).missing() } else { Factors::NONE }
-    }
-
-    /// Where a challenge cannot decide between several terminals, each is asked for the code besides.
-    pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
-        match self.has_level(11) && self.is_left_to_people(slot) && self.is_contested(slot) {
-            true => Proof {
-                asked: proof.asked.and(Factors::CODE),
-                proven: proof.proven.without(Factors::CODE),
-                ..*proof
-            },
-            false => *proof,
-        }
-    }
-
-    /// Exchanges the terminal at this place with the one in the device's row. A second call restores the order.
-    pub(crate) fn exchange(&mut self, slot: Slot, at: usize) {
-        let (Some(row), Some(record)) = (self.rows.get_mut(slot), self.records.get_mut(slot)) else { return };
-        let before = row.legitimacy;
-        record.exchange(row, at);
-        Index::recount(&mut self.index.legitimacy, Some(before), row.legitimacy);
     }
 }

@@ -1,17 +1,18 @@
 //! The index of the state. It is derived, rebuilt when a snapshot is read, and neither stored nor compared.
 
 use super::State;
+use super::climb::ReactionIndex;
 use super::device::Records;
-use super::finder::HashIndex;
+use super::hash_index::HashIndex;
 use super::keyed_writes::KnownWrites;
-use super::license::{Code, CodeStatus, code_of, license_id};
+use super::license::{Code, CodeStatus, LicenseChange, license_id};
+use super::order::Order;
 use super::pages::Pages;
 use super::update::ActiveRollout;
-use crate::decide::climb::ReactionIndex;
-use crate::outcome::DirectiveView;
 use crate::parallel::DoAll;
-use crate::scenario::ScenarioSet;
-use crate::view::{FlagSubject, LicenseMove, LicenseMoveView, LicenseState, OperationView};
+use crate::rules::scenario::ScenarioSet;
+use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
 use events::ids::{
     CodeBatchId, CodeDigest, DeviceId, FlagId, LicenseId, LogIndex, RecordDigest, RolloutId, Slot, SourceId,
     StationId,
@@ -129,7 +130,7 @@ impl Index {
         }
     }
 
-    pub(crate) fn add_operation(&mut self, at: u32, operation: &OperationView) {
+    pub(crate) fn add_operation(&mut self, at: u32, operation: &Order) {
         let DirectiveView { id, kind, .. } = operation.directive;
         self.operations.insert((id.index, id.ordinal), at);
         self.operations_of.entry(operation.device).or_default().push(at);
@@ -142,7 +143,7 @@ impl Index {
         }
     }
 
-    pub(crate) fn add_move(&mut self, at: u32, done: &LicenseMoveView) {
+    pub(crate) fn add_move(&mut self, at: u32, done: &LicenseChange) {
         self.moves_of.entry(done.license).or_default().push(at);
         if let LicenseMove::Transferred { from, .. } = done.what {
             self.owners_before.insert((done.license, from));
@@ -184,68 +185,16 @@ impl Index {
 }
 
 impl State {
-    #[must_use]
-    pub(crate) fn slot_of(&self, device: &DeviceId) -> Option<Slot> {
-        self.index.devices.find(device, |slot| self.device_at(slot))
-    }
-
-    /// The device that a finding is about; none if it is about something else.
-    #[must_use]
-    pub(crate) fn slot_of_subject(&self, subject: &FlagSubject) -> Option<Slot> {
-        match subject {
-            FlagSubject::Device(device) => self.slot_of(device),
-            _ => None,
-        }
-    }
-
-    /// The device whose OTP record has this digest.
-    #[must_use]
-    pub(crate) fn slot_of_record(&self, record: &RecordDigest) -> Option<Slot> {
-        self.index.records.find(record, |slot| self.record_at(slot))
-    }
-
-    #[must_use]
-    pub(crate) fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
-        self.index.units.find(&(station, unit), |slot| self.unit_at(slot))
-    }
-
-    /// Index of a code.
-    #[must_use]
-    pub(crate) fn code_at(&self, digest: &CodeDigest) -> Option<u32> {
-        self.index.codes.find(digest, |at| self.code_digest_at(at))
-    }
-
-    fn device_at(&self, slot: Slot) -> Option<DeviceId> {
-        self.records.get(slot).map(|record| record.factory.device)
-    }
-
-    fn record_at(&self, slot: Slot) -> Option<RecordDigest> {
+    pub(crate) fn record_at(&self, slot: Slot) -> Option<RecordDigest> {
         self.records.get(slot).map(|record| record.factory.record)
     }
 
-    fn unit_at(&self, slot: Slot) -> Option<(StationId, u32)> {
+    pub(crate) fn unit_at(&self, slot: Slot) -> Option<(StationId, u32)> {
         self.records.get(slot).map(|record| (record.factory.station, record.factory.unit))
     }
 
-    fn code_digest_at(&self, at: u32) -> Option<CodeDigest> {
+    pub(crate) fn code_digest_at(&self, at: u32) -> Option<CodeDigest> {
         self.codes.get(at).map(|code| code.digest)
-    }
-
-    #[must_use]
-    pub(crate) fn code(&self, digest: &CodeDigest) -> Option<&Code> {
-        self.codes.get(self.code_at(digest)?)
-    }
-
-    /// Index of a license.
-    #[must_use]
-    pub(crate) fn license_by_id(&self, license: &LicenseId) -> Option<u32> {
-        let code = self.code_at(&code_of(license))?;
-        let at = match self.codes.get(code)?.status {
-            CodeStatus::Used(at) | CodeStatus::Replaced(at) => at,
-            CodeStatus::Unused | CodeStatus::Void => return None,
-        };
-        // A license is named by its first code only.
-        self.licenses.get(at).filter(|license| license.code == code).map(|_| at)
     }
 
     /// The name of a license.
@@ -263,25 +212,5 @@ impl State {
             }
             Some(CodeStatus::Unused | CodeStatus::Void) | None => code,
         }
-    }
-
-    /// Index of the code that opens a license now.
-    #[must_use]
-    pub(crate) fn code_in_use(&self, at: u32) -> Option<u32> {
-        let moves = self.index.moves_of.get(&self.id_of_license(at)?);
-        let reissued = moves.into_iter().flatten().rev().filter_map(|&at| self.moves.get(at));
-        let mut reissued = reissued.filter_map(|done| match done.what {
-            LicenseMove::Reissued { code } => self.code_at(&code),
-            _ => None,
-        });
-        reissued.next().or_else(|| self.licenses.get(at).map(|license| license.code))
-    }
-
-    /// Whether a license belongs to the device under another code, or belonged to it before a transfer.
-    #[must_use]
-    pub(crate) fn was_its_own(&self, slot: Slot, at: u32) -> bool {
-        let Some(record) = self.records.get(slot) else { return false };
-        let before = |id| self.index.owned_before(&id, &record.factory.device);
-        record.license == Some(at) || self.id_of_license(at).is_some_and(before)
     }
 }

@@ -156,14 +156,14 @@ mod shared {
     use super::{Arc, KeyedWrite};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         writes: &Arc<Vec<KeyedWrite>>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         writes.as_slice().serialize(serializer)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Arc<Vec<KeyedWrite>>, D::Error> {
         Vec::deserialize(deserializer).map(Arc::new)

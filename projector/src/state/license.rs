@@ -2,10 +2,22 @@
 //!
 //! Invariant: a license and the code that created it name each other, and so do a license and its device.
 
-use crate::view::LicenseState;
-use events::ids::{CodeDigest, LicenseId, LogIndex, Slot};
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::ids::{CodeBatchId, CodeDigest, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use serde::{Deserialize, Serialize};
+
+/// One issue of codes; several events may carry parts of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CodeBatch {
+    pub batch: CodeBatchId,
+    pub plan: Plan,
+    pub reseller: String,
+    pub issued: u32,
+    pub used: u32,
+    pub void: u32,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Code {
@@ -39,6 +51,17 @@ pub(crate) struct License {
     pub leases: u32,
     /// Index of the source on which its code was redeemed.
     pub source: u32,
+}
+
+/// One thing that a person did to a license.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LicenseChange {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub license: LicenseId,
+    pub what: LicenseMove,
+    pub by: String,
+    pub reason: String,
 }
 
 /// A license is named by the code that created it.

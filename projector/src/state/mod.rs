@@ -8,33 +8,42 @@
 //! ```
 
 pub(crate) mod bans;
-pub(crate) mod batches;
+mod batches;
+pub(crate) mod breaker;
+mod bucket;
+pub(crate) mod case;
 pub(crate) mod charts;
 pub(crate) mod checkpoints;
-pub(crate) mod cool_downs;
+pub(crate) mod climb;
+mod cool_downs;
+pub(crate) mod counts;
+pub(crate) mod detection;
 pub(crate) mod device;
 pub(crate) mod factory;
-pub(crate) mod finder;
-pub(crate) mod grant;
+pub(crate) mod flag;
+mod hash_index;
 pub(crate) mod holder;
 pub(crate) mod incidents;
 pub(crate) mod index;
-pub(crate) mod inline_list;
-pub(crate) mod kept;
-pub(crate) mod keyed_writes;
+mod inline_list;
+mod keyed_writes;
 pub(crate) mod license;
 pub(crate) mod members;
+pub(crate) mod moves;
 pub(crate) mod names;
-pub(crate) mod numbers;
-pub(crate) mod octets;
-pub(crate) mod packed;
-pub(crate) mod pages;
+mod numbers;
+mod octets;
+pub(crate) mod order;
+pub(crate) mod packed_list;
+mod pages;
 pub(crate) mod places;
-pub(crate) mod rare_list;
-pub(crate) mod requests;
+mod rare_list;
+mod requests;
 pub(crate) mod row;
+pub(crate) mod secret;
 pub(crate) mod session;
-pub(crate) mod sorted;
+mod silence;
+mod sorted_set;
 pub(crate) mod source;
 pub(crate) mod steering;
 pub(crate) mod story;
@@ -42,33 +51,31 @@ pub(crate) mod timers;
 pub(crate) mod update;
 pub(crate) mod window;
 
-use crate::apply::moved::Moves;
-use crate::apply::silence::Round;
-use crate::case::Case;
-use crate::decide::breaker::Breaker;
-use crate::decide::climb::Reactions;
-use crate::detect::bucket::Buckets;
-use crate::scenario::adopted::Detection;
-use crate::scenario::known::Trial;
-use crate::settings::Settings;
-use crate::view::{CodeBatchView, FlagView, LicenseMoveView, OperationView};
 use bans::Bans;
 use batches::Batches;
+use breaker::Breaker;
+use bucket::Buckets;
+use case::Case;
 use charts::Charts;
 use checkpoints::Checkpoints;
-use device::Records;
-use events::ids::{ClusterId, DeviceId, Generation, LogIndex, LotId, StationId};
+use climb::Reactions;
+use detection::Detection;
+use device::{Record, Records};
+use events::ids::{ClusterId, DeviceId, Generation, LogIndex, LotId, Slot, StationId};
 use events::time::Timestamp;
 use factory::{Lot, Station};
-use index::Index;
+use flag::Flag;
 use keyed_writes::KeyedWrites;
-use license::{Code, License};
+use license::{Code, CodeBatch, License, LicenseChange};
 use members::Members;
+use moves::Moves;
 use names::Names;
+use order::Order;
 use pages::Pages;
 use requests::Requests;
 use row::Row;
 use serde::{Deserialize, Serialize};
+use silence::Round;
 use source::Source;
 use std::collections::BTreeMap;
 use timers::Timers;
@@ -93,19 +100,19 @@ pub(crate) struct State {
     pub records: Records,
     pub lots: BTreeMap<LotId, Lot>,
     pub stations: BTreeMap<StationId, Station>,
-    pub code_batches: Pages<CodeBatchView>,
+    pub code_batches: Pages<CodeBatch>,
     pub codes: Pages<Code>,
     pub licenses: Pages<License>,
     pub sources: Pages<Source>,
-    pub flags: Pages<FlagView>,
+    pub flags: Pages<Flag>,
     /// In the order in which they were ordered.
-    pub operations: Pages<OperationView>,
+    pub operations: Pages<Order>,
     pub buckets: Buckets,
     pub timers: Timers,
     pub batches: Batches,
     pub breaker: Breaker,
     /// What people did to licenses.
-    pub moves: Pages<LicenseMoveView>,
+    pub moves: Pages<LicenseChange>,
     pub requests: Requests,
     pub keyed_writes: KeyedWrites,
     /// In the order in which they were created.
@@ -128,21 +135,24 @@ pub(crate) struct State {
     pub moves_seen: Moves,
     /// How far the search for silent devices is.
     pub round: Round,
-    /// Derived from the above.
-    #[serde(skip)]
-    pub index: Index,
-    /// Not part of the state: the defaults on every node; others only in what-if replays.
-    #[serde(skip)]
-    pub settings: Settings,
-    /// Not part of the state: whether all signals are kept.
-    #[serde(skip)]
-    pub keeps_signals: bool,
-    /// Not part of the state: set if this fold is a back-test that gets notes instead of a log.
-    #[serde(skip)]
-    pub trial: Option<Box<Trial>>,
 }
 
 impl State {
+    /// The row and the record of a device, to change them.
+    #[inline]
+    pub(crate) fn device_mut(&mut self, slot: Slot) -> Option<(&mut Row, &mut Record)> {
+        self.rows.get_mut(slot).zip(self.records.get_mut(slot))
+    }
+
+    pub(crate) fn device_at(&self, slot: Slot) -> Option<DeviceId> {
+        self.records.get(slot).map(|record| record.factory.device)
+    }
+
+    /// The license that a device owns.
+    pub(crate) fn license_at(&self, slot: Slot) -> Option<&License> {
+        self.licenses.get(self.records.get(slot)?.license?)
+    }
+
     /// Logs begin with the rules of level 10.
     pub(crate) fn level_in_force(&self) -> u16 {
         self.raised_level.max(10)
@@ -153,3 +163,7 @@ impl State {
         level <= self.level_in_force()
     }
 }
+
+/// The level of the state: its encoding, and the rules by which it is folded, numbers included. A change of any of
+/// them that affects existing logs raises it.
+pub const VERSION: u16 = 11;

@@ -14,8 +14,8 @@
 //! Invariants: numbers are unique and below the row's `next_epoch`; the row's `epoch` is `current`'s number. An
 //! evicted successor is never granted again: for each parent the highest evicted ticket is kept.
 
-use super::kept::InlineSecret;
 use super::rare_list::RareList;
+use super::secret::InlineSecret;
 use super::window::Window;
 use events::ids::{BootId, Epoch, Generation, LogIndex};
 use events::limits::PENDING_SUCCESSORS_MAX;

@@ -4,6 +4,7 @@
 //! - `reports` holds the last reports of at most [`REPORTS_KEPT`] devices.
 //! - While `in_first`, only the chosen devices get the offer; they are part of all later phases too.
 
+use super::State;
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
 use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
@@ -54,7 +55,7 @@ pub(crate) enum Topic {
     DownloadWorks,
 }
 
-impl super::State {
+impl State {
     pub(crate) fn topic_of(&self, report: &UpdateReported) -> Topic {
         match report.words.as_str() {
             _ if report.result != 0 || !self.has_level(11) => Topic::Result,

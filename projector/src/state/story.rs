@@ -1,7 +1,6 @@
 //! A device's history in bounded space: its first and its latest lines.
 
-use super::packed::{DeltaEncoded, PackedList};
-use crate::view::{ReasonIn, StoryLine};
+use super::packed_list::{DeltaEncoded, PackedList};
 use events::ids::{DeviceId, Epoch, FlagId, LicenseId, LogIndex, StationId};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{SpooledBody, condition};
@@ -11,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// Lines kept of the beginning.
 pub(crate) const FIRST_KEPT: usize = 16;
+
 /// Lines kept of the end.
 pub(crate) const LAST_KEPT: usize = 48;
 
@@ -20,7 +20,7 @@ const EVIDENCE: u8 = condition::RESTRICTED | condition::CLOCK_ROLLBACK;
 /// Stored as its three parts: first lines, last lines, and how many were dropped between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Story {
-    first: PackedList<Line>,
+    pub first: PackedList<Line>,
     /// None for most devices, which have only first lines.
     end: Option<Box<End>>,
 }
@@ -33,10 +33,10 @@ struct End {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Line {
-    index: LogIndex,
-    stamp: Timestamp,
-    what: HistoryEvent,
+pub(crate) struct Line {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub what: HistoryEvent,
 }
 
 /// Consecutive lines are mostly close in time, so their differences are small numbers.
@@ -171,107 +171,6 @@ impl SpoolSummary {
     }
 }
 
-impl HistoryEvent {
-    const fn is_routine(&self) -> bool {
-        matches!(
-            self,
-            HistoryEvent::Rekeyed { .. } | HistoryEvent::Resumed { .. } | HistoryEvent::Confirmed { .. }
-        )
-    }
-
-    fn reason(&self) -> Option<ReasonIn> {
-        match *self {
-            HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
-            HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Order(kind)),
-            HistoryEvent::LicenseSuspended { license }
-            | HistoryEvent::LicenseResumed { license }
-            | HistoryEvent::LicenseGone { license, .. }
-            | HistoryEvent::LicenseCame { license, .. }
-            | HistoryEvent::LicenseRenewed { license, .. }
-            | HistoryEvent::LicenseReissued { license } => Some(ReasonIn::License(license)),
-            _ => None,
-        }
-    }
-}
-
-impl std::fmt::Display for HistoryEvent {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match *self {
-            HistoryEvent::Burned { at, station, unit } => {
-                write!(f, "burned at {at} by {station} as unit {unit}")
-            }
-            HistoryEvent::Imported => write!(f, "imported"),
-            HistoryEvent::Activated { epoch, license } => {
-                write!(f, "activated: epoch {epoch}, license {license}")
-            }
-            HistoryEvent::Rekeyed { epoch } => write!(f, "re-keyed: epoch {epoch}"),
-            HistoryEvent::Resumed { from, epoch } => write!(f, "resumed from epoch {from}: epoch {epoch}"),
-            HistoryEvent::Forked { from, current } => {
-                write!(f, "fork: epoch {from} was resumed although epoch {current} was confirmed")
-            }
-            HistoryEvent::Confirmed { epoch } => write!(f, "spoke under epoch {epoch}"),
-            HistoryEvent::Legitimacy { from, to } => write!(f, "{from} → {to}"),
-            HistoryEvent::LicenseSuspended { license } => write!(f, "license {license} suspended"),
-            HistoryEvent::LicenseResumed { license } => write!(f, "license {license} resumed"),
-            HistoryEvent::LicenseExpired { license } => write!(f, "license {license} expired"),
-            HistoryEvent::BootCheck { restricted: true } => write!(f, "reports a restricted boot check"),
-            HistoryEvent::BootCheck { restricted: false } => write!(f, "reports a full boot check again"),
-            HistoryEvent::Flagged { kind, flag } => write!(f, "flag {kind} raised ({flag})"),
-            HistoryEvent::FlagCleared { kind, flag } => write!(f, "flag {kind} cleared ({flag})"),
-            HistoryEvent::Ordered { kind, by_person: true } => write!(f, "{kind} ordered by a person"),
-            HistoryEvent::Ordered { kind, by_person: false } => write!(f, "{kind} ordered by policy"),
-            HistoryEvent::Settled { kind, settlement } => write!(f, "{kind} {settlement}"),
-            HistoryEvent::LicenseGone { license, to } => write!(f, "license {license} transferred to {to}"),
-            HistoryEvent::LicenseCame { license, from } => {
-                write!(f, "license {license} transferred from {from}")
-            }
-            HistoryEvent::LicenseRenewed { license, expires: Timestamp::ZERO } => {
-                write!(f, "license {license} renewed without end")
-            }
-            HistoryEvent::LicenseRenewed { license, expires } => {
-                write!(f, "license {license} renewed until {expires}")
-            }
-            HistoryEvent::LicenseReissued { license } => {
-                write!(f, "license {license} reissued: another code opens it")
-            }
-            HistoryEvent::Simulated { kind } => {
-                write!(f, "{kind} would have been ordered: the policy is simulated")
-            }
-            HistoryEvent::Proved { epoch, factors } => {
-                let factors: Vec<_> = factors.iter().map(|factor| factor.as_str()).collect();
-                write!(f, "epoch {epoch} proved {}", factors.join(", "))
-            }
-            HistoryEvent::OtherStands { epoch, to } => {
-                write!(f, "the other terminal with its identity, of epoch {epoch} → {to}")
-            }
-            HistoryEvent::Brought(SpoolSummary { bodies, from, until, conditions }) => {
-                let noun = if bodies == 1 { "heartbeat" } else { "heartbeats" };
-                write!(f, "brought {bodies} {noun} of an outage, by its own clock of {from} to {until}")?;
-                if conditions & condition::RESTRICTED != 0 {
-                    write!(f, "; then its boot check was restricted")?;
-                }
-                if conditions & condition::CLOCK_ROLLBACK != 0 {
-                    write!(f, "; then its clock stood behind")?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-impl From<Line> for StoryLine {
-    fn from(Line { index, stamp, what }: Line) -> Self {
-        StoryLine {
-            index,
-            stamp,
-            what: what.to_string(),
-            left_out: None,
-            routine: what.is_routine(),
-            reason: what.reason(),
-        }
-    }
-}
-
 impl Story {
     pub(crate) fn add_history(&mut self, index: LogIndex, stamp: Timestamp, what: HistoryEvent) {
         let line = Line { index, stamp, what };
@@ -304,21 +203,6 @@ impl Story {
         }
     }
 
-    /// The lines in order, without their reasons; one line says how many were left out.
-    #[must_use]
-    pub(crate) fn lines(&self) -> Vec<StoryLine> {
-        let gap = self.first.last().filter(|_| self.dropped() > 0).map(|line| StoryLine {
-            index: line.index,
-            stamp: line.stamp,
-            what: format!("({} lines left out; the log has them)", self.dropped()),
-            left_out: Some(self.dropped()),
-            routine: false,
-            reason: None,
-        });
-        let last = self.last().into_iter().flat_map(PackedList::iter);
-        self.first.iter().map(StoryLine::from).chain(gap).chain(last.map(StoryLine::from)).collect()
-    }
-
     /// The epochs that an entry granted, or found in use beside the granted one, as far as its lines are kept.
     pub(crate) fn epochs_at(&self, index: LogIndex) -> impl Iterator<Item = Epoch> + '_ {
         let all = self.first.iter().chain(self.last().into_iter().flat_map(PackedList::iter));
@@ -331,18 +215,11 @@ impl Story {
         })
     }
 
-    /// The last line in its present form.
-    #[must_use]
-    pub(crate) fn end_line(&self) -> Option<StoryLine> {
-        let line = self.last().filter(|last| !last.is_empty()).unwrap_or(&self.first).last()?;
-        Some(line.into())
-    }
-
-    fn last(&self) -> Option<&PackedList<Line>> {
+    pub(crate) fn last(&self) -> Option<&PackedList<Line>> {
         self.end.as_ref().map(|end| &end.last)
     }
 
-    fn dropped(&self) -> u64 {
+    pub(crate) fn dropped(&self) -> u64 {
         self.end.as_ref().map_or(0, |end| end.dropped)
     }
 }

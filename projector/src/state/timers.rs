@@ -1,6 +1,6 @@
 //! Timers run on stamped log time. A timer only triggers a check of the state, so an outdated timer does nothing.
 
-use super::sorted::SortedSet;
+use super::sorted_set::SortedSet;
 use events::ids::Slot;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -6,15 +6,13 @@
 //!   any more.
 
 use super::steering::Steering;
+use crate::vocabulary::{RolloutEnding, RolloutStanding};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
 use events::time::Timestamp;
-use events::update::{Offer, SignedOffer, UpdateFailure, cohort};
+use events::update::{Offer, SignedOffer, cohort};
 use events::vocabulary::update::RolloutRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-use crate::view::RolloutView;
-pub(crate) use crate::view::{RolloutEnd, RolloutStanding};
 
 const MINUTE_MILLIS: u64 = 60_000;
 
@@ -47,6 +45,15 @@ pub(crate) struct Rollout {
     pub without: Vec<LotId>,
     /// The operator's plan; none if the rollout was created before there were plans.
     pub steering: Option<Box<Steering>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RolloutEnd {
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub how: RolloutEnding,
+    pub by: String,
+    pub reason: String,
 }
 
 /// The result of the last rollout that a device was offered.
@@ -220,41 +227,6 @@ impl Rollout {
         id.map_or(RolloutId::from_bytes([0; 16]), |id| RolloutId::from_bytes(*id))
     }
 
-    pub(crate) fn view(&self) -> Option<RolloutView> {
-        let offer = self.offer()?;
-        let steering = self.steering.as_deref();
-        let named = |number: u8| UpdateFailure::from_number(number).map_or("UNKNOWN", UpdateFailure::as_str);
-        Some(RolloutView {
-            rollout: offer.rollout,
-            standing: self.shown_standing(),
-            scope: offer.scope,
-            firmware: offer.firmware,
-            floor: offer.floor,
-            kind: offer.kind,
-            size: offer.size,
-            not_after: offer.not_after,
-            urls: offer.urls,
-            rules: self.rules.clone(),
-            phase: self.shown_phase(),
-            phase_began: self.phase_began,
-            awaits_results: self.awaits_results,
-            offered: self.offered,
-            installed: self.installed,
-            failed: self.failed.iter().map(|(code, count)| (named(*code).to_owned(), *count)).collect(),
-            created: self.created,
-            created_at: self.created_at,
-            by: self.by.clone(),
-            reason: self.reason.clone(),
-            end: self.end.clone(),
-            sha384: hex(&offer.digest),
-            without: self.without.clone(),
-            plan: steering.map(|steering| steering.plan.clone()),
-            attempt: steering.map_or(1, |steering| steering.attempt),
-            stalled: self.stalled(),
-            cannot_download: Vec::new(),
-        })
-    }
-
     /// Since when it does not go on by itself. A person who paused or ended it knows.
     pub(crate) fn stalled(&self) -> Option<Timestamp> {
         let steering = self.steering.as_deref().filter(|_| self.is_running())?;
@@ -268,8 +240,4 @@ impl Rollout {
             Some(end) => RolloutStanding::Ended(end.how),
         }
     }
-}
-
-fn hex(digest: &[u8; 48]) -> String {
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,29 +1,10 @@
 //! The blast-radius breaker, as operators see it.
 
+use crate::apply::working_state::WorkingState;
+use crate::state::breaker::{Breaker, Limits, PartBreaker, PeriodCount};
+use crate::vocabulary::{BreakerPeriod, FleetPart};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
-
-/// A time for which the breaker has a limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum BreakerPeriod {
-    #[default]
-    Hour,
-    Day,
-    Week,
-}
-
-/// `an hour`
-impl std::fmt::Display for BreakerPeriod {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            BreakerPeriod::Hour => "an hour",
-            BreakerPeriod::Day => "a day",
-            BreakerPeriod::Week => "a week",
-        })
-    }
-}
 
 /// How many devices automation restricted within one period, and how many it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,4 +58,62 @@ impl BreakerView {
         };
         all.into_iter().filter_map(in_words).collect::<Vec<_>>().join(", ")
     }
+}
+
+impl WorkingState {
+    pub(crate) fn breaker_view(&self) -> BreakerView {
+        self.breaker.view(self.stamp, &self.limits())
+    }
+
+    pub(crate) fn part_views(&self) -> impl Iterator<Item = PartView> + '_ {
+        let all = self.reactions.parts.keys().filter_map(|part| self.part_view(part));
+        all.filter(|view| view.open || view.restricted > 0)
+    }
+
+    pub(crate) fn part_view(&self, part: &FleetPart) -> Option<PartView> {
+        let PartBreaker { breaker, devices } = self.reactions.parts.get(part)?;
+        let BreakerView { open, restricted, limit, period, until, .. } =
+            breaker.view(self.stamp, &self.limits_of(*devices));
+        Some(PartView { part: part.clone(), open, restricted, limit, period, until })
+    }
+}
+
+impl Breaker {
+    pub(crate) fn view(&self, now: Timestamp, limits: &Limits) -> BreakerView {
+        let PeriodCount { period, restricted, limit } = self.deciding_count(now, limits);
+        let of = |period| {
+            let PeriodCount { restricted, limit, .. } = self.count(period, now, limits);
+            limits.periods.contains(&period).then_some(BreakerCount { restricted, limit })
+        };
+        let last = self.restricted.back().filter(|_| self.holds.is_some() && !self.tripped);
+        BreakerView {
+            open: self.is_open(),
+            tripped: self.tripped,
+            restricted,
+            limit,
+            window_millis: limits.window(period),
+            period,
+            until: last.map_or(Timestamp::ZERO, |last| last.plus_millis(limits.window(period))),
+            hour: of(BreakerPeriod::Hour),
+            day: of(BreakerPeriod::Day),
+            week: of(BreakerPeriod::Week),
+        }
+    }
+}
+
+/// The view of one part for people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct PartView {
+    pub part: FleetPart,
+    pub open: bool,
+    /// Devices that automation restricted within `period`, and the limit.
+    pub restricted: u32,
+    pub limit: u32,
+    /// The period whose limit stopped automation; the hour if none did.
+    #[serde(default)]
+    pub period: BreakerPeriod,
+    /// When automation goes on by itself; zero if it is not stopped.
+    #[serde(default)]
+    pub until: Timestamp,
 }

@@ -1,5 +1,8 @@
 //! The data of charts, equal on every node and in every replay.
 
+use crate::state::State;
+use crate::state::charts::{Bar, DAYS_KEPT, HOUR_MILLIS, HOURS_KEPT, HOURS_OF_A_DAY, RegionCounts};
+use crate::vocabulary::SessionStart;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use serde::{Deserialize, Serialize};
@@ -39,15 +42,32 @@ pub struct RegionBar {
     pub silent: u32,
 }
 
-/// How a session began.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum SessionStart {
-    /// With an activation code.
-    Activation,
-    /// With a fresh key, and without a code.
-    Rekey,
-    /// From the session before: a start of the agent.
-    Resume,
+impl State {
+    /// The bars as they stand; the last ones are not over yet.
+    #[must_use]
+    pub(crate) fn charts_view(&self) -> Charts {
+        let charts = &self.charts;
+        let found = RegionCounts { heartbeats: self.counted_by_region(), silent: BTreeMap::new() };
+        let under_way = charts.since_it_began(&found);
+        let bar = |bar: &Bar, hours: u64| {
+            let mut regions = bar.regions.clone();
+            if bar.number == charts.hour / hours {
+                for (region, now) in &under_way {
+                    regions.entry(region.clone()).or_default().heartbeats += now.heartbeats;
+                }
+            }
+            ChartBar {
+                began: Timestamp::from_millis(bar.number * hours * HOUR_MILLIS),
+                regions: regions.iter().map(|(region, count)| (region.clone(), count.into())).collect(),
+                flags: bar.flags.clone(),
+                sessions: bar.sessions.clone(),
+            }
+        };
+        let day = charts.hour / HOURS_OF_A_DAY;
+        Charts {
+            hours: charts.hours.newest(charts.hour, HOURS_KEPT).map(|hour| bar(hour, 1)).collect(),
+            days: charts.days.newest(day, DAYS_KEPT).map(|day| bar(day, HOURS_OF_A_DAY)).collect(),
+            silent: BTreeMap::new(),
+        }
+    }
 }

@@ -5,8 +5,8 @@ use crate::world::{DAY, HOUR, World, code, order_of, source};
 use events::vocabulary::operation::{Cause, OperationOrdered, OperationSettled, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{BreakerReset, BreakerTripped};
-use projector::view::{FlagSubject, LicenseState, OperationView};
-use projector::{Decline, Effect, HeartbeatStatus, Notice, Outcome};
+use projector::view::{FlagSubject, LicenseState};
+use projector::{Decline, Effect, HeartbeatStatus, Notice, Order, Outcome};
 
 /// Makes the fold raise `clone` for this terminal.
 fn convict(world: &mut World, terminal: &mut Terminal) {
@@ -229,7 +229,7 @@ fn a_restriction_that_ends_while_the_case_is_open_leaves_the_device_suspect_and_
 }
 
 fn settlements(world: &World) -> Vec<(OperationKind, Option<Settlement>)> {
-    let settled = |o: &OperationView| (o.directive.kind, o.settled.map(|settled| settled.settlement));
+    let settled = |o: &Order| (o.directive.kind, o.settled.map(|settled| settled.settlement));
     world.fold.operations().map(settled).collect()
 }
 

@@ -14,8 +14,8 @@ use events::vocabulary::{
     ClusterCreated, CodesIssued, DeviceProvisioned, Event, LevelRaised, LotCreated, PoliciesAdopted,
     ScenariosAdopted, StationCertified, Tick,
 };
-use projector::view::{FlagSubject, FlagView};
-use projector::{AppliedEntry, Change, Effect, HeartbeatOutcome, Outcome, Projector, WantOperation};
+use projector::view::FlagSubject;
+use projector::{AppliedEntry, Change, Effect, Flag, HeartbeatOutcome, Outcome, Projector, WantOperation};
 use sha2::{Digest, Sha384};
 
 pub(crate) const HOUR: u64 = 3_600_000;
@@ -137,12 +137,12 @@ impl World {
 
     /// Open flags.
     pub(crate) fn flags(&self) -> Vec<(FlagKind, FlagSubject)> {
-        let open = |flag: &&FlagView| flag.cleared.is_none();
+        let open = |flag: &&Flag| flag.cleared.is_none();
         self.fold.flags().filter(open).map(|flag| (flag.kind, flag.subject.clone())).collect()
     }
 
     #[track_caller]
-    pub(crate) fn the_flag(&self, kind: FlagKind, subject: &FlagSubject) -> FlagView {
+    pub(crate) fn the_flag(&self, kind: FlagKind, subject: &FlagSubject) -> Flag {
         self.fold.open_flag(kind, subject).expect("the flag is open").clone()
     }
 

@@ -7,8 +7,8 @@ use crate::terminal::Terminal;
 use edge_agent::machine::Standing;
 use events::time::Timestamp;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use projector::view::{FlagSubject, FlagView, LicenseState, Member};
-use projector::{Change, Projector};
+use projector::view::{FlagSubject, LicenseState};
+use projector::{Change, Flag, Participant, Projector};
 
 /// One terminal in this many is asked for its license token at the end, since each check costs a P-384 verification.
 const ASKED_FOR_LICENSE: usize = 25;
@@ -84,9 +84,8 @@ impl World<'_> {
     /// The participants of findings about a shared subject, each with its last fault.
     fn members(&self, subject: &FlagSubject) -> Vec<String> {
         let found = |fold: &Projector| -> Vec<String> {
-            let members =
-                |flag: &FlagView| flag.found.iter().flat_map(|found| found.members.clone()).collect();
-            let members: Vec<Vec<Member>> = fold.flags_of(subject).map(members).collect();
+            let members = |flag: &Flag| flag.found.iter().flat_map(|found| found.members.clone()).collect();
+            let members: Vec<Vec<Participant>> = fold.flags_of(subject).map(members).collect();
             members.into_iter().flatten().map(|member| member.who).collect()
         };
         let told = |who: &String| {

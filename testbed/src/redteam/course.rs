@@ -9,9 +9,9 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
-use projector::Projector;
 use projector::scenario::Scenario;
-use projector::view::{FlagSubject, FlagView};
+use projector::view::FlagSubject;
+use projector::{Flag, Projector};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -164,11 +164,11 @@ impl<'a> Course<'a> {
         Ok(self.ground.ask_until(FOUND_WITHIN, found).await?.is_some())
     }
 
-    fn is_meant(&self, flag: &FlagView) -> bool {
+    fn is_meant(&self, flag: &Flag) -> bool {
         self.attack.raises.contains(&flag.kind)
     }
 
-    fn new_flags(&self) -> Result<Vec<FlagView>> {
+    fn new_flags(&self) -> Result<Vec<Flag>> {
         self.ground.read(|fold| new_flags(fold, self.flags_before))
     }
 
@@ -178,7 +178,7 @@ impl<'a> Course<'a> {
         let meant: Vec<_> = flags.iter().filter(|flag| self.is_meant(flag)).collect();
         let first = meant.iter().map(|flag| flag.raised_at).min();
         let follows = |fold: &Projector| {
-            let missing = |flag: &FlagView| reaction(fold, flag).is_none() && is_on_a_ladder(fold, flag);
+            let missing = |flag: &Flag| reaction(fold, flag).is_none() && is_on_a_ladder(fold, flag);
             (!meant.iter().any(|flag| missing(flag))).then_some(())
         };
         self.ground.ask_until(FOLLOWED_WITHIN, follows).await?;
@@ -206,7 +206,7 @@ impl<'a> Course<'a> {
     }
 
     /// Why nobody can stay below what found this attack; none if the attack was played below a threshold.
-    fn no_threshold(&self, found: &[&FlagView]) -> Result<Option<String>> {
+    fn no_threshold(&self, found: &[&Flag]) -> Result<Option<String>> {
         let Some(first) = found.first().filter(|_| self.below.is_empty()) else { return Ok(None) };
         let Some(found) = &first.found else {
             return Ok(Some("the protocol proves it, and nothing is counted".to_owned()));
@@ -216,7 +216,7 @@ impl<'a> Course<'a> {
     }
 
     /// Honest devices that were harmed, with the reason.
-    async fn harmed(&mut self, flags: &[FlagView]) -> Result<BTreeSet<String>> {
+    async fn harmed(&mut self, flags: &[Flag]) -> Result<BTreeSet<String>> {
         let mut harmed = BTreeSet::new();
         for victim in &mut self.victims {
             let (told, restricted) = victim.is_told().await?;
@@ -265,21 +265,21 @@ pub fn refused(fold: &Projector, source: &SourceId, reason: RejectionReason) -> 
     source.and_then(|source| source.refused.get(reason.as_str()).copied()).unwrap_or(0)
 }
 
-fn is_by(flag: &FlagView, scenario: &str) -> bool {
+fn is_by(flag: &Flag, scenario: &str) -> bool {
     flag.found.as_ref().is_some_and(|found| found.scenario == scenario)
 }
 
-fn new_flags(fold: &Projector, before: u32) -> Vec<FlagView> {
+fn new_flags(fold: &Projector, before: u32) -> Vec<Flag> {
     (before..fold.flag_count()).filter_map(|at| fold.flag_numbered(at).cloned()).collect()
 }
 
 /// Whether a policy reacts to a finding.
-fn is_on_a_ladder(fold: &Projector, flag: &FlagView) -> bool {
+fn is_on_a_ladder(fold: &Projector, flag: &Flag) -> bool {
     fold.ladders_of(&flag.subject).iter().any(|ladder| ladder.flag == flag.id)
 }
 
 /// The first reaction to a finding: an order for a device, or a notice to people.
-fn reaction(fold: &Projector, flag: &FlagView) -> Option<Reaction> {
+fn reaction(fold: &Projector, flag: &Flag) -> Option<Reaction> {
     let because = |id: &FlagId, cause: &Cause| matches!(cause, Cause::Flag(flag) if flag == id);
     let orders = fold.operations().filter(|operation| because(&flag.id, &operation.cause));
     let orders =

@@ -5,8 +5,8 @@ use control::output::Table;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use projector::Projector;
-use projector::view::{FlagView, Member};
+use projector::view::Member;
+use projector::{Flag, Projector};
 use serde::Serialize;
 use std::fmt;
 
@@ -86,7 +86,7 @@ pub struct Reaction {
 }
 
 impl Raised {
-    pub fn of(fold: &Projector, flag: &FlagView) -> Self {
+    pub fn of(fold: &Projector, flag: &Flag) -> Self {
         let found = flag.found.as_ref();
         Raised {
             flag: flag.id,

@@ -79,8 +79,12 @@ fn detail(fold: &Fold, device: DeviceId) -> Result<DeviceDetail> {
         summary: view.summary(),
         explanation: Some(view.explain()),
         license: view.license().and_then(|license| projector.license(&license)),
-        flags: view.flags().cloned().collect(),
-        operations: projector.operations().filter(|operation| operation.device == device).cloned().collect(),
+        flags: view.flags().map(Into::into).collect(),
+        operations: projector
+            .operations()
+            .filter(|operation| operation.device == device)
+            .map(Into::into)
+            .collect(),
         cases: projector.cases_of(&FlagSubject::Device(device)),
         ladders: projector.ladders_of(&FlagSubject::Device(device)),
     })

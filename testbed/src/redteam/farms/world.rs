@@ -8,7 +8,8 @@ use crate::made::factory;
 use anyhow::Result;
 use events::ids::{AddressDigest, DeviceId};
 use events::vocabulary::shared::{ComponentKind, FlagKind};
-use projector::view::{FlagSubject, FlagView};
+use projector::Flag;
+use projector::view::FlagSubject;
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -93,8 +94,8 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<Played> {
     let first = simulated.iter().map(|one| one.starts).min().unwrap_or(0);
     let started = begun.plus_millis(first);
     let flags: Vec<_> = town.log.fold.flags().filter(|flag| !flag.reports_only()).collect();
-    let about = |flag: &&&FlagView| is_about(flag, &devices, &farm.networks());
-    let (about_farm, wrong): (Vec<&&FlagView>, Vec<&&FlagView>) = flags.iter().partition(about);
+    let about = |flag: &&&Flag| is_about(flag, &devices, &farm.networks());
+    let (about_farm, wrong): (Vec<&&Flag>, Vec<&&Flag>) = flags.iter().partition(about);
     let named: BTreeSet<DeviceId> =
         about_farm.iter().flat_map(|flag| flag.devices()).filter(|device| devices.contains(device)).collect();
     // A clone accuses one terminal only, so that a farm is found by the last one.
@@ -160,7 +161,7 @@ fn run(town: &mut Town, farm: &Farm, one: &mut Simulated, chance: &mut Chance) -
 
 impl Wrong {
     /// `victims`: the networks of places whose terminals the farm copied.
-    fn of(seed: u64, flag: &FlagView, victims: &BTreeSet<AddressDigest>) -> Self {
+    fn of(seed: u64, flag: &Flag, victims: &BTreeSet<AddressDigest>) -> Self {
         Wrong {
             seed,
             kind: flag.kind,
@@ -172,7 +173,7 @@ impl Wrong {
 }
 
 /// Whether a finding accuses the farm: by its addresses, or by terminals that it plays.
-fn is_about(flag: &FlagView, played: &BTreeSet<DeviceId>, networks: &[Network]) -> bool {
+fn is_about(flag: &Flag, played: &BTreeSet<DeviceId>, networks: &[Network]) -> bool {
     match &flag.subject {
         FlagSubject::Address(address) => {
             networks.iter().any(|own| AddressDigest::from_bytes(*own) == *address)

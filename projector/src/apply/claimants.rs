@@ -1,0 +1,75 @@
+//! Whether several terminals still use one identity.
+
+use super::holder::HolderPlace;
+use super::step::Step;
+use super::working_state::WorkingState;
+use crate::state::holder::Proof;
+use crate::state::row::Row;
+use crate::state::session::Session;
+use events::ids::Slot;
+use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
+
+/// One of the terminals with an identity.
+#[derive(Clone, Copy)]
+pub(crate) struct Claimant<'a> {
+    pub place: HolderPlace,
+    pub row: &'a Row,
+    pub session: &'a Session,
+    pub proof: &'a Proof,
+}
+
+impl Claimant<'_> {
+    /// The last time at which both spoke in sessions that were open at once. Each start of an agent begins a session, so
+    /// one terminal that changes between two versions of its software never does that.
+    pub(crate) fn heard_with(&self, other: &Claimant<'_>) -> Option<Timestamp> {
+        let began = self.session.current.as_ref()?.granted_at.max(other.session.current.as_ref()?.granted_at);
+        Some(self.row.last_heard.min(other.row.last_heard)).filter(|heard| *heard > began)
+    }
+}
+
+impl WorkingState {
+    /// All terminals with this identity; that in the device's row comes first.
+    pub(crate) fn claimants(&self, slot: Slot) -> Vec<Claimant<'_>> {
+        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else {
+            return Vec::new();
+        };
+        let contest = &record.incidents.contest;
+        let own =
+            Claimant { place: HolderPlace::Device, row, session: &record.session, proof: &contest.proof };
+        let others = contest.holders.iter().enumerate().map(|(at, holder)| Claimant {
+            place: HolderPlace::Beside(at),
+            row: &holder.row,
+            session: &holder.session,
+            proof: &holder.proof,
+        });
+        std::iter::once(own).chain(others).collect()
+    }
+
+    /// The last time at which two terminals with this identity spoke side by side.
+    pub(crate) fn heard_together(&self, slot: Slot) -> Option<Timestamp> {
+        let all = self.claimants(slot);
+        let pairs =
+            all.iter().enumerate().flat_map(|(at, one)| all[..at].iter().map(move |other| (one, other)));
+        pairs.filter_map(|(one, other)| one.heard_with(other)).max()
+    }
+}
+
+impl Step<'_> {
+    /// A heartbeat came as an event, as all of a second terminal do. While the copy speaks, its finding has not ended.
+    pub(crate) fn watch_clone(&mut self, slot: Slot) {
+        let is_suspect = self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Suspect);
+        let Some(record) = self.state.records.get(slot) else { return };
+        let others = &record.incidents.contest.holders;
+        if others.is_empty() && !is_suspect {
+            return;
+        }
+        let Some(flag) = self.state.open_clone(slot) else { return };
+        let seen = match self.state.is_settled(slot) {
+            true => others.iter().map(|other| other.row.last_heard).max(),
+            false => self.state.heard_together(slot),
+        };
+        self.see_again(flag, seen.unwrap_or_default());
+        self.review_challenge(slot, flag);
+    }
+}

@@ -1,0 +1,90 @@
+//! Steps that people must allow.
+
+use crate::apply::step::Step;
+use crate::rules::policy::Policy;
+use crate::state::climb::{Climb, ClimbKey, Phase};
+use events::time::Timestamp;
+use events::vocabulary::shared::OperationKind;
+
+/// How long people are asked, unless the step says otherwise.
+pub(crate) const ASK_MILLIS: u64 = 7 * 86_400_000;
+
+impl Step<'_> {
+    /// Asks people. Meanwhile the last restriction before this step is extended as far as allowed.
+    pub(crate) fn ask(&mut self, policy: &Policy, key: ClimbKey, climb: Climb) {
+        let asked = usize::from(climb.rung);
+        let Some(rung) = policy.ladder.get(asked) else { return };
+        let lasts = if rung.kind == OperationKind::Revoke { rung.lasts_ms } else { ASK_MILLIS };
+        let until = self.now.plus_millis(lasts);
+        self.open_ask(climb.flag, &policy.name, rung, until);
+        let holds = |at: &usize| {
+            let before = policy.ladder.get(*at);
+            before.is_some_and(|rung| {
+                rung.takes()
+                    && rung.approvals == 0
+                    && match self.state.has_level(11) {
+                        true => self.may_enter(&key.0, rung),
+                        false => self.state.fits(&key.0, rung),
+                    }
+            })
+        };
+        let asks = Some(climb.rung);
+        let held =
+            (0..asked).rev().find(holds).and_then(|at| Some((at as u8, policy.ladder.get(at)?.longest())));
+        let climb = match held {
+            Some((rung, repeats)) => Climb { rung, repeats, asks, ..climb },
+            None => Climb { phase: Phase::Asking, until, asks, ..climb },
+        };
+        self.state.set_climb(key.clone(), Some(climb));
+        self.want(&key);
+    }
+
+    /// Enough people allowed the step: the leader is to order it.
+    pub(crate) fn allow_step(&mut self, flag: u32) {
+        let of_flag = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
+        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        let found =
+            self.state.climbs_of(&subject).find(of_flag).map(|(key, climb)| (key.clone(), climb.clone()));
+        let Some((key, climb)) = found else { return };
+        let Some(rung) = climb.asks else { return };
+        let (climb, repeats) = self.decide_by_approval(&key, climb);
+        let policy = self.state.policy(&key.1).cloned();
+        let asked = policy.as_ref().and_then(|policy| policy.ladder.get(usize::from(rung)));
+        if let (Some(policy), false) = (&policy, asked.is_some_and(|rung| self.state.fits(&key.0, rung))) {
+            // The owner proved itself meanwhile, or the license is gone.
+            return self.enter(policy, key, flag, (usize::from(rung), 0));
+        }
+        let climb = Climb {
+            rung,
+            repeats,
+            phase: Phase::Wanted,
+            until: Timestamp::ZERO,
+            asks: None,
+            approved: true,
+            ..climb
+        };
+        self.state.set_climb(key.clone(), Some(climb));
+        self.want(&key);
+    }
+
+    /// People refused the step: running restrictions end as planned, and this finding leads to nothing more.
+    pub(crate) fn refuse_step(&mut self, flag: u32) {
+        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        self.end_undecided(&subject);
+        let asking = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
+        let found =
+            self.state.climbs_of(&subject).find(asking).map(|(key, climb)| (key.clone(), climb.clone()));
+        let Some((key, climb)) = found else { return };
+        match climb.phase {
+            Phase::Asking => {
+                let policy = self.state.policy(&key.1).cloned();
+                if let Some(policy) = policy {
+                    self.rest(&policy, key);
+                }
+            }
+            Phase::Wanted | Phase::Running | Phase::Over => {
+                self.state.set_climb(key, Some(Climb { asks: None, ..climb }));
+            }
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! `ban_source`: policy has a connection refused for a while, as `muster source ban` does.
+
+use super::breaker::pass_breakers;
+use crate::apply::effects::WantBan;
+use crate::apply::outcome::Decline;
+use crate::apply::projector::Projector;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::rules::policy::Rung;
+use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::row::Row;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{FlagId, SourceId};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+
+/// A connection that more terminals in good standing use is for people to cut off: behind one bad phone there are many good
+/// ones.
+pub(crate) const SHARED_BY_MAX: usize = 3;
+
+/// A terminal that was not heard for so long uses its connection no more, in milliseconds.
+const IN_USE_MILLIS: u64 = 24 * 3_600_000;
+
+/// The same for a terminal with a license. It is longer than a shop is closed for a holiday.
+const LICENSED_USE_MILLIS: u64 = 7 * IN_USE_MILLIS;
+
+/// A guard that keeps automation from banning a source now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BanGuard {
+    /// A person decided for it, and automation leaves it alone until then.
+    CoolDown(Timestamp),
+    /// The breaker of the fleet stopped automation.
+    Breaker,
+    /// That of its region or lot did.
+    PartBreaker,
+}
+
+impl WorkingState {
+    /// Whether a device in good standing was heard within a day.
+    pub(crate) fn uses_its_source(&self, row: &Row) -> bool {
+        matches!(row.legitimacy, Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect)
+            && self.stamp.millis_since(row.last_heard) < IN_USE_MILLIS
+    }
+
+    /// Whether a terminal with a license was heard on this connection lately, or has this name at the gate.
+    pub(crate) fn is_licensed(&self, source: &SourceId) -> bool {
+        if let Some(trial) = &self.trial {
+            return trial.licensed_sources.contains(source);
+        }
+        if let Some(device) = FlagSubject::Source(source.clone()).device() {
+            return self.slot_of(&device).and_then(|slot| self.rows.get(slot)).is_some_and(Row::is_licensed);
+        }
+        let heard = self.index.sources.get(source).and_then(|at| self.sources.get(*at));
+        heard.is_some_and(|source| {
+            source.licensed_heard > Timestamp::ZERO
+                && self.stamp.millis_since(source.licensed_heard) < LICENSED_USE_MILLIS
+        })
+    }
+
+    /// Of each source, by its index, whether too many use it. Looks at every device.
+    fn shared_sources(&self) -> Vec<bool> {
+        let mut users = vec![0; self.sources.len()];
+        for row in self.rows.iter().filter(|row| self.uses_its_source(row)) {
+            if let Some(users) = users.get_mut(row.source as usize) {
+                *users += 1;
+            }
+        }
+        users.into_iter().map(|users| users > SHARED_BY_MAX).collect()
+    }
+
+    /// What keeps automation from banning a source that it wants to ban, unless people allowed it. A source that a person
+    /// banned loses nothing more.
+    pub(crate) fn ban_guard(&self, source: &SourceId) -> Option<BanGuard> {
+        if self.bans.of_person(source).is_some() {
+            return None;
+        }
+        if let Some(until) = self.left_alone_until(source) {
+            return Some(BanGuard::CoolDown(until));
+        }
+        if self.breaker.is_open() {
+            return Some(BanGuard::Breaker);
+        }
+        let is_stopped =
+            !self.reactions.parts.is_empty() && self.any_is_stopped(&self.parts_of_source(source));
+        is_stopped.then_some(BanGuard::PartBreaker)
+    }
+
+    /// Whether nothing but a breaker keeps automation from banning this source.
+    pub(crate) fn breaker_holds_ban(&self, subject: &FlagSubject) -> bool {
+        let FlagSubject::Source(source) = subject else { return self.breaker.is_open() };
+        matches!(self.ban_guard(source), Some(BanGuard::Breaker | BanGuard::PartBreaker))
+    }
+
+    /// The end of the cool-down of a source or, at the gate, of the terminal that has this name.
+    fn left_alone_until(&self, source: &SourceId) -> Option<Timestamp> {
+        let device = FlagSubject::Source(source.clone()).device();
+        let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
+        let of_device = record.map(|record| record.incidents.hands_off_until);
+        let until = self.bans.cool_downs.end_of(source).into_iter().chain(of_device).max();
+        until.filter(|until| *until > self.stamp)
+    }
+
+    /// What the leader is to propose for one climb, unless a guard holds it.
+    pub(crate) fn want_ban_of(&self, key: &ClimbKey) -> Option<WantBan> {
+        let (climb, FlagSubject::Source(source)) = (self.reactions.climbs.get(key)?, &key.0) else {
+            return None;
+        };
+        let is_wanted = self.is_wanted(key, climb) && self.rung_of(key)?.kind == OperationKind::BanSource;
+        if !is_wanted || self.is_let_alone(&key.0) || !climb.approved && self.ban_guard(source).is_some() {
+            return None;
+        }
+        let cause = Cause::Flag(self.flags.get(climb.flag)?.id);
+        Some(WantBan { source: source.clone(), cause, until: self.step_ends(key)? })
+    }
+
+    /// The position that wants this ban because of this finding.
+    pub(crate) fn wanting_ban(&self, source: &SourceId, flag: FlagId) -> Option<ClimbKey> {
+        let subject = FlagSubject::Source(source.clone());
+        let is_cause = |(key, climb): &(&ClimbKey, &Climb)| {
+            self.is_wanted(key, climb)
+                && self.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::BanSource)
+                && self.flags.get(climb.flag).is_some_and(|found| found.id == flag)
+        };
+        self.climbs_of(&subject).find(is_cause).map(|(key, _)| key.clone())
+    }
+
+    /// As [`Projector::wanted_bans`].
+    pub(crate) fn wanted_bans(&self) -> Vec<WantBan> {
+        self.index.reactions.wanted.iter().filter_map(|key| self.want_ban_of(key)).collect()
+    }
+}
+
+impl Projector {
+    /// Bans that policy asks for now and nobody ordered yet. A new leader proposes these.
+    #[must_use]
+    pub fn wanted_bans(&self) -> Vec<WantBan> {
+        self.state.wanted_bans()
+    }
+}
+
+impl Step<'_> {
+    /// Whether the step applies to the subject, and automation may take it or ask for it.
+    pub(crate) fn may_enter(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
+        self.state.fits(subject, rung) && !self.needs_person(subject, rung)
+    }
+
+    /// Whether this step would cut off a connection that is for people to cut off: many terminals use it, or one with a
+    /// license does. A step that asks people first is their decision.
+    pub(crate) fn needs_person(&mut self, subject: &FlagSubject, rung: &Rung) -> bool {
+        let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, rung.kind) else {
+            return false;
+        };
+        if !self.state.has_level(11) {
+            return self.is_shared(source);
+        }
+        rung.approvals == 0 && (self.state.is_licensed(source) || self.is_shared(source))
+    }
+
+    /// Whether more terminals use this connection than automation cuts off at once. The first such question of an entry
+    /// looks at every device.
+    fn is_shared(&mut self, source: &SourceId) -> bool {
+        if let Some(trial) = &self.state.trial {
+            return trial.fleet.shares(source);
+        }
+        // At the gate each terminal has a name of its own.
+        if FlagSubject::Source(source.clone()).device().is_some() {
+            return false;
+        }
+        let Some(&at) = self.state.index.sources.get(source) else { return false };
+        let state = &*self.state;
+        let shared = self.shared_sources.get_or_insert_with(|| state.shared_sources());
+        shared.get(at as usize).copied().unwrap_or(false)
+    }
+
+    /// Other terminals use the connection than when the ban came up, so that it is left to people.
+    fn pass_ban_over(&mut self, key: &ClimbKey) {
+        let policy = self.state.policy(&key.1).cloned();
+        if let (Some(policy), Some(climb)) = (policy, self.state.reactions.climbs.get(key).cloned()) {
+            self.enter(&policy, key.clone(), climb.flag, (usize::from(climb.rung), climb.repeats));
+        }
+    }
+
+    /// The steps that ban this source last as long as the ban that a person ordered.
+    pub(crate) fn last_as_ban(&mut self, source: &SourceId, until: Timestamp) {
+        for subject in self.state.names_on_ladders(source) {
+            let bans = self.on_step(&subject, OperationKind::BanSource).into_iter();
+            for (key, climb) in bans.filter(|(_, climb)| climb.phase == Phase::Running) {
+                self.state.set_climb(key, Some(Climb { until, ..climb }));
+            }
+        }
+    }
+}
+
+/// Lets a ban by policy pass and returns its end, or says which guard stopped it.
+pub(crate) fn admit_ban(
+    step: &mut Step<'_>,
+    key: &ClimbKey,
+    source: &SourceId,
+) -> Result<Timestamp, Decline> {
+    let until = step.state.step_ends(key).ok_or(Decline::CauseNotOpen)?;
+    if step.state.is_let_alone(&key.0) {
+        return Err(Decline::CauseNotOpen);
+    }
+    if step.state.rung_of(key).cloned().is_some_and(|rung| step.needs_person(&key.0, &rung)) {
+        step.pass_ban_over(key);
+        return Err(Decline::PersonOnly);
+    }
+    if step.state.reactions.climbs.get(key).is_some_and(|climb| climb.approved) {
+        return Ok(until);
+    }
+    if let Some(BanGuard::CoolDown(_)) = step.state.ban_guard(source) {
+        return Err(Decline::CoolingDown);
+    }
+    let parts = step.state.parts_of_source(source);
+    pass_breakers(step, key, &parts)?;
+    Ok(until)
+}

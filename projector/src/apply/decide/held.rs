@@ -1,0 +1,91 @@
+//! Steps that policies want and a breaker holds. People look at them, then let them go or close their findings. One
+//! finding has one ladder, so no more than one step is held for it.
+
+use super::may_enter;
+use crate::apply::changes::Change;
+use crate::apply::notes::Note;
+use crate::apply::outcome::{Decline, Outcome};
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::rules::policy::takes;
+use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::vocabulary::subject::FlagSubject;
+use events::vocabulary::{HeldStepAllowed, HeldStepDropped};
+
+impl WorkingState {
+    /// Whether nothing but a breaker holds the step that a position wants.
+    fn is_held(&self, key: &ClimbKey, climb: &Climb) -> bool {
+        let Some(kind) = self.rung_of(key).map(|rung| rung.kind).filter(|kind| takes(*kind)) else {
+            return false;
+        };
+        if climb.phase != Phase::Wanted || climb.approved || self.is_let_alone(&key.0) {
+            return false;
+        }
+        let FlagSubject::Device(device) = &key.0 else { return self.breaker_holds_ban(&key.0) };
+        let is_stopped = |slot| self.breaker.is_open() || self.part_is_stopped(slot);
+        self.slot_of(device).is_some_and(|slot| is_stopped(slot) && may_enter(self, slot, kind).is_ok())
+    }
+
+    /// The positions whose steps a breaker holds. Nearly always no breaker is open, and nothing is searched.
+    pub(crate) fn held(&self) -> impl Iterator<Item = (&ClimbKey, &Climb)> {
+        let wanted = self.is_stopped().then_some(&self.index.reactions.wanted);
+        let climbs =
+            wanted.into_iter().flatten().filter_map(move |key| self.reactions.climbs.get_key_value(key));
+        climbs.filter(move |(key, climb)| self.is_held(key, climb))
+    }
+
+    /// The position whose step a breaker holds because of this finding, if this policy wants it; none is any policy.
+    fn held_for(&self, flag: u32, policy: Option<&str>) -> Option<(&ClimbKey, &Climb)> {
+        let subject = &self.flags.get(flag)?.subject;
+        self.climbs_of(subject).find(|(key, climb)| {
+            climb.flag == flag && policy.is_none_or(|policy| key.1 == policy) && self.is_held(key, climb)
+        })
+    }
+}
+
+impl Step<'_> {
+    /// Tells people that a breaker holds a step, if it does.
+    pub(crate) fn report_if_held(&mut self, key: &ClimbKey) {
+        let climb = self.state.reactions.climbs.get(key).filter(|climb| self.state.is_held(key, climb));
+        let flag = climb.and_then(|climb| self.state.flags.get(climb.flag));
+        if let Some((flag, rung)) = flag.zip(self.state.rung_of(key)) {
+            let ((subject, policy), step, kind, flag) = (key.clone(), rung.kind, flag.kind, flag.id);
+            self.changed(Change::OperationHeld { subject, step, policy, flag, kind });
+        }
+    }
+
+    /// A person lets automation take the step for this finding, although a breaker holds it.
+    pub(crate) fn held_step_allowed(&mut self, event: &HeldStepAllowed) -> Outcome {
+        let Some(&at) = self.state.index.flags.get(&event.flag) else {
+            return Outcome::Declined(Decline::UnknownFlag);
+        };
+        match self.allow_held(at, event.policy.as_deref()) {
+            true => Outcome::Accepted,
+            false => Outcome::Declined(Decline::NothingHeld),
+        }
+    }
+
+    /// True if a step was held that this policy wants; none is any policy.
+    pub(crate) fn allow_held(&mut self, flag: u32, policy: Option<&str>) -> bool {
+        let held = self.state.held_for(flag, policy).map(|(key, climb)| (key.clone(), climb.clone()));
+        let Some((key, climb)) = held else { return false };
+        self.state.set_climb(key.clone(), Some(Climb { approved: true, ..climb }));
+        self.want(&key);
+        if let Some(kind) = self.state.flags.get(flag).map(|flag| flag.kind) {
+            self.note(|| Note::HeldStepAllowed { kind, subject: key.0 });
+        }
+        true
+    }
+
+    /// A person closes this finding, so that the step that a breaker holds is not taken.
+    pub(crate) fn held_step_dropped(&mut self, event: &HeldStepDropped) -> Outcome {
+        let Some(&at) = self.state.index.flags.get(&event.flag) else {
+            return Outcome::Declined(Decline::UnknownFlag);
+        };
+        if self.state.held_for(at, None).is_none() {
+            return Outcome::Declined(Decline::NothingHeld);
+        }
+        self.close_finding(at, &event.by, &event.reason);
+        Outcome::Accepted
+    }
+}

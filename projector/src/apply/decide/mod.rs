@@ -1,0 +1,155 @@
+//! Reactions: which flag leads to which operation, and its guards.
+//!
+//! The fold computes wanted operations, the leader orders them, and [`admit`] checks the guards again, since the
+//! state may have changed. Wanted operations follow from the adopted policies (`ladder`). Before the first adoption
+//! there is only one reaction: a proven clone is restricted until a person reinstates it.
+
+mod asking;
+pub(crate) mod ban;
+mod breaker;
+mod held;
+mod ladder;
+mod outdated;
+mod outlived;
+mod reach;
+mod replacement;
+mod undecided;
+mod update;
+mod wants;
+
+use super::effects::WantOperation;
+use super::outcome::Decline;
+use super::step::Step;
+use super::working_state::WorkingState;
+use crate::rules::policy;
+use crate::state::climb::ClimbKey;
+use crate::state::flag::Flag;
+use crate::vocabulary::subject::FlagSubject;
+use breaker::{pass_breaker, pass_breakers};
+use events::ids::{FlagId, Slot};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+
+/// The name under which automation acts.
+pub(crate) const POLICY: &str = "policy";
+
+/// The operations that policy wants and that were not ordered yet, the earliest finding first; none while the breaker
+/// is open.
+#[must_use]
+pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
+    if state.has_policies() {
+        let flag = |key| state.reactions.climbs.get(key).map(|climb| climb.flag);
+        let wanted = state.index.reactions.wanted.iter();
+        let mut wanted: Vec<_> = wanted.filter_map(|key| Some((flag(key)?, state.want_of(key)?))).collect();
+        wanted.sort_by_key(|(flag, _)| *flag);
+        return wanted.into_iter().map(|(_, want)| want).collect();
+    }
+    let open = state.index.open_flags.iter().filter(|((kind, _), _)| *kind == FlagKind::Clone);
+    let mut clones: Vec<_> = open.map(|((_, subject), at)| (at, subject)).collect();
+    clones.sort();
+    clones.into_iter().filter_map(|(_, subject)| wanted_for(state, subject)).collect()
+}
+
+/// The operation that is wanted for an open `clone` flag before the first adoption.
+pub(crate) fn wanted_for(state: &WorkingState, subject: &FlagSubject) -> Option<WantOperation> {
+    if state.has_policies() {
+        return None;
+    }
+    let flag = state.open_flag(FlagKind::Clone, subject)?;
+    let FlagSubject::Device(device) = *subject else { return None };
+    let slot = state.slot_of(&device)?;
+    let ordered = state.index.ordered_for.contains(&(flag.id, OperationKind::Restrict));
+    let wanted = state.settings.restrict_clones
+        && !ordered
+        && !state.breaker.is_open()
+        && may_enter(state, slot, OperationKind::Restrict).is_ok();
+    wanted.then_some(WantOperation {
+        kind: OperationKind::Restrict,
+        device,
+        cause: Cause::Flag(flag.id),
+        expires: Timestamp::ZERO,
+    })
+}
+
+/// Whether the device's state allows automation to take this step.
+pub(crate) fn may_enter(state: &WorkingState, slot: Slot, kind: OperationKind) -> Result<(), Decline> {
+    let (Some(row), Some(record)) = (state.rows.get(slot), state.records.get(slot)) else {
+        return Err(Decline::UnknownDevice);
+    };
+    let applies = match row.legitimacy {
+        Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect => true,
+        Legitimacy::Restricted => kind != OperationKind::Restrict,
+        Legitimacy::Revoked | Legitimacy::Retired => false,
+    };
+    if !applies {
+        return Err(Decline::NotApplicable);
+    }
+    if state.stamp < record.incidents.hands_off_until { Err(Decline::CoolingDown) } else { Ok(()) }
+}
+
+/// As [`may_enter`], for a step of a policy. What people allowed after they decided for the device is taken at once.
+pub(crate) fn may_step(
+    state: &WorkingState,
+    slot: Slot,
+    kind: OperationKind,
+    is_approved: bool,
+) -> Result<(), Decline> {
+    match may_enter(state, slot, kind) {
+        Err(Decline::CoolingDown) if is_approved => Ok(()),
+        other => other,
+    }
+}
+
+/// An order of automation that passed all guards.
+pub(crate) struct Admission {
+    /// The position that wanted it, and the end of the step; none before the first adoption.
+    pub by_policy: Option<(ClimbKey, Timestamp)>,
+}
+
+/// Admits an order of automation, or returns the guard that stopped it.
+pub(crate) fn admit(
+    step: &mut Step<'_>,
+    slot: Slot,
+    kind: OperationKind,
+    flag: FlagId,
+) -> Result<Admission, Decline> {
+    if step.state.has_policies() {
+        return admit_by_policy(step, slot, kind, flag);
+    }
+    if kind != OperationKind::Restrict || !step.state.settings.restrict_clones {
+        return Err(Decline::PersonOnly);
+    }
+    let flag = step.state.index.flags.get(&flag).and_then(|&at| step.state.flags.get(at));
+    let device = step.state.device_at(slot);
+    let is_cause = |flag: &Flag| {
+        flag.kind == FlagKind::Clone
+            && flag.cleared.is_none()
+            && device.is_some_and(|device| flag.subject == FlagSubject::Device(device))
+    };
+    if !flag.is_some_and(is_cause) {
+        return Err(Decline::CauseNotOpen);
+    }
+    may_enter(step.state, slot, OperationKind::Restrict)?;
+    pass_breaker(step)?;
+    Ok(Admission { by_policy: None })
+}
+
+fn admit_by_policy(
+    step: &mut Step<'_>,
+    slot: Slot,
+    kind: OperationKind,
+    flag: FlagId,
+) -> Result<Admission, Decline> {
+    let device = step.state.device_at(slot).ok_or(Decline::UnknownDevice)?;
+    let key = step.state.wanting(&device, kind, flag).ok_or(Decline::CauseNotOpen)?;
+    let approved = step.state.reactions.climbs.get(&key).is_some_and(|climb| climb.approved);
+    may_step(step.state, slot, kind, approved)?;
+    // Steps that people allowed do not count for the breaker.
+    if policy::takes(kind) && !approved {
+        let parts = step.state.parts_of(slot);
+        pass_breakers(step, &key, &parts)?;
+    }
+    let expires = step.state.step_ends(&key).ok_or(Decline::CauseNotOpen)?;
+    Ok(Admission { by_policy: Some((key, expires)) })
+}

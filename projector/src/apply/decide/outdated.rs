@@ -1,0 +1,67 @@
+//! Automation takes no new step for a finding that ended long ago, whatever delayed the step: a cluster that was down, the
+//! breaker, an exception, or a policy that came later. The step stays wanted, and is taken if the finding is seen again.
+
+use super::ladder::is_only_told;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::vocabulary::subject::FlagSubject;
+use events::time::Timestamp;
+use events::vocabulary::shared::OperationKind;
+
+/// How late a step against a device may come, in milliseconds.
+const LATE_MILLIS_MAX: u64 = 24 * 3_600_000;
+/// The same for a ban, which only stops messages that still come.
+const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
+
+impl WorkingState {
+    /// Whether the finding was last seen too long ago for this step. The time that the policy itself waits does not count.
+    pub(crate) fn is_outdated(&self, key: &ClimbKey, climb: &Climb) -> bool {
+        if !self.has_level(11) || climb.approved {
+            return false;
+        }
+        let steps = self.policy(&key.1).and_then(|policy| policy.ladder.get(..=usize::from(climb.rung)));
+        let (Some((step, before)), Some(flag)) =
+            (steps.and_then(<[_]>::split_last), self.flags.get(climb.flag))
+        else {
+            return false;
+        };
+        let late = match step.kind {
+            OperationKind::Notify => return false,
+            OperationKind::BanSource => BAN_LATE_MILLIS_MAX,
+            _ => LATE_MILLIS_MAX,
+        };
+        let waits: u64 = before.iter().filter(|rung| is_only_told(rung.kind)).map(|rung| rung.lasts_ms).sum();
+        self.stamp.millis_since(flag.last_seen.max(climb.resumed_at)) >= late + waits
+    }
+
+    /// Whether the step of a position is still to be ordered.
+    pub(crate) fn is_wanted(&self, key: &ClimbKey, climb: &Climb) -> bool {
+        climb.phase == Phase::Wanted && !self.is_outdated(key, climb)
+    }
+}
+
+impl Step<'_> {
+    /// There is new evidence of this time for a finding. Steps for which it was too old are wanted again.
+    pub(crate) fn see_again(&mut self, at: u32, when: Timestamp) {
+        let Some(flag) = self.state.flags.get(at).filter(|flag| flag.last_seen < when) else { return };
+        let was_outdated = |(key, climb): &(&ClimbKey, &Climb)| {
+            climb.flag == at && climb.phase == Phase::Wanted && self.state.is_outdated(key, climb)
+        };
+        let keys: Vec<_> =
+            self.state.climbs_of(&flag.subject).filter(was_outdated).map(|(key, _)| key.clone()).collect();
+        if let Some(flag) = self.state.flags.get_mut(at) {
+            flag.last_seen = when;
+        }
+        keys.iter().for_each(|key| self.want(key));
+    }
+
+    /// A person lets automation go on with the steps against devices that the breaker holds, however old they are.
+    pub(crate) fn resume_held(&mut self) {
+        let of_device = |(key, _): &(&ClimbKey, &Climb)| matches!(key.0, FlagSubject::Device(_));
+        let held = self.state.held().filter(of_device).map(|(key, climb)| (key.clone(), climb.clone()));
+        for (key, climb) in held.collect::<Vec<_>>() {
+            self.state.set_climb(key, Some(Climb { resumed_at: self.now, ..climb }));
+        }
+    }
+}

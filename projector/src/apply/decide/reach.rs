@@ -1,0 +1,81 @@
+//! Whom a step for a finding hits.
+
+use crate::apply::working_state::WorkingState;
+use crate::state::case::Reach;
+use crate::state::flag::Flag;
+use crate::state::row::NO_SOURCE;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{Slot, SourceId};
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use std::collections::BTreeMap;
+
+impl WorkingState {
+    /// The devices in service that spoke last on each of these sources. Reads every device once, unless all are names at the
+    /// gate.
+    pub(crate) fn on_sources<'a>(
+        &self,
+        sources: impl Iterator<Item = &'a SourceId>,
+    ) -> BTreeMap<&'a SourceId, Vec<Slot>> {
+        let (mut found, mut shared) = (BTreeMap::<_, Vec<Slot>>::new(), BTreeMap::new());
+        for source in sources {
+            match FlagSubject::Source(source.clone()).device() {
+                Some(device) => drop(found.insert(source, self.slot_of(&device).into_iter().collect())),
+                None => shared.extend(self.index.sources.get(source).map(|at| (*at, source))),
+            }
+        }
+        if shared.is_empty() {
+            return found;
+        }
+        for (slot, row) in self.rows.numbered() {
+            let serves = !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
+            if let Some(source) = shared.get(&row.source).filter(|_| serves) {
+                found.entry(*source).or_default().push(slot);
+            }
+        }
+        found
+    }
+
+    /// The devices that a step for this finding is about.
+    pub(crate) fn concerned(&self, flag: &Flag) -> Vec<Slot> {
+        let FlagSubject::Source(source) = &flag.subject else {
+            return self.slot_of_subject(&flag.subject).into_iter().collect();
+        };
+        let mut slots = self.on_sources(std::iter::once(source)).remove(source).unwrap_or_default();
+        // A terminal that never had a session has no source, but it took part.
+        let is_new = |slot: &Slot| self.rows.get(*slot).is_some_and(|row| row.source == NO_SOURCE);
+        slots.extend(flag.devices().filter_map(|device| self.slot_of(&device)).filter(is_new));
+        slots.sort_by_key(|slot| (!self.has_customer(*slot), *slot));
+        slots.dedup();
+        slots
+    }
+
+    /// Whether a step against a device hits only the other terminals with its identity.
+    pub(crate) fn spares(&self, subject: &FlagSubject, kind: OperationKind) -> bool {
+        let Some(slot) = self.slot_of_subject(subject).filter(|_| kind != OperationKind::Challenge) else {
+            return false;
+        };
+        match self.undecided(subject) {
+            Some(_) => self.claimants(slot).len() > 1 && self.likely_owner(slot).is_some(),
+            None => self.is_settled(slot),
+        }
+    }
+
+    pub(crate) fn reach_among(&self, flag: &Flag, kind: OperationKind, slots: &[Slot]) -> Reach {
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let licensed = count(slots.iter().filter(|slot| self.has_customer(**slot)).count());
+        let Some(slot) = self.slot_of_subject(&flag.subject) else {
+            return Reach { terminals: count(slots.len()), licensed };
+        };
+        let terminals = count(self.claimants(slot).len());
+        match self.spares(&flag.subject, kind) {
+            true => Reach { terminals: terminals - 1, licensed: 0 },
+            false => Reach { terminals, licensed },
+        }
+    }
+
+    /// Whom a step for this finding hits now. Its case keeps that from level 11 on; a back-test does not know all devices.
+    pub(crate) fn reach(&self, flag: u32, kind: OperationKind) -> Option<Reach> {
+        let flag = self.flags.get(flag).filter(|_| self.has_level(11) && self.trial.is_none())?;
+        Some(self.reach_among(flag, kind, &self.concerned(flag)))
+    }
+}

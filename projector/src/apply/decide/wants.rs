@@ -1,0 +1,208 @@
+//! What a position on a ladder wants, for how long, and what holds it back.
+
+use super::may_step;
+use crate::apply::effects::WantOperation;
+use crate::apply::working_state::WorkingState;
+use crate::rules::policy::{Finding, Policy, Rung, takes};
+use crate::state::climb::{Climb, ClimbKey};
+use crate::state::flag::Flag;
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, FlagId};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::OperationKind;
+
+impl WorkingState {
+    /// The operation that the leader must order for one position, unless a guard holds it back.
+    pub(crate) fn want_of(&self, key: &ClimbKey) -> Option<WantOperation> {
+        let (climb, FlagSubject::Device(device)) = (self.reactions.climbs.get(key)?, &key.0) else {
+            return None;
+        };
+        let rung = self.policy(&key.1)?.ladder.get(usize::from(climb.rung))?;
+        let slot = self.slot_of(device)?;
+        let held =
+            takes(rung.kind) && !climb.approved && (self.breaker.is_open() || self.part_is_stopped(slot));
+        if !self.is_wanted(key, climb)
+            || held
+            || self.waits_for_software(slot, rung.kind)
+            || self.is_let_alone(&key.0)
+            || may_step(self, slot, rung.kind, climb.approved).is_err()
+        {
+            return None;
+        }
+        let cause = Cause::Flag(self.flags.get(climb.flag)?.id);
+        Some(WantOperation {
+            kind: rung.kind,
+            device: *device,
+            cause,
+            expires: self.end_of(rung, climb.repeats),
+        })
+    }
+
+    /// What policies look at in a flag.
+    pub(crate) fn finding(&self, flag: &Flag) -> Finding {
+        let lot = match &flag.subject {
+            FlagSubject::Lot(lot) => Some(*lot),
+            FlagSubject::Device(device) => {
+                let record = self.slot_of(device).and_then(|slot| self.records.get(slot));
+                record.map(|record| record.factory.lot)
+            }
+            _ => None,
+        };
+        let scenario = flag.found.as_ref().map(|found| found.scenario.clone());
+        Finding { kind: flag.kind, lot, scenario, reports_only: flag.reports_only() }
+    }
+
+    /// A terminal whose agent cannot answer challenges is not punished for that. The challenge waits until its software
+    /// is updated; `undecided` says what happens to a clone meanwhile.
+    pub(crate) fn waits_for_software(&self, slot: u32, kind: OperationKind) -> bool {
+        kind == OperationKind::Challenge && !self.can_answer_challenge(slot)
+    }
+
+    /// The step on which a climb stands.
+    pub(crate) fn rung_of(&self, key: &ClimbKey) -> Option<&Rung> {
+        let climb = self.reactions.climbs.get(key)?;
+        self.policy(&key.1)?.ladder.get(usize::from(climb.rung))
+    }
+
+    /// When a step that begins now ends; zero if it has no end or is done at once.
+    fn end_of(&self, rung: &Rung, repeats: u8) -> Timestamp {
+        match rung.kind {
+            OperationKind::Revoke | OperationKind::Notify => Timestamp::ZERO,
+            _ => self.stamp.plus_millis(rung.lasts_at(repeats)),
+        }
+    }
+
+    /// The heartbeat interval of a device while the step for this finding lasts.
+    pub(crate) fn interval_asked(&self, slot: u32, flag: &FlagId) -> Option<u32> {
+        let device = self.records.get(slot)?.factory.device;
+        let key = self.wanting(&device, OperationKind::Throttle, *flag)?;
+        let rung = self.reactions.climbs.get(&key)?.rung;
+        let interval = self.policy(&key.1)?.ladder.get(usize::from(rung))?.interval_ms;
+        (interval > 0).then_some(interval)
+    }
+
+    /// Whether there is an exception for this subject or, for a device, for its lot or source. Then automation does
+    /// nothing, but findings are still flagged.
+    #[must_use]
+    pub(crate) fn is_let_alone(&self, subject: &FlagSubject) -> bool {
+        let allowed = &self.detection.allowed;
+        if allowed.is_empty() {
+            return false;
+        }
+        let of_device = |device: &DeviceId| {
+            let slot = self.slot_of(device)?;
+            let lot = FlagSubject::Lot(self.records.get(slot)?.factory.lot);
+            let source = self.sources.get(self.rows.get(slot)?.source).map(|source| source.name.clone());
+            let source = source.is_some_and(|source| allowed.contains_key(&FlagSubject::Source(source)));
+            Some(source || allowed.contains_key(&lot))
+        };
+        let by_others = match subject {
+            FlagSubject::Device(device) => of_device(device).unwrap_or(false),
+            _ => false,
+        };
+        by_others || allowed.contains_key(subject)
+    }
+
+    /// When the wanted step of a position ends, if it begins now.
+    pub(crate) fn step_ends(&self, key: &ClimbKey) -> Option<Timestamp> {
+        let climb = self.reactions.climbs.get(key)?;
+        let rung = self.policy(&key.1)?.ladder.get(usize::from(climb.rung))?;
+        Some(self.end_of(rung, climb.repeats))
+    }
+
+    /// The climb that wants this step because of this finding.
+    pub(crate) fn wanting(&self, device: &DeviceId, kind: OperationKind, flag: FlagId) -> Option<ClimbKey> {
+        let subject = FlagSubject::Device(*device);
+        let wants = |(key, climb): &(&ClimbKey, &Climb)| {
+            let rung = self.policy(&key.1).and_then(|policy| policy.ladder.get(usize::from(climb.rung)));
+            self.is_wanted(key, climb)
+                && rung.is_some_and(|rung| rung.kind == kind)
+                && self.flags.get(climb.flag).is_some_and(|found| found.id == flag)
+        };
+        self.climbs_of(&subject).find(wants).map(|(key, _)| key.clone())
+    }
+
+    /// Whether a step applies to this kind of subject.
+    pub(crate) fn fits(&self, subject: &FlagSubject, rung: &Rung) -> bool {
+        let slot = self.slot_of_subject(subject);
+        match rung.kind {
+            OperationKind::Notify => true,
+            OperationKind::Challenge
+            | OperationKind::Restrict
+            | OperationKind::Throttle
+            | OperationKind::Revoke => slot.is_some(),
+            // The license is not suspended for what other terminals do.
+            OperationKind::SuspendLicense => {
+                slot.is_some_and(|slot| self.license_of(slot, LicenseState::Active) && !self.is_spared(slot))
+            }
+            // Behind the gate's own name stands every terminal of the region.
+            OperationKind::BanSource => {
+                matches!(subject, FlagSubject::Source(source) if !source.is_gate())
+            }
+            OperationKind::Rekey | OperationKind::OfferUpdate | OperationKind::Reinstate => false,
+        }
+    }
+
+    /// Whether one of these steps is passed over only because the license's owner proved itself.
+    pub(crate) fn spares_license(&self, subject: &FlagSubject, steps: &[Rung]) -> bool {
+        let FlagSubject::Device(device) = subject else { return false };
+        steps.iter().any(|rung| rung.kind == OperationKind::SuspendLicense)
+            && self.slot_of(device).is_some_and(|slot| self.is_spared(slot))
+    }
+
+    /// Whether the device has a license that has not ended.
+    #[must_use]
+    pub(crate) fn has_customer(&self, slot: u32) -> bool {
+        self.license_at(slot).is_some_and(|license| !license.has_ended())
+    }
+
+    fn license_of(&self, slot: u32, state: LicenseState) -> bool {
+        self.license_at(slot).is_some_and(|license| license.state == state)
+    }
+
+    /// The only function that changes a position.
+    pub(crate) fn set_climb(&mut self, key: ClimbKey, climb: Option<Climb>) {
+        if let Some(before) = self.stored.reactions.climbs.get(&key) {
+            self.index.reactions.remove(&key, before);
+        }
+        match climb {
+            Some(climb) => {
+                self.index.reactions.add(&key, &climb);
+                self.reactions.climbs.insert(key, climb);
+            }
+            None => {
+                self.reactions.climbs.remove(&key);
+            }
+        }
+    }
+
+    /// The climbs of one subject, by policy.
+    pub(crate) fn climbs_of<'a>(
+        &'a self,
+        subject: &'a FlagSubject,
+    ) -> impl Iterator<Item = (&'a ClimbKey, &'a Climb)> + 'a {
+        let all = self.reactions.climbs.range((subject.clone(), String::new())..);
+        all.take_while(move |((of, _), _)| of == subject)
+    }
+
+    /// Whether a policy reacts to this finding. A simulated one only counts.
+    #[must_use]
+    pub(crate) fn is_on_ladder(&self, flag: u32) -> bool {
+        let Some(found) = self.flags.get(flag) else { return false };
+        let acts = |name: &str| self.policy(name).is_some_and(|policy| !policy.simulate);
+        self.climbs_of(&found.subject).any(|((_, policy), climb)| climb.flag == flag && acts(policy))
+    }
+
+    #[must_use]
+    pub(crate) fn policy(&self, name: &str) -> Option<&Policy> {
+        self.index.reactions.policies.as_ref()?.iter().find(|policy| policy.name == name)
+    }
+
+    /// Whether policies were adopted. Before that the fold restricts proven clones.
+    #[must_use]
+    pub(crate) fn has_policies(&self) -> bool {
+        self.index.reactions.policies.is_some()
+    }
+}

@@ -1,0 +1,24 @@
+//! `clone`: two terminals hold one secret.
+//!
+//! The proof is a fork whose other branch is used afterwards too, or one sequence with two contents. The callers find
+//! it (`apply::session`, `judgement`); this file raises the flag.
+
+use crate::apply::decide;
+use crate::apply::effects::Effect;
+use crate::apply::step::Step;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{LogIndex, Slot};
+use events::vocabulary::shared::FlagKind;
+
+impl Step<'_> {
+    /// Flags the device as cloned, with these entries as evidence.
+    pub(crate) fn flag_clone(&mut self, slot: Slot, evidence: &[LogIndex]) {
+        let Some(record) = self.state.records.get(slot) else { return };
+        let device = record.factory.device;
+        self.suspect(slot);
+        if self.raise(FlagKind::Clone, FlagSubject::Device(device), evidence, 1) {
+            let wanted = decide::wanted_for(self.state, &FlagSubject::Device(device));
+            self.effects.extend(wanted.map(Effect::Want));
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Applies the scenarios in force to the signals of an entry, in the same way live, in replays and in tests.
+
+use crate::apply::step::Step;
+use crate::apply::trial::DeviceFacts;
+use crate::rules::scenario::limits::DISTINCT_MAX;
+use crate::rules::scenario::{Scenario, Status};
+use crate::rules::signal::{Field, Signal, Value};
+use crate::state::counts::BucketInput;
+use crate::state::flag::{Participant, ScenarioMatch};
+use crate::vocabulary::subject::FlagSubject;
+use events::vocabulary::shared::FlagKind;
+
+impl Step<'_> {
+    /// Flags that are raised here are signals too; scenarios never build on themselves, so this ends.
+    pub(crate) fn judge_signals(&mut self) {
+        let Some(set) = self.state.index.scenarios.clone().filter(|_| !self.signals.is_empty()) else {
+            return;
+        };
+        let mut judged = Vec::new();
+        while !self.signals.is_empty() {
+            let mut signals = std::mem::take(&mut self.signals);
+            if let Some(trial) = &mut self.state.trial {
+                signals.iter_mut().for_each(|signal| trial.fill_lot(signal));
+            }
+            for signal in signals.iter().filter(|signal| set.listens_to(signal.kind)) {
+                if self.is_allowed(signal) {
+                    continue;
+                }
+                for scenario in set.iter().filter(|scenario| scenario.is_about(signal)) {
+                    self.count(scenario, signal);
+                }
+            }
+            judged.extend(signals);
+        }
+        self.signals = judged;
+    }
+
+    fn is_allowed(&self, signal: &Signal) -> bool {
+        let allowed = &self.state.detection.allowed;
+        let names = |field: &Field| match signal.value(*field) {
+            Some(Value::Subject(subject)) => allowed.contains_key(&subject),
+            Some(_) | None => false,
+        };
+        !allowed.is_empty() && signal.kind.fields().iter().any(names)
+    }
+
+    fn count(&mut self, scenario: &Scenario, signal: &Signal) {
+        let Some(Value::Subject(group)) = signal.value(scenario.group_by) else { return };
+        if let (true, Some(trial), Some(device)) = (signal.licensed, &mut self.state.trial, signal.device) {
+            trial.licensed.insert(device);
+        }
+        let distinct = match scenario.distinct.map(|field| signal.value(field)) {
+            None => None,
+            Some(Some(value)) => Some(value),
+            // An unknown value does not count as a value.
+            Some(None) => return,
+        };
+        let others = [Field::Device, Field::Source].into_iter().filter(|field| *field != scenario.group_by);
+        let with = others.filter_map(|field| signal.value(field)).next();
+        let poured = BucketInput { count: signal.count, distinct, with, index: self.index, now: self.now };
+        let groups = self.state.stored.detection.counts.entry(scenario.name.clone()).or_default();
+        let overflow = groups.pour(scenario, &group, poured);
+        if let Some(trial) = &mut self.state.trial {
+            let held =
+                overflow.as_ref().map_or_else(|| groups.held(&group, self.now, scenario), |over| over.count);
+            trial.tallies.entry(scenario.name.clone()).or_default().count(signal.count, held, &group);
+        }
+        let Some(overflow) = overflow else { return };
+        let is_on_trial = scenario.status == Status::Experimental;
+        let open = self.state.open_flag(scenario.raises, &group);
+        // A full flag, and one of another scenario, does not name those who came later, so only the last one is new.
+        let names_all = open.and_then(|open| open.found.as_deref()).is_some_and(|found| {
+            found.scenario == scenario.name && found.members.len() < DISTINCT_MAX as usize
+        });
+        // An open flag keeps what it says, unless it was on trial until now.
+        let keeps = open.is_some_and(|open| is_on_trial || !open.reports_only());
+        let is_last_enough = keeps && !names_all && scenario.distinct.is_some();
+        let skipped = if is_last_enough { overflow.members.len().saturating_sub(1) } else { 0 };
+        let members = overflow.members.iter().skip(skipped);
+        let members: Vec<_> =
+            members.map(|(value, index)| Participant { who: value.to_string(), index: *index }).collect();
+        let (count, more) = match open {
+            None => (overflow.count, Vec::new()),
+            Some(open) if scenario.distinct.is_some() => {
+                let perhaps_new = if names_all { members.len() } else { members.len().min(1) };
+                let new = open.not_named(&members[members.len() - perhaps_new..]);
+                (new.len() as u64, if names_all { new } else { Vec::new() })
+            }
+            Some(_) => (overflow.new, Vec::new()),
+        };
+        let found = ScenarioMatch {
+            scenario: scenario.name.clone(),
+            version: scenario.version,
+            reports_only: is_on_trial,
+            says: scenario.says.clone(),
+            tell_customer: scenario.tell_customer.clone(),
+            signal: scenario.on.to_string(),
+            members,
+            honest: scenario.honest.clone(),
+            gave_way: overflow.gave_way,
+        };
+        if let (true, Some(known)) = (self.state.trial.is_some(), DeviceFacts::from_signal(signal)) {
+            self.learn_device(&known);
+        }
+        self.add_members(scenario.raises, &group, more);
+        self.raise_found(scenario.raises, group, &overflow.evidence, count, Some(found));
+    }
+
+    /// Who takes part later is named by the open flag too, as far as there is room.
+    fn add_members(&mut self, kind: FlagKind, group: &FlagSubject, more: Vec<Participant>) {
+        if more.is_empty() {
+            return;
+        }
+        let open = self.state.index.open_flags.get(&(kind, group.clone())).copied();
+        let flag = open.and_then(|at| self.state.flags.get_mut(at));
+        if let Some(found) = flag.and_then(|flag| flag.found.as_mut()) {
+            let room = (DISTINCT_MAX as usize).saturating_sub(found.members.len());
+            found.members.extend(more.into_iter().take(room));
+        }
+    }
+
+    /// A person closed a flag, so its signals do not count again.
+    pub(crate) fn empty_scenarios(&mut self, kind: FlagKind, subject: &FlagSubject) {
+        let Some(set) = self.state.index.scenarios.clone() else { return };
+        for scenario in set.iter().filter(|scenario| scenario.raises == kind) {
+            if let Some(groups) = self.state.detection.counts.get_mut(&scenario.name) {
+                groups.empty(subject);
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Finds devices that fell silent. All devices are checked in turn, once a round, so that routine heartbeats need no
+//! timers.
+
+use crate::apply::step::Step;
+use crate::rules::signal::{Signal, SignalKind, minutes_between};
+use crate::state::row::{Row, marks};
+use events::ids::Slot;
+use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
+
+/// The duration of a round over all devices, in milliseconds.
+const ROUND_MILLIS: u64 = 10 * 60_000;
+
+/// A device is silent after this many intervals without a heartbeat, and half an hour at least.
+const INTERVALS: u64 = 30;
+
+const SILENCE_MILLIS_MIN: u64 = 30 * 60_000;
+
+/// A working cluster writes an entry at least once a second. After a longer pause than this, in milliseconds, the
+/// cluster itself was down, so its devices were not silent.
+const CLUSTER_DOWN_MILLIS: u64 = 5 * 60_000;
+
+impl Step<'_> {
+    /// Checks as many devices as are due since the last time.
+    pub(crate) fn look_for_silence(&mut self) {
+        let last_entry = std::mem::replace(&mut self.state.round.last_entry, self.now);
+        if self.now.millis_since(last_entry) >= CLUSTER_DOWN_MILLIS {
+            self.state.round.listens_since = self.now;
+        }
+        let devices = self.state.rows.len() as u64;
+        let elapsed = self.now.millis_since(self.state.round.at).min(ROUND_MILLIS);
+        let due = devices * elapsed / ROUND_MILLIS;
+        if due == 0 {
+            return;
+        }
+        self.state.round.at = self.now;
+        for _ in 0..due {
+            let slot = self.state.round.next;
+            self.state.round.next = if u64::from(slot) + 1 < devices { slot + 1 } else { 0 };
+            if self.state.rows.get(slot).is_some_and(|row| self.fell_silent(slot, row)) {
+                self.signal_silence(slot);
+            }
+        }
+    }
+
+    fn fell_silent(&self, slot: Slot, row: &Row) -> bool {
+        let interval = self.state.interval_in(slot, row);
+        let after = (INTERVALS * u64::from(interval)).max(SILENCE_MILLIS_MIN);
+        row.last_heard > Timestamp::ZERO
+            && !row.has(marks::SILENT)
+            && self.now.millis_since(row.last_heard.max(self.state.round.listens_since)) >= after
+            && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+    }
+
+    fn signal_silence(&mut self, slot: Slot) {
+        let Some(row) = self.state.rows.get_mut(slot) else { return };
+        row.set(marks::SILENT, true);
+        let (directed, last_heard) = (row.has(marks::DIRECTED), row.last_heard);
+        let Some(record) = self.state.records.get(slot) else { return };
+        let license = record.license.and_then(|license| self.state.licenses.get(license));
+        let minutes = license.map(|license| minutes_between(license.created_at, last_heard));
+        let signal = Signal::of_device(SignalKind::Silent, record.factory.device);
+        self.signal(Signal { directed, minutes, ..signal });
+    }
+
+    /// A device was heard, which ends its silence. `before` is when it was heard last.
+    pub(crate) fn end_silence(&mut self, slot: Slot, before: Timestamp) {
+        let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.has(marks::SILENT)) else { return };
+        row.set(marks::SILENT, false);
+        if let Some(device) = self.state.device_at(slot) {
+            let minutes = Some(minutes_between(before, self.now));
+            self.signal(Signal { minutes, ..Signal::of_device(SignalKind::HeardAgain, device) });
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Detects devices that move between regions. A move is a signal only if the former region is still heard, since all
+//! terminals of a failed region move.
+//!
+//! ```text
+//!   eu → us ─▶ pending ─┬─ back to eu: eu lives, and the device speaks from both ─▶ signal
+//!                       ├─ 5 minutes later, eu was heard meanwhile ────────────────▶ signal
+//!                       └─ eu was silent ──────────────────────────────────────────▶ nothing
+//! ```
+
+use crate::apply::step::Step;
+use crate::rules::signal::{Signal, SignalKind, minutes_between};
+use crate::state::moves::{Move, PENDING_MAX};
+use crate::state::row::NO_SOURCE;
+use crate::state::source::Source;
+use crate::state::timers::Timer;
+use events::ids::{DeviceId, RegionName, Slot};
+use events::time::Timestamp;
+
+/// After this time, in milliseconds, it is checked whether the former region is still heard.
+const SETTLES_MILLIS: u64 = 5 * 60_000;
+
+/// Messages from the former region within this time after the move may only have been delayed, in milliseconds.
+const DELAY_MILLIS_MAX: u64 = 60_000;
+
+impl Step<'_> {
+    /// A device speaks through another source than before; `heard` is when it last spoke through that one.
+    pub(crate) fn note_source(&mut self, slot: Slot, before: u32, after: u32, heard: Timestamp) {
+        if before == after || before == NO_SOURCE {
+            return;
+        }
+        let (Some(from), Some(to)) = (self.region_of(before), self.region_of(after)) else { return };
+        let Some(device) = self.state.device_at(slot) else { return };
+        if from == to {
+            return;
+        }
+        let minutes = minutes_between(heard, self.now);
+        if let Some(earlier) =
+            self.state.moves_seen.pending.remove(&slot).filter(|earlier| earlier.from == to)
+        {
+            self.signal_move(device, earlier);
+        }
+        if self.state.moves_seen.pending.len() < PENDING_MAX {
+            self.state.moves_seen.pending.insert(slot, Move { from, at: self.now, minutes });
+            self.state.timers.set(self.now.plus_millis(SETTLES_MILLIS), Timer::MoveSettles, slot);
+        }
+    }
+
+    pub(crate) fn settle_move(&mut self, slot: Slot) {
+        let settles = |moved: &Move| moved.at.plus_millis(SETTLES_MILLIS) <= self.now;
+        if !self.state.moves_seen.pending.get(&slot).is_some_and(settles) {
+            return;
+        }
+        let Some(moved) = self.state.moves_seen.pending.remove(&slot) else { return };
+        let since = moved.at.plus_millis(DELAY_MILLIS_MAX);
+        let of_region = |source: &&Source| source.name.region() == Some(moved.from.as_str());
+        let lives = self.state.sources.iter().filter(of_region).any(|source| source.last_heard > since);
+        if let Some(device) = self.state.device_at(slot).filter(|_| lives) {
+            self.signal_move(device, moved);
+        }
+    }
+
+    fn signal_move(&mut self, device: DeviceId, moved: Move) {
+        let signal = Signal::of_device(SignalKind::Moved, device);
+        self.signal(Signal { from: Some(moved.from), minutes: Some(moved.minutes), ..signal });
+    }
+
+    fn region_of(&self, source: u32) -> Option<RegionName> {
+        self.state.sources.get(source)?.name.region()?.parse().ok()
+    }
+}

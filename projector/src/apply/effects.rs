@@ -1,0 +1,79 @@
+//! What the caller must do after an entry. The fold only returns it and does nothing itself, so that a replay has no
+//! side effects.
+
+use super::changes::Change;
+use super::notes::Note;
+use super::outcome::Outcomes;
+use crate::state::checkpoints::CheckpointView;
+use crate::state::flag::Flag;
+use crate::vocabulary::DirectiveView;
+use events::ids::{DeviceId, LogIndex, RolloutId, SourceId};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::OperationKind;
+
+/// The results of applying one entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "outcomes must be answered and effects carried out"]
+pub struct AppliedEntry {
+    pub outcomes: Outcomes,
+    /// In the order in which they arose.
+    pub effects: Vec<Effect>,
+    /// Changes for live watchers.
+    pub changes: Vec<Change>,
+    /// The input of scenarios; empty unless the fold keeps signals.
+    pub noted: Vec<Note>,
+}
+
+/// One thing for the shell to do. Only the leader proposes; any node may dispatch, since devices obey idempotently.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Effect {
+    /// The leader proposes this as `OperationOrdered`. `Projector::wanted_operations` returns those that were lost.
+    Want(WantOperation),
+    /// The leader proposes this as `SourceBanned`. Lost wants come back from `Projector::wanted_bans`.
+    WantBan(WantBan),
+    /// A committed order: push it to the device. If it is lost, the next verdict contains it.
+    Dispatch { device: DeviceId, directive: DirectiveView },
+    /// Tell people.
+    Notice(Notice),
+    /// Compare this root with that of the node's own log.
+    Compare(CheckpointView),
+}
+
+/// An operation that policy asks for. The fold drops the second order of one cause, kind and device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct WantOperation {
+    pub kind: OperationKind,
+    pub device: DeviceId,
+    pub cause: Cause,
+    /// The directive is void after this; zero is without end.
+    pub expires: Timestamp,
+}
+
+/// A source that policy wants to be refused for a while.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct WantBan {
+    pub source: SourceId,
+    pub cause: Cause,
+    pub until: Timestamp,
+}
+
+/// What people should hear of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// A flag was raised.
+    FlagRaised(Box<Flag>),
+    /// Automation restricted as many devices within an hour as it may, and stopped.
+    BreakerOpened { restricted: u32, limit: u32 },
+    /// An hour passed since the last automatic restriction: automation goes on.
+    BreakerClosed,
+    /// Too many terminals failed to install an update: its rollout was aborted.
+    UpdateAborted { rollout: RolloutId, failed: u32, results: u32 },
+    /// A rollout of software update does not go on by itself: a person decides.
+    UpdateStalled { rollout: RolloutId, told: u32, failed: u32 },
+    /// A person ordered `notify` for this device.
+    Notified { device: DeviceId, ordered: LogIndex },
+}

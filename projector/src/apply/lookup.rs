@@ -1,0 +1,122 @@
+//! Finds what is stored, with the help of the index.
+
+use super::working_state::WorkingState;
+use crate::state::case::Case;
+use crate::state::flag::Flag;
+use crate::state::license::{Code, CodeStatus, code_of};
+use crate::vocabulary::LicenseMove;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{CodeDigest, DeviceId, LicenseId, RecordDigest, Slot, StationId};
+use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::FlagKind;
+
+impl WorkingState {
+    #[must_use]
+    pub(crate) fn slot_of(&self, device: &DeviceId) -> Option<Slot> {
+        self.index.devices.find(device, |slot| self.device_at(slot))
+    }
+
+    /// The device that a finding is about; none if it is about something else.
+    #[must_use]
+    pub(crate) fn slot_of_subject(&self, subject: &FlagSubject) -> Option<Slot> {
+        match subject {
+            FlagSubject::Device(device) => self.slot_of(device),
+            _ => None,
+        }
+    }
+
+    /// The device whose OTP record has this digest.
+    #[must_use]
+    pub(crate) fn slot_of_record(&self, record: &RecordDigest) -> Option<Slot> {
+        self.index.records.find(record, |slot| self.record_at(slot))
+    }
+
+    #[must_use]
+    pub(crate) fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
+        self.index.units.find(&(station, unit), |slot| self.unit_at(slot))
+    }
+
+    /// Index of a code.
+    #[must_use]
+    pub(crate) fn code_at(&self, digest: &CodeDigest) -> Option<u32> {
+        self.index.codes.find(digest, |at| self.code_digest_at(at))
+    }
+
+    #[must_use]
+    pub(crate) fn code(&self, digest: &CodeDigest) -> Option<&Code> {
+        self.codes.get(self.code_at(digest)?)
+    }
+
+    /// Index of a license.
+    #[must_use]
+    pub(crate) fn license_by_id(&self, license: &LicenseId) -> Option<u32> {
+        let code = self.code_at(&code_of(license))?;
+        let at = match self.codes.get(code)?.status {
+            CodeStatus::Used(at) | CodeStatus::Replaced(at) => at,
+            CodeStatus::Unused | CodeStatus::Void => return None,
+        };
+        // A license is named by its first code only.
+        self.licenses.get(at).filter(|license| license.code == code).map(|_| at)
+    }
+
+    /// Index of the code that opens a license now.
+    #[must_use]
+    pub(crate) fn code_in_use(&self, at: u32) -> Option<u32> {
+        let moves = self.index.moves_of.get(&self.id_of_license(at)?);
+        let reissued = moves.into_iter().flatten().rev().filter_map(|&at| self.moves.get(at));
+        let mut reissued = reissued.filter_map(|done| match done.what {
+            LicenseMove::Reissued { code } => self.code_at(&code),
+            _ => None,
+        });
+        reissued.next().or_else(|| self.licenses.get(at).map(|license| license.code))
+    }
+
+    /// Whether a license belongs to the device under another code, or belonged to it before a transfer.
+    #[must_use]
+    pub(crate) fn was_its_own(&self, slot: Slot, at: u32) -> bool {
+        let Some(record) = self.records.get(slot) else { return false };
+        let before = |id| self.index.owned_before(&id, &record.factory.device);
+        record.license == Some(at) || self.id_of_license(at).is_some_and(before)
+    }
+
+    pub(crate) fn open_flag(&self, kind: FlagKind, subject: &FlagSubject) -> Option<&Flag> {
+        self.flags.get(*self.index.open_flags.get(&(kind, subject.clone()))?)
+    }
+
+    pub(crate) fn flags_of(&self, subject: &FlagSubject) -> impl Iterator<Item = &Flag> + use<'_> {
+        let at = self.index.flags_of.get(subject).map(Vec::as_slice).unwrap_or_default();
+        at.iter().filter_map(|&at| self.flags.get(at))
+    }
+
+    /// Indices of the open flags about a subject.
+    pub(crate) fn open_flags_of(&self, subject: &FlagSubject) -> Vec<u32> {
+        let flags = self.index.flags_of.get(subject).into_iter().flatten().copied();
+        flags.filter(|at| self.flags.get(*at).is_some_and(|flag| flag.cleared.is_none())).collect()
+    }
+
+    pub(crate) fn case_of_flag(&self, flag: u32) -> Option<NumberedCase<'_>> {
+        let at = *self.index.reactions.cases.get(&flag)?;
+        Some((at, self.cases.get(at)?))
+    }
+
+    /// The case that the device's screen shows: the last one in force.
+    #[must_use]
+    pub(crate) fn case_in_force(&self, subject: &FlagSubject) -> Option<(u32, &Case)> {
+        let flags = self.index.flags_of.get(subject)?;
+        let case = |flag: &u32| {
+            let at = *self.index.reactions.cases.get(flag)?;
+            self.cases.get(at).filter(|case| case.is_open() && case.step.is_some()).map(|case| (at, case))
+        };
+        flags.iter().rev().find_map(case)
+    }
+
+    /// What a person decided in the case of this finding.
+    #[must_use]
+    pub(crate) fn decided(&self, flag: u32) -> Option<Decision> {
+        let case = self.cases.get(*self.index.reactions.cases.get(&flag)?)?;
+        case.decided.as_ref().map(|decided| decided.decision)
+    }
+}
+
+/// A case and its index.
+pub(crate) type NumberedCase<'a> = (u32, &'a Case);

@@ -1,0 +1,306 @@
+//! Notes of an entry for later back-tests without the log: signals, proofs of the protocol, decisions of people, and
+//! actions of automation.
+//!
+//! Notes are made only on request ([`Projector::keeping_signals`]). A routine heartbeat gives none.
+
+use super::changes::{Change, LicenseMoveView};
+use super::decide::POLICY;
+use super::projector::Projector;
+use super::step::Step;
+use super::trial::{DeviceFacts, Fleet};
+use super::working_state::WorkingState;
+use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::ids::{DeviceId, LogIndex, RecordDigest, Slot, SourceId};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::shared::{DirectiveId, FlagKind, OperationKind};
+use serde::{Deserialize, Serialize};
+
+/// One note.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Note {
+    /// Any kind except `flag`, since flags are raised again.
+    Signal(Box<Signal>),
+    Proven(Box<ProofNote>),
+    /// A flag was raised.
+    Flagged {
+        kind: FlagKind,
+        subject: FlagSubject,
+    },
+    /// A person closed a finding.
+    Cleared {
+        kind: FlagKind,
+        subject: FlagSubject,
+    },
+    Allowed {
+        subject: FlagSubject,
+        until: Timestamp,
+    },
+    AllowanceEnded {
+        subject: FlagSubject,
+    },
+    Ordered(Box<OrderNote>),
+    /// People were told of a finding about which automation does nothing else.
+    Reported {
+        kind: FlagKind,
+        subject: FlagSubject,
+    },
+    /// Automation banned a source.
+    Banned {
+        source: SourceId,
+    },
+    /// People were asked to allow a step.
+    Asked {
+        subject: FlagSubject,
+        kind: OperationKind,
+    },
+    /// Terminals answered a challenge, or could not.
+    ChallengeSettled {
+        device: DeviceId,
+        /// The device proved itself.
+        is_proven: bool,
+        /// One of several terminals with the identity proved it, so restrictions apply to the others.
+        for_one: bool,
+    },
+    /// The breaker stopped automation, everywhere or for one lot or region.
+    Stopped,
+    ScenariosAdopted {
+        text: String,
+    },
+    PoliciesAdopted {
+        text: String,
+    },
+    /// A person let automation go on, or stopped it.
+    BreakerReset,
+    BreakerTripped,
+    /// The cluster was restored, so former counts are void.
+    Restored,
+    /// How large the fleet is now.
+    Fleet(Box<Fleet>),
+    /// A person let automation take a step that the breaker held.
+    HeldStepAllowed {
+        kind: FlagKind,
+        subject: FlagSubject,
+    },
+    /// A person answered whether automation may take a step.
+    Answered {
+        kind: FlagKind,
+        subject: FlagSubject,
+        step: OperationKind,
+        /// How many people allowed it, with this one; none if this one did not.
+        allowed_by: Option<u8>,
+    },
+    /// A person banned a source; zero is without end.
+    BannedByPerson {
+        source: SourceId,
+        until: Timestamp,
+    },
+    /// A person let a source in again.
+    Unbanned {
+        source: SourceId,
+    },
+    /// A person decided for somebody, whom automation leaves alone for a while.
+    LeftAlone {
+        subject: FlagSubject,
+        device: Option<Box<DeviceFacts>>,
+    },
+    /// A person suspended the license of a device, or ended its suspension.
+    LicenseSwitched {
+        device: Box<DeviceFacts>,
+        to: LicenseState,
+    },
+    /// The rules of this level are in force from now on.
+    LevelRaised(u16),
+}
+
+/// A finding that needs no counting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProofNote {
+    pub kind: FlagKind,
+    pub subject: FlagSubject,
+    pub evidence: Vec<LogIndex>,
+    pub count: u64,
+    /// The device that it is about, if it is about one. For a record, the device that it was burned for.
+    pub device: Option<DeviceFacts>,
+}
+
+/// An order for a device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderNote {
+    pub device: DeviceFacts,
+    pub kind: OperationKind,
+    /// Zero is without end.
+    pub expires: Timestamp,
+    /// The finding that led to it; none if a person ordered it.
+    pub because: Option<FlagKind>,
+    /// One terminal proved that it owns the identity, and is not restricted.
+    pub spares_one: bool,
+}
+
+impl Projector {
+    /// Makes every entry return notes.
+    #[must_use]
+    pub fn keeping_signals(mut self) -> Projector {
+        self.state.keeps_signals = true;
+        self
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn note(&mut self, noted: impl FnOnce() -> Note) {
+        if self.state.keeps_signals {
+            self.noted.push(noted());
+        }
+    }
+
+    /// Notes the finding of a detector that does not count.
+    pub(crate) fn note_proof(
+        &mut self,
+        kind: FlagKind,
+        subject: &FlagSubject,
+        evidence: &[LogIndex],
+        count: u64,
+    ) {
+        if self.state.keeps_signals {
+            let (subject, evidence) = (subject.clone(), evidence.to_vec());
+            let device = match &subject {
+                FlagSubject::Record(record) => self.state.owner_of(record),
+                _ => {
+                    // The facts that the flag's own signal has.
+                    let signal = Signal::new(SignalKind::Flag).with(Detail::Flag(kind));
+                    let signal = Signal { subject: Some(subject.clone()), ..signal };
+                    DeviceFacts::from_signal(&self.state.fill(signal))
+                }
+            };
+            self.noted.push(Note::Proven(Box::new(ProofNote { kind, subject, evidence, count, device })));
+        }
+    }
+
+    /// Notes the end of a challenge.
+    pub(crate) fn note_challenge(&mut self, subject: &FlagSubject, is_proven: bool) {
+        if let FlagSubject::Device(device) = *subject {
+            let for_one = self.state.slot_of(&device).is_some_and(|slot| self.state.is_settled(slot));
+            self.note(|| Note::ChallengeSettled { device, is_proven, for_one });
+        }
+    }
+
+    /// Notes the answer of a person who was asked for a step.
+    pub(crate) fn note_answer(&mut self, flag: u32, step: OperationKind, allowed_by: Option<usize>) {
+        let Some((kind, subject)) = self.state.flags.get(flag).map(|flag| (flag.kind, flag.subject.clone()))
+        else {
+            return;
+        };
+        let allowed_by = allowed_by.map(|people| u8::try_from(people).unwrap_or(u8::MAX));
+        self.note(|| Note::Answered { kind, subject, step, allowed_by });
+    }
+
+    /// Notes that a person decided for somebody.
+    pub(crate) fn note_left_alone(&mut self, subject: &FlagSubject) {
+        if self.state.keeps_signals {
+            let device = self.state.known_subject(subject).map(Box::new);
+            self.noted.push(Note::LeftAlone { subject: subject.clone(), device });
+        }
+    }
+
+    /// Notes that a person closed a finding. Closings by automation are not noted.
+    pub(crate) fn note_cleared(&mut self, kind: FlagKind, subject: &FlagSubject, by: &str) {
+        if by != POLICY {
+            self.note(|| Note::Cleared { kind, subject: subject.clone() });
+        }
+    }
+
+    /// Returns all notes of the applied entry.
+    pub(crate) fn take_notes(&mut self) -> Vec<Note> {
+        if !self.state.keeps_signals {
+            return Vec::new();
+        }
+        let mut notes = std::mem::take(&mut self.noted);
+        let signals = std::mem::take(&mut self.signals).into_iter();
+        notes.extend(signals.filter(|signal| signal.kind != SignalKind::Flag).map(|signal| {
+            let signal = Box::new(signal);
+            Note::Signal(signal)
+        }));
+        notes.extend(self.changes.iter().filter_map(|change| self.state.note_of(change)));
+        notes
+    }
+}
+
+impl WorkingState {
+    /// The note of a change, if it needs one.
+    pub(crate) fn note_of(&self, change: &Change) -> Option<Note> {
+        match change {
+            Change::FlagRaised { kind, subject, .. } => {
+                Some(Note::Flagged { kind: *kind, subject: subject.clone() })
+            }
+            Change::OperationOrdered { device, directive, by_person } => {
+                let because = if *by_person { None } else { self.cause_of(directive.id) };
+                let (kind, expires) = (directive.kind, directive.expires);
+                let spares_one = self.slot_of(device).is_some_and(|slot| self.is_spared(slot));
+                let device = self.known(device)?;
+                Some(Note::Ordered(Box::new(OrderNote { device, kind, expires, because, spares_one })))
+            }
+            Change::ApprovalAsked { subject, kind, .. } => {
+                Some(Note::Asked { subject: subject.clone(), kind: *kind })
+            }
+            Change::AutomationStopped { .. } if self.breaker.is_tripped() => None,
+            Change::AutomationStopped { .. } | Change::PartStopped { .. } => Some(Note::Stopped),
+            Change::FlagNotified { kind, subject, .. } => {
+                Some(Note::Reported { kind: *kind, subject: subject.clone() })
+            }
+            Change::SourceBanned { source, until } => {
+                let (source, until) = (source.clone(), *until);
+                match self.bans.get(&source)?.cause {
+                    Cause::Flag(_) => Some(Note::Banned { source }),
+                    Cause::Operator { .. } => Some(Note::BannedByPerson { source, until }),
+                }
+            }
+            Change::SourceUnbanned { source, .. } => Some(Note::Unbanned { source: source.clone() }),
+            Change::LicenseMoved(LicenseMoveView { license, what, .. }) => {
+                let to = match what {
+                    LicenseMove::Suspended => LicenseState::Suspended,
+                    LicenseMove::Resumed => LicenseState::Active,
+                    LicenseMove::Transferred { .. }
+                    | LicenseMove::Renewed { .. }
+                    | LicenseMove::Reissued { .. } => return None,
+                };
+                let owner = self.licenses.get(self.license_by_id(license)?)?.slot;
+                let device = self.records.get(owner)?.factory.device;
+                Some(Note::LicenseSwitched { device: Box::new(self.known(&device)?), to })
+            }
+            Change::PoliciesAdopted { .. } => {
+                let adopted = self.reactions.adopted.as_ref()?;
+                Some(Note::PoliciesAdopted { text: adopted.text.clone() })
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the device's owner proved itself, so that steps of automation hit the other terminals.
+    pub(crate) fn is_spared(&self, slot: Slot) -> bool {
+        self.is_settled(slot) || self.trial.as_ref().is_some_and(|trial| trial.settled.contains(&slot))
+    }
+
+    fn cause_of(&self, order: DirectiveId) -> Option<FlagKind> {
+        let at = self.index.operations.get(&(order.index, order.ordinal))?;
+        let Cause::Flag(flag) = self.operations.get(*at)?.cause else { return None };
+        self.flags.get(*self.index.flags.get(&flag)?).map(|flag| flag.kind)
+    }
+
+    fn known_subject(&self, subject: &FlagSubject) -> Option<DeviceFacts> {
+        match subject {
+            FlagSubject::Device(device) => self.known(device),
+            _ => None,
+        }
+    }
+
+    fn owner_of(&self, record: &RecordDigest) -> Option<DeviceFacts> {
+        let slot = self.slot_of_record(record)?;
+        self.known(&self.records.get(slot)?.factory.device)
+    }
+
+    fn known(&self, device: &DeviceId) -> Option<DeviceFacts> {
+        DeviceFacts::from_signal(&self.fill(Signal::of_device(SignalKind::Resumed, *device)))
+    }
+}

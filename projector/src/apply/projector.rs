@@ -1,0 +1,146 @@
+//! The fold: one committed entry after the other, the same on every node.
+
+use super::decide::wanted;
+use super::effects::{AppliedEntry, WantOperation};
+use super::outcome::Outcome;
+use super::working_state::WorkingState;
+use super::{adopt_unlogged, check_next, entry, order_unlogged};
+use crate::rules::scenario::ScenarioSet;
+use crate::rules::settings::{QUIET_AFTER_RESTORE_MILLIS, Settings};
+use crate::state::flag::Flag;
+use events::batch::BatchError;
+use events::ids::{ClusterId, Generation, LogIndex};
+use events::time::Timestamp;
+
+/// The state of the log up to the last applied entry.
+///
+/// Invariant: every entry reaches it once, in order. The next index is the last one plus one; a snapshot restores the
+/// last one. If an entry were left out, the state would differ from all other nodes'.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Projector {
+    pub(crate) state: WorkingState,
+}
+
+/// Why an entry was not applied. The state is as it was; a node that cannot go on must halt.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ApplyError {
+    #[error("entry {got} comes after entry {applied}, which is applied already")]
+    OutOfOrder { applied: LogIndex, got: LogIndex },
+    #[error(
+        "entry {got} does not follow entry {applied}: what lies between is missing. Fold the whole log, or begin with \
+         a snapshot of entry {before}",
+        before = got - 1
+    )]
+    Gap { applied: LogIndex, got: LogIndex },
+    #[error("entry {index}: {source}")]
+    Entry { index: LogIndex, source: BatchError },
+}
+
+impl Projector {
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// A fold with other settings than live nodes, for what-if replays.
+    #[must_use]
+    pub fn with_settings(settings: Settings) -> Self {
+        Projector { state: WorkingState { settings, ..WorkingState::default() } }
+    }
+
+    /// Orders what policy wants after the last entry, although the log has no such order. Only a replay with other
+    /// settings may call this, since the log has no orders that the live cluster did not want. `ordinal` names it.
+    pub fn danger_order(&mut self, want: WantOperation, ordinal: u16) -> AppliedEntry {
+        order_unlogged(&mut self.state, want, ordinal)
+    }
+
+    /// Adopts policies although the log does not, from the next entry on. Only a what-if replay may call this.
+    pub fn danger_adopt(&mut self, text: String) -> Outcome {
+        adopt_unlogged(&mut self.state, text)
+    }
+
+    /// Applies one committed entry: stamp ‖ batch (see `events::batch`).
+    pub fn apply(&mut self, index: LogIndex, payload: &[u8]) -> Result<AppliedEntry, ApplyError> {
+        entry(&mut self.state, index, payload)
+    }
+
+    /// Skips an entry without a batch: blank, or a change of membership. A log may begin with entry 0.
+    pub fn skip(&mut self, index: LogIndex) -> Result<(), ApplyError> {
+        if index > 0 || self.state.applied > 0 {
+            check_next(&self.state, index)?;
+        }
+        self.state.applied = index;
+        Ok(())
+    }
+
+    /// The index of the last entry.
+    #[must_use]
+    pub fn applied(&self) -> LogIndex {
+        self.state.applied
+    }
+
+    /// When the log was told of its last restore from a backup.
+    #[must_use]
+    pub fn restored_at(&self) -> Option<Timestamp> {
+        let millis = self.state.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS);
+        millis.map(Timestamp::from_millis)
+    }
+
+    /// Heartbeats committed.
+    #[must_use]
+    pub fn heartbeats(&self) -> u64 {
+        self.state.heartbeats
+    }
+
+    /// Log time: the highest stamp so far.
+    #[must_use]
+    pub fn stamp(&self) -> Timestamp {
+        self.state.stamp
+    }
+
+    #[must_use]
+    pub fn generation(&self) -> Generation {
+        self.state.generation
+    }
+
+    /// The level whose rules are in force.
+    #[must_use]
+    pub fn level_in_force(&self) -> u16 {
+        self.state.level_in_force()
+    }
+
+    /// Whether the rules of this level are in force: the log says that every member knows them.
+    #[must_use]
+    pub fn has_level(&self, level: u16) -> bool {
+        self.state.has_level(level)
+    }
+
+    /// The heartbeat interval that devices are granted by default.
+    #[must_use]
+    pub fn heartbeat_millis(&self) -> u32 {
+        self.state.heartbeat_millis
+    }
+
+    /// None before `ClusterCreated` was applied.
+    #[must_use]
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.state.cluster
+    }
+
+    /// The operations that policy wants now and that were not ordered yet. A new leader proposes them.
+    #[must_use]
+    pub fn wanted_operations(&self) -> Vec<WantOperation> {
+        wanted(&self.state)
+    }
+
+    /// The scenarios in force; none before the first adoption.
+    #[must_use]
+    pub fn scenarios(&self) -> Option<&ScenarioSet> {
+        self.state.index.scenarios.as_deref()
+    }
+
+    /// All flags, cleared ones included, in the order in which they were raised.
+    pub fn flags(&self) -> impl DoubleEndedIterator<Item = &Flag> + '_ {
+        self.state.flags.iter()
+    }
+}

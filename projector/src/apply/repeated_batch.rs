@@ -1,0 +1,37 @@
+//! A repeated batch: nothing changes, and the outcomes are derived from the kept state. The proposing node lost them,
+//! and its devices still wait.
+
+use super::activation::transcript_digest;
+use super::outcome::Outcome;
+use super::step::Step;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::{DeviceActivated, Event};
+
+impl Step<'_> {
+    pub(crate) fn repeated_event(&self, event: Event) -> Outcome {
+        match event {
+            Event::DeviceActivated(event) => match self.state.slot_of(&event.device) {
+                Some(slot) => {
+                    let refused = Outcome::Refused(self.refusal_of(slot, &event));
+                    self.activated_before(slot, &transcript_digest(&event)).unwrap_or(refused)
+                }
+                None => Outcome::Refused(RejectionReason::NotAuthentic),
+            },
+            Event::SessionResumed(event) => {
+                let slot = self.state.slot_of(&event.device);
+                let kept = slot.and_then(|slot| self.resumed_before(slot, &event));
+                kept.map_or(Outcome::Refused(RejectionReason::EpochStale), Outcome::Resumed)
+            }
+            Event::HeartbeatObserved(event) => self.repeated_heartbeat(&event),
+            Event::SpoolDrained(event) => self.repeated_heartbeat(&event.heartbeat),
+            // Nobody waits for more than that these were applied.
+            _ => Outcome::Duplicate,
+        }
+    }
+
+    /// Why an activation without a grant was refused, as far as the state shows it.
+    fn refusal_of(&self, slot: events::ids::Slot, event: &DeviceActivated) -> RejectionReason {
+        let judged = self.state.judge_root(slot, event.code.as_ref(), &event.boot);
+        judged.err().unwrap_or(RejectionReason::EpochStale)
+    }
+}

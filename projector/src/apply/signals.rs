@@ -1,0 +1,92 @@
+//! Completes signals with known facts about their device.
+
+use super::step::Step;
+use super::working_state::WorkingState;
+use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::state::places::Network;
+use crate::state::row::NO_SOURCE;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{AddressDigest, Slot};
+use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
+
+impl Step<'_> {
+    /// Records a signal. Scenarios judge it when the whole entry is applied.
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        if signal.count == 0 || !self.state.listens_to(signal.kind) || self.now < self.state.quiet_until {
+            return;
+        }
+        let signal = self.state.fill(signal);
+        self.signals.push(signal);
+    }
+}
+
+fn hour_of_day(now: Timestamp) -> u32 {
+    (now.as_millis() / 3_600_000 % 24) as u32
+}
+
+impl WorkingState {
+    /// Whether signals of this kind are needed, which may not be the case before scenarios are adopted.
+    #[must_use]
+    pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
+        self.keeps_signals || self.index.scenarios.as_ref().is_some_and(|set| set.listens_to(kind))
+    }
+
+    /// Adds known facts about the device and the flag's subject. Fields that the signal has are kept.
+    pub(crate) fn fill(&self, mut signal: Signal) -> Signal {
+        signal.hour = signal.hour.or(Some(hour_of_day(self.stamp)));
+        if let Some(subject) = &signal.subject {
+            match subject.clone() {
+                FlagSubject::Device(device) => signal.device = signal.device.or(Some(device)),
+                FlagSubject::Source(source) => signal.source = signal.source.or(Some(source)),
+                FlagSubject::Record(record) => {
+                    signal.record = signal.record.or(Some(record));
+                    let factory = self.slot_of_record(&record).and_then(|slot| self.records.get(slot));
+                    signal.lot = signal.lot.or(factory.map(|record| record.factory.lot));
+                }
+                FlagSubject::Lot(lot) => signal.lot = signal.lot.or(Some(lot)),
+                FlagSubject::Station(station) => signal.station = signal.station.or(Some(station)),
+                FlagSubject::Address(address) => signal.address = signal.address.or(Some(address)),
+                FlagSubject::Reseller(reseller) => signal.reseller = signal.reseller.or(Some(reseller)),
+                FlagSubject::Batch(batch) => signal.batch = signal.batch.or(Some(batch)),
+                FlagSubject::Code(code) => signal.code = signal.code.or(Some(code)),
+                FlagSubject::Region(_) => {}
+            }
+        }
+        if let Some(slot) = signal.device.and_then(|device| self.slot_of(&device)) {
+            self.fill_from_device(slot, &mut signal);
+        }
+        if self.keeps_signals {
+            signal.source_is_licensed = signal.source.as_ref().is_some_and(|source| self.is_licensed(source));
+        }
+        signal
+    }
+
+    fn fill_from_device(&self, slot: Slot, signal: &mut Signal) {
+        let (Some(row), Some(record)) = (self.rows.get(slot), self.records.get(slot)) else { return };
+        signal.lot = signal.lot.or(Some(record.factory.lot));
+        signal.station = signal.station.or(Some(record.factory.station));
+        if signal.source.is_none() && row.source != NO_SOURCE {
+            signal.source = self.sources.get(row.source).map(|source| source.name.clone());
+        }
+        let license = record.license.and_then(|at| self.licenses.get(at));
+        signal.licensed = license.is_some_and(|license| !license.has_ended());
+        signal.answers = self.can_answer_challenge(slot);
+        // These show that an identity is used twice, so a place that had it before is not accused.
+        let place = match (signal.kind, signal.detail) {
+            (SignalKind::Fork | SignalKind::ChallengeFailed, _)
+            | (SignalKind::Flag, Some(Detail::Flag(FlagKind::Clone))) => row.places.newer(self.stamp),
+            _ => row.places.here(),
+        };
+        signal.new_address = row.places.has_just_moved(self.stamp);
+        let known = *place != Network::default();
+        signal.address = signal.address.or(known.then(|| AddressDigest::from_bytes(*place)));
+        if signal.batch.is_none() && signal.code.is_none() {
+            let batch = license.and_then(|license| self.codes.get(license.code)).map(|code| code.batch);
+            if let Some(batch) = batch.and_then(|at| self.code_batches.get(at)) {
+                signal.batch = Some(batch.batch);
+                signal.reseller = Some(batch.reseller.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! The state with what a fold needs beside it.
+
+use super::trial::Trial;
+use crate::rules::settings::Settings;
+use crate::state::State;
+use crate::state::index::Index;
+use std::ops::{Deref, DerefMut};
+
+/// Only `stored` is in snapshots and digests. Its fields can be used as if they stood here; code that borrows two of
+/// them at once names `stored`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WorkingState {
+    pub stored: State,
+    pub index: Index,
+    /// The defaults on every node; others only in what-if replays.
+    pub settings: Settings,
+    /// Whether entries return notes for back-tests.
+    pub keeps_signals: bool,
+    /// Set if this fold is a back-test that gets notes instead of a log.
+    pub trial: Option<Box<Trial>>,
+}
+
+impl Deref for WorkingState {
+    type Target = State;
+
+    #[inline]
+    fn deref(&self) -> &State {
+        &self.stored
+    }
+}
+
+impl DerefMut for WorkingState {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut State {
+        &mut self.stored
+    }
+}

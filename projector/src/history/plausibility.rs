@@ -1,0 +1,232 @@
+//! Whether a scenario makes sense. One that can find nothing is refused, and so is one that finds every honest terminal:
+//! an honest one is played to it, by the code that nodes judge by. Only what people hand in is checked, so that nodes
+//! read each set that was adopted.
+
+use crate::apply::notes::Note;
+use crate::apply::projector::Projector;
+use crate::rules::file::{Read, RuleError};
+use crate::rules::scenario::set::Doubt;
+use crate::rules::scenario::{Conditions, Scenario, ScenarioSet};
+use crate::rules::signal::{Field, Signal, SignalKind, Value};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{AddressDigest, CodeBatchId, DeviceId, LotId, SourceId, StationId};
+use events::time::Timestamp;
+use std::collections::BTreeMap;
+
+impl ScenarioSet {
+    /// Reads one text that a person wrote, and checks it as a whole.
+    pub fn read(text: &str) -> Read<ScenarioSet> {
+        ScenarioSet::read_all(&[("", text)]).map_err(|(_, error)| error)
+    }
+
+    /// As [`ScenarioSet::read`], of a text in which scenarios that are in force may stay as they are.
+    pub fn read_beside(text: &str, in_force: &ScenarioSet) -> Read<ScenarioSet> {
+        let of_new = |scenario: &Scenario| match in_force.get(&scenario.name) {
+            Some(known) if known == scenario => None,
+            Some(_) | None => doubt(scenario),
+        };
+        ScenarioSet::read_checked(&[("", text)], false, of_new).map_err(|(_, error)| error)
+    }
+
+    /// Reads several files that people wrote, each with its name, as one set. An error comes with the number of its file.
+    pub fn read_all(files: &[(&str, &str)]) -> Result<ScenarioSet, (usize, RuleError)> {
+        ScenarioSet::read_checked(files, false, doubt)
+    }
+}
+
+/// What an honest terminal causes each time somebody switches it off and on.
+const EVERYDAY: [SignalKind; 3] = [SignalKind::Resumed, SignalKind::Silent, SignalKind::HeardAgain];
+
+/// It is switched on again twelve hours after the last time.
+const HALF_DAY_MILLIS: u64 = 12 * 3_600_000;
+
+/// For how long it is off each time, in minutes.
+const OFF_MINUTES: u32 = 8 * 60;
+
+const BEGINNING: Timestamp = Timestamp::from_millis(1_800_000_000_000);
+
+/// Honest terminals of one region, lot, station, reseller and batch: how many, for how many days.
+const HONEST: [(u8, u64); 2] = [(1, 366), (10, 7)];
+
+/// Firmware and number of boots of terminals that are new, and of others: a condition that holds for both selects nobody.
+const NUMBERS: [u32; 2] = [1, 1_000_000_000];
+
+/// What is wrong with a scenario, if it makes no sense.
+#[must_use]
+pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
+    let doubts = [names_a_pattern, counts_nothing, leaves_out_no_number, never_flows_over, finds_everybody];
+    doubts.into_iter().find_map(|doubt| doubt(scenario))
+}
+
+/// Only names that are free text can hold the sign; every other one is refused before.
+fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
+    let is_pattern =
+        |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name)) if name.contains('*'));
+    let places = [("where", &scenario.conditions), ("except", &scenario.except)];
+    let mut values = places.into_iter().flat_map(|(place, conditions)| {
+        conditions
+            .iter()
+            .flat_map(move |(field, values)| values.iter().map(move |value| (place, field, value)))
+    });
+    let (place, field, value) = values.find(|(_, _, value)| is_pattern(value))?;
+    Some((place, format!("`{field}`: there are no patterns, so name each value; got \"{value}\"")))
+}
+
+fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {
+    let none_counts = |field: &&Field| {
+        let values = samples(scenario, **field);
+        values.is_some_and(|values| !values.iter().any(|value| is_counted(scenario, **field, value)))
+    };
+    let field = scenario.on.fields().iter().find(none_counts)?;
+    let what = format!(
+        "[scenario.{}] counts nothing: `where` and `except` together leave out each `{field}` that a `{}` signal can have",
+        scenario.name, scenario.on
+    );
+    let place = if named(&scenario.except, *field).is_some() { "except" } else { "where" };
+    Some((place, what))
+}
+
+/// People write a range as a list, whose values are alternatives.
+fn leaves_out_no_number(scenario: &Scenario) -> Option<Doubt> {
+    let takes_all = |(field, values): &&(Field, Vec<Value>)| {
+        let numbers = samples(scenario, *field).filter(|_| is_number(*field));
+        numbers.is_some_and(|numbers| {
+            numbers.iter().all(|number| values.iter().any(|value| value.takes(number)))
+        })
+    };
+    let (field, _) = scenario.conditions.iter().find(takes_all)?;
+    let what = format!(
+        "[scenario.{}] takes every number as `{field}`, since the values of a list are alternatives. A range from 61 to 119 is \
+         where = {{ {field} = \">60\" }} and except = {{ {field} = \">119\" }}",
+        scenario.name
+    );
+    Some(("where", what))
+}
+
+fn never_flows_over(scenario: &Scenario) -> Option<Doubt> {
+    let (distinct, capacity) = (scenario.distinct?, scenario.capacity);
+    let is_range = |value: &Value| matches!(value, Value::Below(_) | Value::Above(_));
+    let values = match named(&scenario.conditions, distinct) {
+        Some(values) if values.iter().any(is_range) => return None,
+        Some(values) => values.to_vec(),
+        None if is_number(distinct) => return None,
+        None => samples(scenario, distinct)?,
+    };
+    let count = values.iter().filter(|value| is_counted(scenario, distinct, value)).count();
+    let what = format!(
+        "[scenario.{}] finds nothing: its bucket holds {capacity}, and there are only {count} different values of \
+         `{distinct}` to count",
+        scenario.name
+    );
+    (count <= capacity as usize).then_some(("capacity", what))
+}
+
+fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
+    if !EVERYDAY.contains(&scenario.on) {
+        return None;
+    }
+    let set = ScenarioSet { scenarios: BTreeMap::from([(scenario.name.clone(), scenario.clone())]) };
+    let found = |honest: (u8, u64)| {
+        let days = NUMBERS.iter().map(|number| day_of_flag(&set, scenario.on, honest, *number));
+        let days: Option<Vec<u64>> = days.collect();
+        days?.into_iter().max().map(|day| (honest.0, day))
+    };
+    let (terminals, day) = HONEST.into_iter().find_map(found)?;
+    let whom = match terminals {
+        1 => "every honest terminal: one that is switched on twice a day is".to_owned(),
+        _ => format!(
+            "every {}: one with {terminals} honest terminals that are switched on twice a day is",
+            scenario.group_by
+        ),
+    };
+    let what = format!(
+        "[scenario.{}] finds {whom} flagged on day {day}. Let the bucket leak faster or hold more, or say in `where` whom \
+         you mean",
+        scenario.name
+    );
+    let is_slow = scenario.leak_every_millis > HALF_DAY_MILLIS;
+    Some((if is_slow { "leak_every" } else { "capacity" }, what))
+}
+
+/// On which day honest terminals are flagged; none if they are not.
+fn day_of_flag(set: &ScenarioSet, on: SignalKind, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
+    let mut fold = Projector::judging_by(set);
+    for time in 0..2 * days {
+        for terminal in 0..terminals {
+            let now = BEGINNING.plus_millis(time * HALF_DAY_MILLIS + u64::from(terminal) * 60_000);
+            let boot_count = Some(number + time as u32);
+            let signal = Signal { firmware: Some(number), boot_count, ..honest(on, terminal) };
+            // New customers and others fall silent.
+            let used = (on == SignalKind::Silent).then_some(number);
+            let signal = Signal { minutes: signal.minutes.or(used), ..signal };
+            let _ = fold.take_noted(fold.applied() + 1, now, vec![Note::Signal(Box::new(signal))]);
+            if fold.flags().next().is_some() {
+                return Some(time / 2 + 1);
+            }
+        }
+    }
+    None
+}
+
+/// A signal of an honest terminal, whom no scenario names.
+fn honest(on: SignalKind, terminal: u8) -> Signal {
+    let device = DeviceId::from_bytes([terminal; DeviceId::BYTES]);
+    Signal {
+        source: Some(SourceId::of_terminal(device)),
+        address: Some(AddressDigest::from_bytes([terminal; AddressDigest::BYTES])),
+        lot: Some(LotId::from_bytes([0; LotId::BYTES])),
+        station: Some(StationId::from_bytes([0; StationId::BYTES])),
+        reseller: Some(String::new()),
+        batch: Some(CodeBatchId::from_bytes([0; CodeBatchId::BYTES])),
+        minutes: (on == SignalKind::HeardAgain).then_some(OFF_MINUTES),
+        ..Signal::of_device(on, device)
+    }
+}
+
+/// Values of a field that stand for all that it can have; none if these have no end.
+fn samples(scenario: &Scenario, field: Field) -> Option<Vec<Value>> {
+    let words = scenario.on.words(field);
+    if is_number(field) {
+        // Between two limits all numbers are alike.
+        let limits = [&scenario.conditions, &scenario.except].into_iter().filter_map(|all| named(all, field));
+        let limits = limits.flatten().filter_map(|value| match value {
+            Value::Number(limit) | Value::Below(limit) | Value::Above(limit) => Some(*limit),
+            Value::Subject(_) | Value::Word(_) | Value::YesNo(_) => None,
+        });
+        let near = limits.flat_map(|limit| [limit.saturating_sub(1), limit, limit.saturating_add(1)]);
+        let most = if field == Field::Hour { 23 } else { u32::MAX };
+        return Some(near.chain([0, most]).filter(|number| *number <= most).map(Value::Number).collect());
+    }
+    match field {
+        _ if field.is_yes_or_no() => Some(vec![Value::YesNo(false), Value::YesNo(true)]),
+        _ if words.is_empty() => named(&scenario.conditions, field).map(<[Value]>::to_vec),
+        _ => Some(words.into_iter().map(|word| Value::Word(word.to_owned())).collect()),
+    }
+}
+
+const fn is_number(field: Field) -> bool {
+    matches!(field, Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount)
+}
+
+fn named(conditions: &Conditions, field: Field) -> Option<&[Value]> {
+    conditions.iter().find(|(of, _)| *of == field).map(|(_, values)| values.as_slice())
+}
+
+/// Whether the conditions let a signal with this value pass. A source belongs to one region.
+fn is_counted(scenario: &Scenario, field: Field, value: &Value) -> bool {
+    let takes = |conditions: &Conditions, field: Field, value: &Value| {
+        named(conditions, field).map(|named| named.iter().any(|named| named.takes(value)))
+    };
+    let passes = |field: Field, value: &Value| {
+        takes(&scenario.conditions, field, value) != Some(false)
+            && takes(&scenario.except, field, value) != Some(true)
+    };
+    let region = match value {
+        Value::Subject(FlagSubject::Source(source)) if field == Field::Source => source.region(),
+        _ => None,
+    };
+    let region = region
+        .and_then(|region| region.parse().ok())
+        .map(|region| Value::Subject(FlagSubject::Region(region)));
+    passes(field, value) && region.is_none_or(|region| passes(Field::Region, &region))
+}

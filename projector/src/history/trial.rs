@@ -1,0 +1,409 @@
+//! A fold that gets notes instead of a log, so that tests and back-tests use the same code as nodes.
+//!
+//! Scenarios, ladders, guards and the breaker are the live code. This file simulates the rest: each wanted step is
+//! ordered at once, devices obey, and a challenge is answered only if it was answered in the log.
+
+use crate::apply::changes::Change;
+use crate::apply::effects::{Effect, WantBan};
+use crate::apply::notes::{Note, OrderNote, ProofNote};
+use crate::apply::outcome::Outcome;
+use crate::apply::projector::Projector;
+use crate::apply::step::Step;
+use crate::apply::trial::{DeviceFacts, Tally};
+use crate::apply::working_state::WorkingState;
+use crate::rules::scenario::ScenarioSet;
+use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::operation::{Cause, Settlement};
+use events::vocabulary::shared::{FlagKind, OperationKind};
+use events::vocabulary::{
+    LicenseResumed, LicenseSuspended, OperationOrdered, PoliciesAdopted, ScenariosAdopted, SourceBanned,
+    SourceUnbanned, StepApproved, StepRejected,
+};
+
+/// The name of people in a back-test, since notes do not contain names.
+const TRIAL_PERSON: &str = "a person";
+const TRIAL_REASON: &str = "a back-test";
+/// While automation is stopped, how often it is checked whether it continues, in milliseconds.
+const BREAKER_CHECK_MILLIS: u64 = 5 * 60_000;
+/// The most steps at one moment; more would mean an endless loop.
+const STEPS_AT_ONCE_MAX: usize = 100_000;
+
+/// The notes that one entry, or the time before it, caused.
+pub(crate) type TimedNotes = Vec<(LogIndex, Timestamp, Note)>;
+
+impl Projector {
+    /// A fold that gets notes. At first it uses the rules that the log adopted.
+    #[must_use]
+    pub(crate) fn without_log() -> Projector {
+        let mut projector = Projector::new();
+        projector.state.trial = Some(Box::default());
+        projector
+    }
+
+    /// Uses these scenarios from the first note on, and ignores the log's adoptions.
+    #[must_use]
+    pub fn judging_by(set: &ScenarioSet) -> Projector {
+        let mut projector = Projector::without_log();
+        projector.try_rules(0, Timestamp::ZERO, Some(set), None);
+        projector
+    }
+
+    /// Uses these rules from now on, and ignores the log's adoptions.
+    pub(crate) fn try_rules(
+        &mut self,
+        index: LogIndex,
+        now: Timestamp,
+        scenarios: Option<&ScenarioSet>,
+        policies: Option<&str>,
+    ) -> TimedNotes {
+        let mut step = Step::begin(&mut self.state, index, now);
+        let words = || (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
+        if let Some(set) = scenarios {
+            let (by, reason) = words();
+            let _ = step.scenarios_adopted(&ScenariosAdopted { text: set.text(), by, reason });
+        }
+        if let Some(text) = policies {
+            let (by, reason) = words();
+            let _ = step.policies_adopted(PoliciesAdopted { text: text.to_owned(), by, reason });
+        }
+        if let Some(trial) = &mut step.state.trial {
+            trial.tallies.clear();
+            trial.scenarios_are_given |= scenarios.is_some();
+            trial.policies_are_given |= policies.is_some();
+        }
+        step.end_trial()
+    }
+
+    /// As [`Projector::try_instead`], beside the scenarios that the log adopted and adopts.
+    pub(crate) fn try_beside(
+        &mut self,
+        index: LogIndex,
+        now: Timestamp,
+        more: &ScenarioSet,
+        policies: Option<&str>,
+    ) -> TimedNotes {
+        let all = self.scenarios().map_or_else(|| more.clone(), |known| known.with(more));
+        let came = self.try_rules(index, now, Some(&all), policies);
+        if let Some(trial) = &mut self.state.trial {
+            (trial.scenarios_are_given, trial.beside) = (false, Some(more.clone()));
+        }
+        came
+    }
+
+    /// Applies the notes of one entry.
+    pub fn take_noted(&mut self, index: LogIndex, stamp: Timestamp, notes: Vec<Note>) -> TimedNotes {
+        let mut came = self.pass_until(stamp);
+        let mut step = Step::begin(&mut self.state, index, stamp);
+        notes.into_iter().for_each(|noted| step.take(noted));
+        step.judge_signals();
+        came.extend(step.end_trial());
+        came
+    }
+
+    /// Lets time pass up to an entry, since nodes check timers with each entry.
+    pub(crate) fn pass_until(&mut self, stamp: Timestamp) -> TimedNotes {
+        let mut came = TimedNotes::new();
+        while let Some(due) = self.state.next_due().filter(|due| *due < stamp) {
+            let index = self.state.applied;
+            came.extend(Step::begin(&mut self.state, index, due).end_trial());
+        }
+        came
+    }
+
+    /// The most steps that waited at once because automation was stopped.
+    pub(crate) fn held_most(&self) -> usize {
+        self.state.trial.as_ref().map_or(0, |trial| trial.held_most)
+    }
+
+    /// Whether a device that scenarios counted had a license.
+    pub(crate) fn had_license(&self, device: &DeviceId) -> bool {
+        self.state.trial.as_ref().is_some_and(|trial| trial.licensed.contains(device))
+    }
+
+    /// What a scenario counted.
+    pub(crate) fn tally(&self, scenario: &str) -> Tally {
+        let tally = self.state.trial.as_ref().and_then(|trial| trial.tallies.get(scenario));
+        tally.cloned().unwrap_or_default()
+    }
+
+    /// Devices that would be challenged if their software answered challenges.
+    pub(crate) fn unable(&self) -> usize {
+        self.state.waiting().1
+    }
+}
+
+impl Step<'_> {
+    fn take(&mut self, noted: Note) {
+        match noted {
+            Note::Signal(signal) => {
+                // Facts about a device that was met before may be older than the signal.
+                let known = DeviceFacts::from_signal(&signal);
+                if let Some(known) = known.filter(|known| self.state.slot_of(&known.device).is_some()) {
+                    self.learn_device(&known);
+                }
+                if let Some(trial) = &mut self.state.trial {
+                    trial.note_source(&signal);
+                }
+                self.signal(*signal);
+            }
+            Note::Proven(proof) => self.take_proof(*proof),
+            Note::Cleared { kind, subject } => {
+                if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
+                    self.close_finding(at, TRIAL_PERSON, TRIAL_REASON);
+                }
+            }
+            Note::Allowed { subject, until } => {
+                let _ = self.allow(subject, until, TRIAL_PERSON, TRIAL_REASON);
+            }
+            Note::AllowanceEnded { subject } => {
+                let _ = self.end_allowance(subject);
+            }
+            Note::Ordered(ordered) => self.take_order(&ordered),
+            Note::ChallengeSettled { device, is_proven, for_one } => {
+                if let Some(trial) = &mut self.state.trial {
+                    trial.challenged.remove(&device);
+                }
+                if let (true, Some(slot), Some(trial)) =
+                    (for_one, self.state.slot_of(&device), &mut self.state.trial)
+                {
+                    trial.settled.insert(slot);
+                }
+                self.challenge_settled(&FlagSubject::Device(device), is_proven);
+            }
+            Note::ScenariosAdopted { text } => {
+                let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
+                let _ = self.scenarios_adopted(&ScenariosAdopted { text, by, reason });
+            }
+            Note::PoliciesAdopted { text } => {
+                if !self.state.trial.as_ref().is_some_and(|trial| trial.policies_are_given) {
+                    let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
+                    let _ = self.policies_adopted(PoliciesAdopted { text, by, reason });
+                }
+            }
+            Note::HeldStepAllowed { kind, subject } => {
+                if let Some(at) = self.state.index.open_flags.get(&(kind, subject)).copied() {
+                    self.allow_held(at, None);
+                }
+            }
+            Note::Answered { kind, subject, step, allowed_by } => {
+                if let Some(case) = self.state.case_asking(kind, &subject, step) {
+                    self.answer_ask(case, allowed_by);
+                }
+            }
+            Note::BannedByPerson { source, until } => {
+                let cause =
+                    Cause::Operator { name: TRIAL_PERSON.to_owned(), reason: TRIAL_REASON.to_owned() };
+                let _ = self.source_banned(SourceBanned { source, until, cause });
+            }
+            Note::Unbanned { source } => {
+                let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
+                let _ = self.source_unbanned(&SourceUnbanned { source, by, reason });
+            }
+            Note::LeftAlone { subject, device } => {
+                if let Some(known) = device {
+                    self.learn_device(&known);
+                }
+                self.leave_alone(&subject);
+            }
+            Note::LicenseSwitched { device, to } => {
+                self.learn_device(&device);
+                self.switch_known_license(&device.device, to);
+            }
+            Note::LevelRaised(level) => self.state.raised_level = self.state.raised_level.max(level),
+            Note::BreakerReset => drop(self.breaker_reset()),
+            Note::BreakerTripped => drop(self.breaker_tripped()),
+            Note::Restored => {
+                self.state.buckets.empty_all();
+                self.state.detection.empty_all();
+            }
+            Note::Fleet(fleet) => {
+                if let Some(trial) = &mut self.state.trial {
+                    trial.fleet = *fleet;
+                }
+            }
+            // Terminals could not answer, so that the challenge was left to people.
+            Note::Reported { kind, subject: FlagSubject::Device(device) } => {
+                let challenged = self.state.trial.as_mut().map(|trial| &mut trial.challenged);
+                if challenged
+                    .is_some_and(|known| known.get(&device) == Some(&kind) && known.remove(&device).is_some())
+                {
+                    self.leave_challenge_to_people(&FlagSubject::Device(device));
+                }
+            }
+            // These were results in the log; here they are computed again.
+            Note::Flagged { .. }
+            | Note::Reported { .. }
+            | Note::Banned { .. }
+            | Note::Asked { .. }
+            | Note::Stopped => {}
+        }
+    }
+
+    /// A person answers what people are asked in a case; notes contain no names, so that each gets a number.
+    fn answer_ask(&mut self, case: u32, allowed_by: Option<u8>) {
+        let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
+        let _ = match allowed_by {
+            Some(number) => {
+                let approver = format!("{TRIAL_PERSON} {number}");
+                self.step_approved(&StepApproved { case, approver, by, reason })
+            }
+            None => self.step_rejected(&StepRejected { case, by, reason }),
+        };
+    }
+
+    fn switch_known_license(&mut self, device: &DeviceId, to: LicenseState) {
+        let record = self.state.slot_of(device).and_then(|slot| self.state.records.get(slot));
+        let license = record.and_then(|record| self.state.id_of_license(record.license?));
+        let (Some(license), by, reason) = (license, TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned()) else {
+            return;
+        };
+        let _ = match to {
+            LicenseState::Suspended => self.license_suspended(&LicenseSuspended { license, by, reason }),
+            LicenseState::Active => self.license_resumed(&LicenseResumed { license, by, reason }),
+            LicenseState::Expired => return,
+        };
+    }
+
+    fn take_proof(&mut self, proof: ProofNote) {
+        let ProofNote { kind, subject, evidence, count, device } = proof;
+        let counts = self.state.index.scenarios.is_some();
+        let is_flagged = match kind {
+            // Scenarios find these, once there are some.
+            FlagKind::Replay | FlagKind::CodeBruteforce => !counts,
+            FlagKind::Rollback => counts,
+            _ => true,
+        };
+        if !is_flagged {
+            return;
+        }
+        match (&subject, &device, &mut self.state.trial) {
+            (FlagSubject::Record(record), Some(known), Some(trial)) => {
+                trial.lots.insert(*record, known.lot);
+            }
+            (_, Some(known), _) => self.learn_device(known),
+            (_, None, _) => {}
+        }
+        match (&subject, kind) {
+            (FlagSubject::Device(device), FlagKind::Clone) => {
+                if let Some(slot) = self.state.slot_of(device) {
+                    self.flag_clone(slot, &evidence);
+                }
+            }
+            _ => {
+                self.raise(kind, subject, &evidence, count);
+            }
+        }
+    }
+
+    /// Orders of people are applied; those of automation are computed again. A challenge gets the answer that it got in the
+    /// log.
+    fn take_order(&mut self, ordered: &OrderNote) {
+        if let Some(because) = ordered.because {
+            if let Some(trial) =
+                self.state.trial.as_mut().filter(|_| ordered.kind == OperationKind::Challenge)
+            {
+                trial.challenged.insert(ordered.device.device, because);
+                self.await_answer(ordered.device.device);
+            }
+            return;
+        }
+        self.learn_device(&ordered.device);
+        // The entry's index makes equal reasons distinct.
+        let reason = format!("{TRIAL_REASON}, entry {}", self.index);
+        let cause = Cause::Operator { name: TRIAL_PERSON.to_owned(), reason };
+        let _ = self.order_now(ordered.kind, ordered.device.device, cause, ordered.expires);
+    }
+
+    /// Lets challenges of a device end with its answer, not by time, if the log has one.
+    fn await_answer(&mut self, device: DeviceId) {
+        if !self.state.trial.as_ref().is_some_and(|trial| trial.challenged.contains_key(&device)) {
+            return;
+        }
+        let subject = FlagSubject::Device(device);
+        let is_asked = |(key, climb): &(&ClimbKey, &Climb)| {
+            climb.phase == Phase::Running
+                && self.state.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::Challenge)
+                && self.state.policy(&key.1).is_some_and(|policy| !policy.simulate)
+        };
+        let asked = self.state.climbs_of(&subject).filter(is_asked);
+        let asked: Vec<_> = asked.map(|(key, climb)| (key.clone(), climb.clone())).collect();
+        for (key, climb) in asked {
+            self.state.set_climb(key, Some(Climb { until: Timestamp::ZERO, ..climb }));
+        }
+    }
+
+    fn order_now(
+        &mut self,
+        kind: OperationKind,
+        device: DeviceId,
+        cause: Cause,
+        expires: Timestamp,
+    ) -> Outcome {
+        let known = self.state.index.operations.range((self.index, 0)..=(self.index, u16::MAX));
+        let ordinal = known.last().map_or(0, |((_, ordinal), _)| ordinal.saturating_add(1));
+        let outcome = self.operation_ordered(ordinal, OperationOrdered { kind, device, cause, expires });
+        if let (Outcome::Ordered { directive: Some(directive) }, Some(slot)) =
+            (&outcome, self.state.slot_of(&device))
+            && kind != OperationKind::Challenge
+        {
+            self.settle(slot, directive.id, Settlement::Obeyed);
+        }
+        outcome
+    }
+
+    /// Orders what policy wants, as a leader does, and returns the resulting notes.
+    fn end_trial(mut self) -> TimedNotes {
+        let mut ordered = 0;
+        let is_wanted = |effect: &Effect| matches!(effect, Effect::Want(_) | Effect::WantBan(_));
+        while let Some(at) = self.effects.iter().position(is_wanted) {
+            let wanted = self.effects.remove(at);
+            ordered += 1;
+            if ordered > STEPS_AT_ONCE_MAX {
+                break;
+            }
+            let _ = match wanted {
+                Effect::Want(want) => {
+                    let outcome = self.order_now(want.kind, want.device, want.cause, want.expires);
+                    self.await_answer(want.device);
+                    outcome
+                }
+                Effect::WantBan(WantBan { source, cause, until }) => {
+                    self.source_banned(SourceBanned { source, until, cause })
+                }
+                _ => break,
+            };
+        }
+        let waiting = if self.state.is_stopped() { self.state.waiting().0 } else { 0 };
+        if let Some(trial) = &mut self.state.trial {
+            trial.held_most = trial.held_most.max(waiting);
+        }
+        let (index, now) = (self.index, self.now);
+        let by_policy =
+            |change: &&Change| !matches!(change, Change::OperationOrdered { by_person: true, .. });
+        let notes = self.changes.iter().filter(by_policy).filter_map(|change| self.state.note_of(change));
+        notes.map(|noted| (index, now, noted)).collect()
+    }
+}
+
+impl WorkingState {
+    /// Steps that wait for a breaker, and devices that wait for software which answers challenges.
+    fn waiting(&self) -> (usize, usize) {
+        let is_challenge =
+            |key: &&ClimbKey| self.rung_of(key).is_some_and(|rung| rung.kind == OperationKind::Challenge);
+        let challenges = self.index.reactions.wanted.iter().filter(is_challenge).count();
+        (self.index.reactions.wanted.len() - challenges, challenges)
+    }
+
+    /// The next time at which a step or a cool-down ends, or a breaker may close.
+    fn next_due(&self) -> Option<Timestamp> {
+        let ladder = self.index.reactions.due.first().map(|(until, _)| *until);
+        let cool_downs = [self.timers.earliest(), self.bans.cool_downs.next_end()];
+        let look = self.is_stopped().then(|| self.stamp.plus_millis(BREAKER_CHECK_MILLIS));
+        let due = [ladder, look].into_iter().chain(cool_downs).flatten();
+        due.filter(|due| *due > self.stamp).min()
+    }
+}

@@ -1,0 +1,110 @@
+//! Checks policies, each alone and all together.
+
+use super::{INTERVAL_MS_MAX, Policy, Rung, takes};
+use events::vocabulary::shared::{FlagKind, OperationKind};
+
+/// An error of a single policy comes with the number of the step that is wrong.
+pub(crate) type CheckResult = Result<(), (usize, String)>;
+
+pub(crate) fn alone(policy: &Policy) -> CheckResult {
+    let everything =
+        policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.scenarios.is_none();
+    if everything && let Some((at, rung)) = policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes()) {
+        let what = format!(
+            "this policy matches everything, a terminal that is only silent too, and would {} for it: name the flags that \
+             deserve it",
+            rung.kind
+        );
+        return Err((at, what));
+    }
+    for (at, rung) in policy.ladder.iter().enumerate() {
+        let later = &policy.ladder[at + 1..];
+        if rung.kind == OperationKind::Revoke && !later.is_empty() {
+            return Err((at, "nothing comes after `revoke`: make it the last step".to_owned()));
+        }
+        let again = later.iter().position(|other| other.kind == rung.kind);
+        if let Some(again) = again.filter(|_| !takes(rung.kind)) {
+            let what = format!("`{}` stands in this ladder twice: once is enough", rung.kind);
+            return Err((at + 1 + again, what));
+        }
+        if let Some(next) = later.first().filter(|next| eases(rung, next)) {
+            let what = format!(
+                "this ladder contradicts itself: after {} `{}` comes {} `{}` for who does it again",
+                span(rung.most()),
+                rung.kind,
+                span(next.lasts_ms),
+                next.kind
+            );
+            return Err((at + 1, what));
+        }
+    }
+    Ok(())
+}
+
+/// Limits that older texts may exceed.
+pub(crate) fn limits(policy: &Policy) -> CheckResult {
+    let longest = |rung: &Rung| u64::from(INTERVAL_MS_MAX).min(rung.lasts_ms);
+    let is_wrong = |rung: &Rung| u64::from(rung.interval_ms) > longest(rung);
+    match policy.ladder.iter().enumerate().find(|(_, rung)| is_wrong(rung)) {
+        None => Ok(()),
+        Some((at, rung)) => {
+            let what = format!(
+                "`interval` is a time from 1 minute to {}, since a terminal hears of nothing between two heartbeats; got {}",
+                span(longest(rung)),
+                span(rung.interval_ms.into())
+            );
+            Err((at, what))
+        }
+    }
+}
+
+/// The next step is the same for a shorter time.
+fn eases(rung: &Rung, next: &Rung) -> bool {
+    rung.takes() && rung.kind == next.kind && next.lasts_ms < rung.most()
+}
+
+impl Rung {
+    fn most(&self) -> u64 {
+        if self.doubles { self.most_ms } else { self.lasts_ms }
+    }
+}
+
+fn span(millis: u64) -> humantime::FormattedDuration {
+    humantime::format_duration(std::time::Duration::from_millis(millis))
+}
+
+/// An error between policies: a finding must match one ladder only, simulated ones excepted. Each policy comes with its
+/// place in the text, and so does the error.
+pub(crate) fn together(policies: &[(usize, Policy)]) -> Option<(usize, String)> {
+    let acting: Vec<_> = policies.iter().filter(|(_, policy)| !policy.simulate).collect();
+    for (at, (first, one)) in acting.iter().enumerate() {
+        for (second, other) in &acting[at + 1..] {
+            let both = one.flags.iter().find(|flag| other.flags.contains(flag));
+            if let Some(flag) = both.filter(|_| share_lots(one, other) && share_scenarios(one, other)) {
+                let what = format!(
+                    "[policy.{}] and [policy.{}] contradict each other: both answer `{flag}`. One finding has one ladder; \
+                     set simulate = true in one of them, or give each its own `lot` or `scenario`",
+                    one.name, other.name
+                );
+                return Some((*first.max(second), what));
+            }
+        }
+    }
+    None
+}
+
+fn share_lots(one: &Policy, other: &Policy) -> bool {
+    match (&one.lots, &other.lots) {
+        (Some(one), Some(other)) => one.iter().any(|lot| other.contains(lot)),
+        (None, _) | (_, None) => true,
+    }
+}
+
+/// A policy that names a scenario answers its findings instead of one that names none.
+fn share_scenarios(one: &Policy, other: &Policy) -> bool {
+    match (&one.scenarios, &other.scenarios) {
+        (Some(one), Some(other)) => one.iter().any(|name| other.contains(name)),
+        (None, None) => true,
+        (None, Some(_)) | (Some(_), None) => false,
+    }
+}

@@ -1,0 +1,194 @@
+//! Policies: which finding leads to which steps. They are text files that people write and the log adopts.
+//!
+//! ```text
+//!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ decide/ladder.rs
+//!            words, types  sense                 who stands where, and what comes next
+//!   text of a person ─▶ select.rs: do the named scenarios and lots exist?
+//! ```
+
+mod check;
+mod read;
+pub(crate) mod select;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use read::{read, read_adopted};
+pub use select::{FindingType, PROVEN, PolicyTargets};
+
+use events::ids::LotId;
+use events::vocabulary::shared::{FlagKind, OperationKind};
+use serde::{Deserialize, Serialize};
+
+/// The policies that a new cluster adopts.
+pub const SHIPPED: &str = include_str!("../../../policies/shipped.toml");
+
+/// Policies of one file.
+pub const POLICIES_MAX: usize = 64;
+/// Steps of one ladder.
+pub const STEPS_MAX: usize = 8;
+/// A file, in bytes.
+pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// The longest interval that a throttle names, in milliseconds. A terminal that was told one hears of the throttle's end
+/// only after it, and must not count as silent until then.
+pub const INTERVAL_MS_MAX: u32 = 15 * 60_000;
+
+/// Which findings lead to which steps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Policy {
+    pub name: String,
+    /// The kinds of findings to which it applies.
+    pub flags: Vec<FlagKind>,
+    /// Findings of these scenarios only, in place of policies that name none; none is all.
+    #[serde(default)]
+    pub scenarios: Option<Vec<String>>,
+    /// Devices of these lots only; none is all.
+    pub lots: Option<Vec<LotId>>,
+    pub ladder: Vec<Rung>,
+    /// After this time without a finding, a subject moves down by one step, in milliseconds.
+    pub quiet_ms: u64,
+    /// It only reports what it would do.
+    pub simulate: bool,
+}
+
+/// One step of a ladder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Rung {
+    pub kind: OperationKind,
+    /// For a restricting step: its first duration. For others: the time until the next step, while the finding is
+    /// open. In milliseconds; zero is without end.
+    pub lasts_ms: u64,
+    /// Each repetition lasts twice as long, up to `most_ms`; then comes the next step.
+    pub doubles: bool,
+    pub most_ms: u64,
+    /// This many different people must allow it first.
+    pub approvals: u8,
+    /// What a challenge asks for.
+    pub factors: Vec<String>,
+    /// For a throttle: the heartbeat interval in milliseconds; zero is ten times the usual one.
+    pub interval_ms: u32,
+}
+
+impl Rung {
+    /// Whether it restricts a terminal, a license or a source.
+    #[must_use]
+    pub fn takes(&self) -> bool {
+        takes(self.kind)
+    }
+
+    /// How long it lasts at the repetition `repeats`, counted from 0.
+    #[must_use]
+    pub fn lasts_at(&self, repeats: u8) -> u64 {
+        let doubled = self.lasts_ms.saturating_mul(1_u64.checked_shl(u32::from(repeats)).unwrap_or(u64::MAX));
+        if self.doubles { doubled.min(self.most_ms) } else { self.lasts_ms }
+    }
+
+    /// Whether one more repetition lasts longer.
+    #[must_use]
+    pub fn grows_after(&self, repeats: u8) -> bool {
+        self.doubles && self.lasts_at(repeats) < self.most_ms
+    }
+
+    /// The repetition that lasts longest.
+    #[must_use]
+    pub fn longest(&self) -> u8 {
+        (0..u8::MAX).find(|&repeats| !self.grows_after(repeats)).unwrap_or(u8::MAX)
+    }
+}
+
+/// What policies look at in a finding.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding {
+    pub kind: FlagKind,
+    pub lot: Option<LotId>,
+    /// The scenario that raised it; none if the protocol proved it.
+    pub scenario: Option<String>,
+    /// That scenario is experimental: only simulated policies answer it.
+    pub reports_only: bool,
+}
+
+impl Policy {
+    /// The step for the next finding after this one was taken, and its repetitions.
+    #[must_use]
+    pub(crate) fn step_after(&self, rung: u8, repeats: u8) -> (usize, u8) {
+        let last = self.ladder.len().saturating_sub(1);
+        let rung = usize::from(rung).min(last);
+        match self.ladder.get(rung) {
+            Some(step) if step.grows_after(repeats) => (rung, repeats + 1),
+            Some(_) if rung < last => (rung + 1, 0),
+            Some(_) | None => (rung, repeats),
+        }
+    }
+
+    /// The challenge that comes before this step.
+    #[must_use]
+    pub(crate) fn challenge_before(&self, rung: usize) -> Option<usize> {
+        self.ladder.iter().take(rung).position(|step| step.kind == OperationKind::Challenge)
+    }
+
+    fn answers(&self, finding: &Finding) -> bool {
+        fn names<T: PartialEq>(wanted: &Option<Vec<T>>, value: &Option<T>) -> bool {
+            let named = |wanted: &Vec<T>| value.as_ref().is_some_and(|value| wanted.contains(value));
+            wanted.as_ref().is_none_or(named)
+        }
+        names(&self.lots, &finding.lot)
+            && names(&self.scenarios, &finding.scenario)
+            && self.flags.contains(&finding.kind)
+            && (self.simulate || !finding.reports_only)
+    }
+}
+
+/// The policies that answer a finding. One that names its scenario takes the place of those that name none.
+pub(crate) fn answering<'a>(
+    policies: &'a [Policy],
+    finding: &'a Finding,
+) -> impl Iterator<Item = &'a Policy> {
+    let names_it = |policy: &Policy| policy.scenarios.is_some();
+    let is_named =
+        policies.iter().any(|policy| names_it(policy) && !policy.simulate && policy.answers(finding));
+    policies.iter().filter(move |policy| policy.answers(finding) && (names_it(policy) || !is_named))
+}
+
+/// `restrict for 1day; each repetition lasts twice as long, up to 30days`
+impl std::fmt::Display for Rung {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let span = |millis| humantime::format_duration(std::time::Duration::from_millis(millis));
+        write!(f, "{}", self.kind)?;
+        match self.kind {
+            OperationKind::Notify => {
+                write!(f, "; {} later the next step, if nobody closed the finding", span(self.lasts_ms))?
+            }
+            OperationKind::Challenge => {
+                write!(f, " ({}), within {}", self.factors.join(", "), span(self.lasts_ms))?
+            }
+            OperationKind::Revoke => {}
+            _ => write!(f, " for {}", span(self.lasts_ms))?,
+        }
+        if self.doubles {
+            write!(f, "; each repetition lasts twice as long, up to {}", span(self.most_ms))?;
+        }
+        match self.approvals {
+            0 => Ok(()),
+            1 => f.write_str(", if a person allows it"),
+            people => write!(f, ", if {people} people allow it"),
+        }
+    }
+}
+
+/// Whether an operation restricts something that the customer notices. A throttle does not.
+#[must_use]
+pub fn takes(kind: OperationKind) -> bool {
+    match kind {
+        OperationKind::Restrict
+        | OperationKind::Revoke
+        | OperationKind::SuspendLicense
+        | OperationKind::BanSource => true,
+        OperationKind::Challenge
+        | OperationKind::Throttle
+        | OperationKind::Rekey
+        | OperationKind::OfferUpdate
+        | OperationKind::Notify
+        | OperationKind::Reinstate => false,
+    }
+}

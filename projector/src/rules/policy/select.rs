@@ -1,0 +1,264 @@
+//! Refuses policies that can do nothing: the scenarios or lots that they name do not exist, or no step applies to whom the
+//! findings are about.
+//!
+//! Only people's files are checked so. What the log adopted stays in force when a scenario is removed.
+
+use crate::rules::file::{Item, Read, Reader};
+use crate::rules::scenario::{Scenario, ScenarioSet};
+use crate::rules::signal::Field;
+use crate::text::{excerpt, near};
+use events::ids::LotId;
+use events::vocabulary::shared::FlagKind;
+use std::collections::{BTreeMap, BTreeSet};
+use toml::de::DeTable;
+
+/// What the protocol proves without scenarios.
+pub const PROVEN: [FlagKind; 3] = [FlagKind::Clone, FlagKind::Rollback, FlagKind::Tamper];
+
+/// The most lots that an error lists.
+const LOTS_LISTED: usize = 8;
+
+/// What policies can select.
+#[derive(Clone, Debug, Default)]
+pub struct PolicyTargets {
+    /// The scenarios in force.
+    pub scenarios: BTreeMap<String, FindingType>,
+    /// The lots that the cluster knows; none if that is not known here.
+    pub lots: Option<BTreeSet<LotId>>,
+}
+
+/// The findings of a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FindingType {
+    pub kind: FlagKind,
+    /// Whom they are about; none if that is not known here.
+    pub about: Option<Field>,
+}
+
+impl PolicyTargets {
+    #[must_use]
+    pub fn scenarios_of(set: &ScenarioSet) -> BTreeMap<String, FindingType> {
+        let finds = |one: &Scenario| FindingType { kind: one.raises, about: Some(one.group_by) };
+        set.iter().map(|scenario| (scenario.name.clone(), finds(scenario))).collect()
+    }
+
+    /// Checks a text of sound policies. An error names the line, the nearest name, and what there is.
+    pub fn check(&self, text: &str) -> Read<()> {
+        Reader::rules(text, "policy", |reader, _, policy| self.check_one(reader, policy)).map(drop)
+    }
+
+    fn check_one(&self, reader: &Reader<'_>, policy: &Item<'_>) -> Read<()> {
+        let Some(policy) = policy.get_ref().as_table() else { return Ok(()) };
+        let when = policy.get("when").and_then(|when| when.get_ref().as_table());
+        let Some(when) = when else { return Ok(()) };
+        let mut raised = BTreeSet::new();
+        for item in values(when, "scenario") {
+            let name = item.get_ref().as_str().unwrap_or_default();
+            match self.scenarios.get(name) {
+                Some(finds) => drop(raised.insert(finds.kind)),
+                None => return reader.refuse(&item.span(), self.no_scenario(name)),
+            }
+        }
+        if let Some(lots) = &self.lots {
+            for item in values(when, "lot") {
+                let name = item.get_ref().as_str().unwrap_or_default();
+                if !name.parse().is_ok_and(|lot| lots.contains(&lot)) {
+                    return reader.refuse(&item.span(), no_lot(name, lots));
+                }
+            }
+        }
+        let kinds = values(when, "flag");
+        let is_raised = |item: &Item<'_>| {
+            let name = item.get_ref().as_str().unwrap_or_default();
+            name == "all" || name.parse().is_ok_and(|kind: FlagKind| raised.contains(&kind))
+        };
+        match kinds.first() {
+            Some(first) if !raised.is_empty() && !kinds.iter().any(is_raised) => {
+                let raised: Vec<_> = raised.iter().map(|kind| kind.as_str()).collect();
+                let what = format!(
+                    "this policy selects nothing: the scenarios that it names raise only {}; write that, or leave `flag` out",
+                    raised.join(", ")
+                );
+                reader.refuse(&first.span(), what)
+            }
+            Some(_) | None => self.check_ladder(reader, policy, when),
+        }
+    }
+
+    /// Refuses a ladder of which no step applies to whom the findings are about.
+    fn check_ladder(&self, reader: &Reader<'_>, policy: &DeTable<'_>, when: &DeTable<'_>) -> Read<()> {
+        let texts = |key| values(when, key).iter().filter_map(|item| item.get_ref().as_str());
+        let (names, kinds): (Vec<_>, Vec<_>) = (texts("scenario").collect(), texts("flag").collect());
+        let is_meant = |(name, finds): &(&String, &FindingType)| match names.is_empty() {
+            true => kinds.contains(&finds.kind.as_str()),
+            false => names.contains(&name.as_str()),
+        };
+        let found = self.scenarios.iter().filter(is_meant).map(|(_, finds)| finds.about);
+        let is_proven = |kind: &&FlagKind| names.is_empty() && kinds.contains(&kind.as_str());
+        let proven =
+            PROVEN.iter().filter(is_proven).flat_map(|kind| proven_about(*kind)).map(|about| Some(*about));
+        let Some(about) =
+            found.chain(proven).collect::<Option<BTreeSet<_>>>().filter(|about| !about.is_empty())
+        else {
+            return Ok(());
+        };
+        let applies = |step: &Item<'_>| {
+            let has = |name: &str| step.get_ref().as_table().is_some_and(|step| step.contains_key(name));
+            let of_device = about.iter().any(|about| matches!(about, Field::Device | Field::Subject));
+            has("notify") || if has("ban_source") { about.contains(&Field::Source) } else { of_device }
+        };
+        match policy.get("ladder") {
+            Some(ladder) if !values(policy, "ladder").iter().any(applies) => {
+                let about: Vec<_> = about.iter().map(|about| about.as_str()).collect();
+                let what = format!(
+                    "this policy does nothing: each of its findings is about one {}, to which no step here applies. Tell people by \
+                     notify = true, or let the scenario `group_by` whom the step is for",
+                    about.join(" or one ")
+                );
+                reader.refuse(&ladder.span(), what)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn no_scenario(&self, name: &str) -> String {
+        let known: Vec<_> = self.scenarios.keys().map(String::as_str).collect();
+        let there = match known.is_empty() {
+            true => "none is adopted yet (`muster scenario adopt`)".to_owned(),
+            false => format!("there are {}", known.join(", ")),
+        };
+        format!("no scenario `{}` is in force{}; {there}", excerpt(name), meant(name, known))
+    }
+}
+
+/// Whom a finding of the protocol is about.
+const fn proven_about(kind: FlagKind) -> &'static [Field] {
+    match kind {
+        FlagKind::Clone | FlagKind::Rollback => &[Field::Device],
+        // Never the device that the record names.
+        FlagKind::Tamper => &[Field::Record, Field::Lot, Field::Source],
+        _ => &[],
+    }
+}
+
+fn no_lot(name: &str, lots: &BTreeSet<LotId>) -> String {
+    let known: Vec<_> = lots.iter().map(ToString::to_string).collect();
+    let there = match known.len() {
+        0 => "it knows none yet".to_owned(),
+        1..=LOTS_LISTED => format!("there are {}", known.join(", ")),
+        some => format!("`muster lot list` shows all {some}"),
+    };
+    let meant = meant(name, known.iter().map(String::as_str));
+    format!("the cluster knows no lot `{}`{meant}; {there}", excerpt(name))
+}
+
+/// The name that was probably meant. It comes before the list of all, which may be long.
+fn meant<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    near::near(name, known).map_or_else(String::new, |nearest| format!(" (did you mean `{nearest}`?)"))
+}
+
+/// One value or a list of them.
+fn values<'b, 'i>(when: &'b DeTable<'i>, key: &str) -> &'b [Item<'i>] {
+    match when.get(key) {
+        None => &[],
+        Some(item) => item.get_ref().as_array().map_or(std::slice::from_ref(item), |array| array),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy;
+
+    fn checked(when: &str) -> Result<(), (usize, String)> {
+        let text = format!("[policy.own]\nladder = [{{ notify = true }}]\nwhen = {{ {when} }}\n");
+        assert!(policy::read(&text).is_ok(), "{when}");
+        let there = PolicyTargets {
+            scenarios: [
+                (
+                    "card-farm".to_owned(),
+                    FindingType { kind: FlagKind::Simulator, about: Some(Field::Address) },
+                ),
+                ("old-farm".to_owned(), FindingType { kind: FlagKind::Flood, about: None }),
+            ]
+            .into(),
+            lots: Some([LotId::from_bytes([1, 2, 3, 4])].into()),
+        };
+        there.check(&text).map_err(|error| (error.line, error.what))
+    }
+
+    #[test]
+    fn a_policy_for_a_scenario_or_a_lot_that_does_not_exist_is_refused_with_the_one_that_was_meant() {
+        let lot = LotId::from_bytes([1, 2, 3, 4]);
+        for right in [
+            "flag = \"clone\"".to_owned(),
+            "scenario = \"card-farm\"".to_owned(),
+            "scenario = \"card-farm\", flag = [\"clone\", \"simulator\"]".to_owned(),
+            "scenario = \"card-farm\", flag = \"all\"".to_owned(),
+            format!("flag = \"clone\", lot = \"{lot}\""),
+        ] {
+            assert_eq!(checked(&right), Ok(()), "{right}");
+        }
+        let (line, what) = checked("scenario = [\"card-farm\", \"card-fram\"]").unwrap_err();
+        assert_eq!(line, 3);
+        assert_eq!(
+            what,
+            "no scenario `card-fram` is in force (did you mean `card-farm`?); there are card-farm, old-farm"
+        );
+        let other = LotId::from_bytes([1, 2, 3, 5]);
+        let (line, what) = checked(&format!("flag = \"clone\", lot = \"{other}\"")).unwrap_err();
+        assert!(line == 3 && what.contains(&format!("did you mean `{lot}`?")), "{what}");
+        let (line, what) = checked("scenario = \"card-farm\", flag = \"clone\"").unwrap_err();
+        assert!(line == 3 && what.contains("raise only simulator"), "{what}");
+        let nothing = PolicyTargets::default()
+            .check("[policy.own]\nwhen = { scenario = \"card-farm\" }\nladder = [{ notify = true }]");
+        assert!(nothing.unwrap_err().what.contains("none is adopted yet"));
+    }
+
+    #[test]
+    fn a_policy_whose_steps_apply_to_nobody_whom_its_findings_are_about_is_refused() {
+        let set = "[scenario.SCENARIO]\non = \"resumed\"\ngroup_by = \"GROUP\"\ncapacity = 99\nleak_every = \"1h\"\n\
+                   raises = \"simulator\"\n";
+        let set = ["address", "device", "source"]
+            .map(|group| set.replace("SCENARIO", &format!("by-{group}")).replace("GROUP", group));
+        let there = |set: &[String]| {
+            let scenarios = PolicyTargets::scenarios_of(&ScenarioSet::read_adopted(&set.concat()).unwrap());
+            PolicyTargets { scenarios, lots: None }
+        };
+        let policy =
+            |when: &str, step: &str| format!("[policy.own]\nwhen = {{ {when} }}\nladder = [{{ {step} }}]\n");
+        let (restrict, ban, notify) = ("restrict = \"1d\"", "ban_source = \"1d\"", "notify = true");
+        for (when, step, is_good) in [
+            ("scenario = \"by-address\"", restrict, false),
+            ("scenario = \"by-address\"", ban, false),
+            ("scenario = \"by-address\"", notify, true),
+            ("scenario = \"by-device\"", restrict, true),
+            ("scenario = \"by-device\"", ban, false),
+            ("scenario = \"by-source\"", ban, true),
+            ("scenario = [\"by-address\", \"by-device\"]", restrict, true),
+            ("flag = \"simulator\"", restrict, true),
+            ("flag = \"clone\"", restrict, true),
+            ("flag = \"zombie\"", restrict, true),
+            ("flag = \"clone\"", ban, false),
+            ("flag = \"tamper\"", restrict, false),
+            ("flag = \"tamper\"", ban, true),
+            ("flag = [\"tamper\", \"clone\"]", restrict, true),
+            ("flag = \"all\"", notify, true),
+        ] {
+            let checked = there(&set).check(&policy(when, step));
+            assert_eq!(checked.is_ok(), is_good, "{when}, {step}: {checked:?}");
+        }
+        let error = there(&set[..1]).check(&policy("flag = \"simulator\"", restrict)).unwrap_err();
+        assert!(error.line == 3 && error.what.contains("is about one address"), "{error}");
+        assert!(there(&set[..1]).check(&policy("flag = [\"simulator\", \"clone\"]", restrict)).is_ok());
+    }
+
+    #[test]
+    fn every_policy_that_selects_nothing_is_named_at_once() {
+        let policy = |name: &str| {
+            format!("[policy.{name}]\nwhen = {{ scenario = \"{name}\" }}\nladder = [{{ notify = true }}]\n")
+        };
+        let wrong = PolicyTargets::default().check(&[policy("a"), policy("b")].concat()).unwrap_err();
+        assert_eq!(wrong.lines().map(|(line, _)| line).collect::<Vec<_>>(), [2, 5]);
+    }
+}

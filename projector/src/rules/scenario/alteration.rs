@@ -1,0 +1,144 @@
+//! How a scenario differs from the one of the same name before it, as far as that decides what must be tested on history.
+
+use super::{Conditions, Scenario, Status};
+use crate::rules::signal::{Field, Value};
+use serde::Serialize;
+
+/// What a new set does about one scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Alteration {
+    New,
+    /// It finds something else than before.
+    CountsOtherwise,
+    /// It finds what it found before, and from now on policies answer.
+    Armed,
+    /// It finds no more than before: it was demoted, counts less, or has other words.
+    Eased,
+    Removed,
+}
+
+impl Alteration {
+    /// Compares a scenario with the one before it; none if both are equal.
+    #[must_use]
+    pub fn between(before: Option<&Scenario>, now: Option<&Scenario>) -> Option<Alteration> {
+        match (before, now) {
+            (None, None) => None,
+            (None, Some(_)) => Some(Alteration::New),
+            (Some(_), None) => Some(Alteration::Removed),
+            (Some(before), Some(now)) if before == now => None,
+            (Some(before), Some(now)) if !now.finds_no_more_than(before) => Some(Alteration::CountsOtherwise),
+            (Some(before), Some(now)) => Some(match (before.status, now.status) {
+                (Status::Experimental, Status::Stable) => Alteration::Armed,
+                _ => Alteration::Eased,
+            }),
+        }
+    }
+
+    /// Whether nobody knows yet what the scenario finds.
+    #[must_use]
+    pub fn is_untried(self) -> bool {
+        matches!(self, Alteration::New | Alteration::CountsOtherwise)
+    }
+
+    /// Whether it can lead to a flag or a reaction that did not follow before.
+    #[must_use]
+    pub fn may_do_more(self) -> bool {
+        self.is_untried() || self == Alteration::Armed
+    }
+}
+
+impl Scenario {
+    /// Whether its buckets hold the same as those of `other` after the same signals. `capacity` only says when one is full.
+    pub(crate) fn counts_as(&self, other: &Scenario) -> bool {
+        (self.on, &self.conditions, &self.except, self.group_by, self.distinct, self.leak_every_millis)
+            == (
+                other.on,
+                &other.conditions,
+                &other.except,
+                other.group_by,
+                other.distinct,
+                other.leak_every_millis,
+            )
+    }
+
+    /// Whether each finding of it would have been one of `other`, too: it counts the same signals or fewer of them, in a
+    /// bucket that is as large or larger and leaks as fast or faster.
+    fn finds_no_more_than(&self, other: &Scenario) -> bool {
+        let Scenario {
+            name,
+            on,
+            conditions,
+            except,
+            group_by,
+            distinct,
+            capacity,
+            leak_every_millis,
+            raises,
+            ..
+        } = self;
+        (name, on, conditions, group_by, distinct, raises)
+            == (&other.name, &other.on, &other.conditions, &other.group_by, &other.distinct, &other.raises)
+            && *capacity >= other.capacity
+            && *leak_every_millis <= other.leak_every_millis
+            && other.except.iter().all(|(field, values)| names_all(except, *field, values))
+    }
+}
+
+/// Whether the conditions have all these values of a field.
+fn names_all(conditions: &Conditions, field: Field, values: &[Value]) -> bool {
+    let own = conditions.iter().find(|(own, _)| *own == field);
+    own.is_some_and(|(_, own)| values.iter().all(|value| own.contains(value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::ScenarioSet;
+
+    const RULE: &str = "[scenario.a]\nstatus = \"stable\"\non = \"code_refused\"\ngroup_by = \"source\"\ndistinct = \"device\"\n\
+                        capacity = 5\nleak_every = \"2h\"\nraises = \"code_bruteforce\"\nexcept = { source = \"eu.bench\" }\n";
+
+    fn scenario(text: &str) -> Scenario {
+        ScenarioSet::read(text).unwrap().get("a").unwrap().clone()
+    }
+
+    #[test]
+    fn a_scenario_that_finds_no_more_than_before_is_eased_and_any_other_one_is_untried() {
+        let before = scenario(RULE);
+        let now = |from: &str, to: &str| {
+            assert!(RULE.contains(from), "{from}");
+            Alteration::between(Some(&before), Some(&scenario(&RULE.replace(from, to))))
+        };
+        assert_eq!(now("stable", "stable"), None);
+        for (from, to) in [
+            ("\"stable\"", "\"experimental\""),
+            ("capacity = 5", "capacity = 50"),
+            ("\"2h\"", "\"10m\""),
+            ("\"eu.bench\"", "[\"eu.bench\", \"eu.shop-7\"]"),
+            ("\"eu.bench\" }", "\"eu.bench\" }\nsays = \"{count} codes\"\nversion = 2"),
+        ] {
+            assert_eq!(now(from, to), Some(Alteration::Eased), "{to}");
+        }
+        for (from, to) in [
+            ("capacity = 5", "capacity = 4"),
+            ("\"2h\"", "\"3h\""),
+            ("distinct = \"device\"\n", ""),
+            ("except = { source = \"eu.bench\" }\n", ""),
+            ("\"eu.bench\"", "\"eu.shop-7\""),
+            ("\"code_bruteforce\"", "\"simulator\""),
+        ] {
+            assert_eq!(now(from, to), Some(Alteration::CountsOtherwise), "{to}");
+        }
+    }
+
+    #[test]
+    fn what_was_on_trial_is_armed_and_what_is_gone_is_removed() {
+        let (stable, trial) = (scenario(RULE), scenario(&RULE.replace("stable", "experimental")));
+        assert_eq!(Alteration::between(Some(&trial), Some(&stable)), Some(Alteration::Armed));
+        assert_eq!(Alteration::between(None, Some(&stable)), Some(Alteration::New));
+        assert_eq!(Alteration::between(Some(&stable), None), Some(Alteration::Removed));
+        assert!(Alteration::Armed.may_do_more() && !Alteration::Armed.is_untried());
+        assert!(!Alteration::Removed.may_do_more() && !Alteration::Eased.may_do_more());
+    }
+}

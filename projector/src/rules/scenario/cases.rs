@@ -1,0 +1,262 @@
+//! Test cases of scenarios: described signals, and the expected result. They run on the same fold as nodes.
+//!
+//! ```toml
+//! [[case]]
+//! name    = "a shop tries a dozen codes"
+//! raises  = "code_bruteforce"               # or "nothing": an honest case
+//! on      = "source eu.shop-7"              # optional
+//! scenario = "code-guessing-source"         # optional: by which rule
+//! signals = [{ signal = "code_refused", times = 12, every = "1m", source = "eu.shop-7", device = "*" }]
+//! ```
+//!
+//! An id may be any word; the same word is the same id, and `*` is a new one each time.
+
+use super::limits::LEAK_MILLIS_MAX;
+use super::read::has_no;
+use crate::rules::file::{Item, Mistakes, Read, Reader, RuleError};
+use crate::rules::signal::{CodeTrouble, Detail, Field, Signal, SignalKind, Value};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, StationId};
+use events::vocabulary::rejection::TamperReason;
+use events::vocabulary::shared::{Factor, FlagKind, OperationKind};
+use sha2::{Digest, Sha256};
+use toml::de::DeValue;
+
+/// Signals of one case.
+const SIGNALS_MAX: u32 = 1_000_000;
+
+/// What an honest case raises.
+pub(crate) const NOTHING: &str = "nothing";
+
+/// The fields of a case, and of its signals beside those that each signal has.
+const CASE_FIELDS: [&str; 5] = ["name", "raises", "on", "scenario", "signals"];
+
+const SIGNALS_EXAMPLE: &str =
+    "[{ signal = \"code_refused\", times = 12, every = \"1m\", source = \"eu.shop-7\", device = \"*\" }]";
+
+/// One test case.
+#[derive(Clone, Debug)]
+pub struct Case {
+    pub name: String,
+    /// The kind of flag, or [`NOTHING`].
+    pub(crate) raises: String,
+    pub(crate) on: Option<Subject>,
+    /// Which scenario must have raised it.
+    pub(crate) scenario: Option<String>,
+    pub(crate) signals: Vec<SignalSeries>,
+}
+
+/// Whom the flag must be on, and how the case names him.
+#[derive(Clone, Debug)]
+pub(crate) struct Subject {
+    pub is: FlagSubject,
+    pub written: String,
+}
+
+/// A number of equal signals.
+#[derive(Clone, Debug)]
+pub(crate) struct SignalSeries {
+    pub kind: SignalKind,
+    pub times: u32,
+    /// Between two of them.
+    pub every_millis: u64,
+    /// Before the first of them.
+    pub after_millis: u64,
+    pub facts: Vec<(Field, String)>,
+}
+
+/// Reads the cases of one file.
+pub fn read(text: &str) -> Result<Vec<Case>, RuleError> {
+    Reader::repeated(text, "case", |reader, item| reader.case(item))
+}
+
+impl Reader<'_> {
+    fn case(&self, item: &Item<'_>) -> Read<Case> {
+        let table = self.table(item, "a case", "[[case]] with its fields below")?;
+        let mut wrong = Mistakes::default();
+        let known = wrong.keep(self.known(table, "a case", &CASE_FIELDS));
+        // A misspelled field is not told as a missing one, too.
+        let mut need = |key: &str, such: &str| match table.get(key) {
+            None if known.is_some() => wrong
+                .keep(self.refuse(&item.span(), format!("this case lacks `{key}`, such as {key} = {such}"))),
+            field => field,
+        };
+        let name = need("name", "\"a shop tries a dozen codes\"");
+        let raises = need("raises", "\"code_bruteforce\", or \"nothing\"");
+        let signals = need("signals", SIGNALS_EXAMPLE);
+        let text = |key: &str, item| self.text(item, key, "a text in quotes").map(str::to_owned);
+        let name = name.and_then(|item| wrong.keep(text("name", item)));
+        let scenario = wrong.keep(table.get("scenario").map(|item| text("scenario", item)).transpose());
+        let on = wrong.keep(table.get("on").map(|item| self.subject(item)).transpose());
+        let kinds: Vec<_> = FlagKind::ALL.iter().map(|kind| kind.as_str()).chain([NOTHING]).collect();
+        let kind = |text: &str| kinds.contains(&text).then(|| text.to_owned());
+        let raises = raises.and_then(|item| wrong.keep(self.word(item, "raises", kind, &kinds)));
+        let signals = signals.and_then(|item| wrong.keep(self.signals(item)));
+        let case =
+            || Some(Case { name: name?, raises: raises?, on: on?, scenario: scenario?, signals: signals? });
+        wrong.none_in(case())
+    }
+
+    fn subject(&self, item: &Item<'_>) -> Read<Subject> {
+        let written = self.text(item, "on", "somebody, such as \"source eu.shop-7\"")?.trim().to_owned();
+        match subject(&written) {
+            Ok(is) => Ok(Subject { is, written }),
+            Err(why) => self.refuse(&item.span(), format!("`on`: {why}")),
+        }
+    }
+
+    fn signals(&self, item: &Item<'_>) -> Read<Vec<SignalSeries>> {
+        let Some(items) = item.get_ref().as_array().filter(|items| !items.is_empty()) else {
+            return self.wrong(item, "signals", &format!("a list of signals, such as {SIGNALS_EXAMPLE}"));
+        };
+        let mut wrong = Mistakes::default();
+        let series = items.iter().filter_map(|item| wrong.keep(self.series(item))).collect();
+        wrong.none_in(Some(series))
+    }
+
+    fn series(&self, item: &Item<'_>) -> Read<SignalSeries> {
+        let table = self.table(item, "a signal", "{ signal = \"code_refused\", device = \"*\" }")?;
+        let signals: Vec<_> = SignalKind::ALL.iter().map(|kind| kind.as_str()).collect();
+        let kind = match table.get("signal") {
+            Some(item) => self.word(item, "signal", SignalKind::named, &signals)?,
+            None => {
+                return self.refuse(&item.span(), "it lacks `signal`, such as signal = \"code_refused\"");
+            }
+        };
+        let time = |key: &str| {
+            let wanted = "a time in quotes, such as \"90s\", \"15m\", \"2h\" or \"10d\"";
+            table.get(key).map_or(Ok(0), |item| self.time(item, key, 0..=LEAK_MILLIS_MAX, wanted))
+        };
+        let times = |item| self.number(item, "times", SIGNALS_MAX, "");
+        let mut series = SignalSeries {
+            kind,
+            times: table.get("times").map_or(Ok(1), times)?,
+            every_millis: time("every")?,
+            after_millis: time("after")?,
+            facts: Vec::new(),
+        };
+        for (key, value) in table {
+            let name = key.get_ref().as_ref();
+            if ["signal", "times", "every", "after"].contains(&name) {
+                continue;
+            }
+            let Some(field) = Field::named(name).filter(|field| kind.has(*field)) else {
+                let fields: Vec<_> = kind.fields().iter().map(|field| field.as_str()).collect();
+                return self.refuse(&key.span(), has_no(kind, name, &fields));
+            };
+            let text = match value.get_ref() {
+                DeValue::String(text) => text.trim().to_owned(),
+                DeValue::Integer(number) => {
+                    let number = i64::from_str_radix(number.as_str(), number.radix());
+                    number.map_or_else(|_| self.got(value), |number| number.to_string())
+                }
+                DeValue::Array(_) | DeValue::Table(_) => {
+                    return self.wrong(value, name, "one value; \"*\" is another one each time");
+                }
+                _ => self.got(value),
+            };
+            let set = Signal::new(kind).set(field, &text, 1);
+            set.or_else(|why| self.refuse(&value.span(), format!("`{name}`: {why}")))?;
+            series.facts.push((field, text));
+        }
+        Ok(series)
+    }
+}
+
+/// `source eu.shop-7`, or `address flat`: any word is an id, the same as in signals.
+fn subject(text: &str) -> Result<FlagSubject, String> {
+    let id = text.parse::<FlagSubject>();
+    let (what, name) = text.trim().split_once(' ').unwrap_or((text, ""));
+    let Some(field) = Field::named(what).filter(|_| id.is_err() && !name.trim().is_empty()) else {
+        return id;
+    };
+    let mut signal = Signal::new(SignalKind::Flag);
+    signal.set(field, name.trim(), 0)?;
+    match signal.value(field) {
+        Some(Value::Subject(subject)) => Ok(subject),
+        Some(_) | None => id,
+    }
+}
+
+impl SignalSeries {
+    pub(crate) fn signal(&self, number: u64) -> Result<Signal, String> {
+        let mut signal = Signal::new(self.kind);
+        for (field, text) in &self.facts {
+            signal.set(*field, text, number)?;
+        }
+        Ok(signal)
+    }
+}
+
+impl Signal {
+    fn set(&mut self, field: Field, text: &str, number: u64) -> Result<(), String> {
+        let word = if text == "*" { format!("* {number}") } else { text.to_owned() };
+        let digest: [u8; 32] = Sha256::digest(format!("{field} {word}")).into();
+        fn id<const N: usize>(digest: &[u8; 32]) -> [u8; N] {
+            std::array::from_fn(|at| digest[at])
+        }
+        let number = || text.parse::<u32>().map_err(|_| format!("it is a whole number; got `{text}`"));
+        let yes = || text.parse::<bool>().map_err(|_| format!("it is true or false; got `{text}`"));
+        match field {
+            Field::Device => self.device = Some(text.parse().unwrap_or(DeviceId::from_bytes(id(&digest)))),
+            Field::Address => {
+                self.address = Some(text.parse().unwrap_or(AddressDigest::from_bytes(id(&digest))))
+            }
+            Field::Lot => self.lot = Some(text.parse().unwrap_or(LotId::from_bytes(id(&digest)))),
+            Field::Station => self.station = Some(text.parse().unwrap_or(StationId::from_bytes(id(&digest)))),
+            Field::Batch => self.batch = Some(text.parse().unwrap_or(CodeBatchId::from_bytes(id(&digest)))),
+            Field::Code => self.code = Some(text.parse().unwrap_or(CodeDigest::from_bytes(id(&digest)))),
+            Field::Record => {
+                self.record = Some(text.parse().unwrap_or(RecordDigest::from_bytes(id(&digest))))
+            }
+            Field::Source => {
+                let name = if text == "*" { format!("eu.source-{}", &word[2..]) } else { word };
+                self.source = Some(name.parse().map_err(|error: events::ids::IdError| error.to_string())?);
+            }
+            Field::Region => {
+                let source = format!("{text}.somebody");
+                self.source = Some(source.parse().map_err(|error: events::ids::IdError| error.to_string())?);
+            }
+            Field::Reseller => self.reseller = Some(word),
+            Field::Subject => {
+                let subject = match text {
+                    "*" => FlagSubject::Device(DeviceId::from_bytes(id(&digest))),
+                    text => text.parse()?,
+                };
+                self.subject = Some(subject);
+            }
+            Field::From => {
+                self.from = Some(text.parse().map_err(|error: events::ids::IdError| error.to_string())?)
+            }
+            Field::Minutes => self.minutes = Some(number()?),
+            Field::Hour => self.hour = Some(number()?),
+            Field::Firmware => self.firmware = Some(number()?),
+            Field::BootCount => self.boot_count = Some(number()?),
+            Field::Mismatched => self.mismatched = yes()?,
+            Field::Directed => self.directed = yes()?,
+            Field::First => self.first = yes()?,
+            Field::NewAddress => self.new_address = yes()?,
+            Field::Known => self.known = yes()?,
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
+                self.kind.read(field, text)?;
+                self.detail = detail(field, text);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn detail(field: Field, text: &str) -> Option<Detail> {
+    fn named<T: Copy>(all: &[T], name: fn(T) -> &'static str, text: &str) -> Option<T> {
+        all.iter().copied().find(|one| name(*one) == text)
+    }
+    match field {
+        Field::Operation => named(OperationKind::ALL, OperationKind::as_str, text).map(Detail::Operation),
+        Field::Factor => named(Factor::ALL, Factor::as_str, text).map(Detail::Factor),
+        Field::Kind => named(FlagKind::ALL, FlagKind::as_str, text).map(Detail::Flag),
+        _ => {
+            let code = named(&CodeTrouble::ALL, CodeTrouble::as_str, text).map(Detail::Code);
+            code.or_else(|| named(TamperReason::ALL, TamperReason::as_str, text).map(Detail::Tamper))
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Finds loops: scenarios may count flags of others, but a flag must not raise itself.
+
+use super::{Conditions, Scenario, ScenarioSet};
+use crate::rules::signal::{Field, SignalKind, Value};
+use events::vocabulary::shared::FlagKind;
+
+/// A scenario that counts the flags that it raises, and those by way of which it does: each counts what the one before
+/// raises, and the first what the last does.
+#[must_use]
+pub(crate) fn find(set: &ScenarioSet) -> Option<Vec<&Scenario>> {
+    set.iter().find_map(|first| {
+        let mut chains = vec![vec![first]];
+        let (mut reached, mut next) = (vec![first.raises], 0);
+        while let Some(chain) = chains.get(next).cloned() {
+            next += 1;
+            let Some(last) = chain.last() else { continue };
+            for follower in set.iter().filter(|follower| counts(follower, last.raises)) {
+                if follower.name == first.name {
+                    return Some(chain);
+                }
+                if !reached.contains(&follower.raises) {
+                    reached.push(follower.raises);
+                    chains.push(chain.iter().copied().chain([follower]).collect());
+                }
+            }
+        }
+        None
+    })
+}
+
+fn counts(scenario: &Scenario, kind: FlagKind) -> bool {
+    let kinds = |conditions: &Conditions| {
+        let of_kind = conditions.iter().find(|(field, _)| *field == Field::Kind);
+        of_kind.map(|(_, values)| values.iter().any(|value| is_kind(value, kind)))
+    };
+    scenario.on == SignalKind::Flag
+        && kinds(&scenario.conditions).unwrap_or(true)
+        && !kinds(&scenario.except).unwrap_or(false)
+}
+
+fn is_kind(value: &Value, kind: FlagKind) -> bool {
+    matches!(value, Value::Word(word) if word == kind.as_str())
+}

@@ -1,0 +1,159 @@
+//! Scenarios: detection rules as data. Each has a leaky bucket over signals for every group.
+//!
+//! ```text
+//!   TOML ─read─▶ ScenarioSet ─text─▶ ScenariosAdopted ─▶ every node reads the same text at the same index
+//!   signal ─▶ each scenario: on? where? ─▶ its group's bucket ─▶ flows over ─▶ flag
+//! ```
+//!
+//! Every scenario sees every signal, in any order. Its memory is bounded, see [`limits`].
+
+pub(crate) mod alteration;
+pub mod cases;
+mod level_10;
+mod loops;
+mod read;
+pub(crate) mod set;
+pub(crate) mod shipped;
+mod text;
+
+use super::signal::{Field, Signal, SignalKind, Value};
+use events::vocabulary::shared::FlagKind;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Limits of scenarios, and so of their memory and time.
+pub mod limits {
+    /// Scenarios of one set.
+    pub const SCENARIOS_MAX: usize = 64;
+    /// The text of one set, in bytes.
+    pub const TEXT_BYTES_MAX: usize = events::limits::SCENARIOS_BYTES_MAX;
+    /// How much a bucket holds.
+    pub const CAPACITY_MAX: u32 = 1_000_000;
+    /// How many distinct values a bucket holds.
+    pub const DISTINCT_MAX: u32 = 256;
+    /// Places of one scenario: each group takes one, and one more for each further value that it holds.
+    pub const PLACES_MAX: usize = 8_192;
+    /// From one second to a year.
+    pub const LEAK_MILLIS_MIN: u64 = 1_000;
+    pub const LEAK_MILLIS_MAX: u64 = 366 * 86_400_000;
+    /// Fields of one `where`, and values of one field: the terminals of a stolen pallet.
+    pub const CONDITIONS_MAX: usize = 8;
+    pub const VALUES_MAX: usize = 1_000;
+    /// Characters of a name, and of what a scenario says.
+    pub const NAME_CHARS_MAX: usize = 64;
+    pub const WORDS_CHARS_MAX: usize = 200;
+    /// Honest cases that a scenario names.
+    pub const HONEST_MAX: usize = 8;
+}
+
+/// Whether policy may act on what a scenario finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioStatus))]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    /// It only reports.
+    Experimental,
+    Stable,
+}
+
+impl Status {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Status::Experimental => "experimental",
+            Status::Stable => "stable",
+        }
+    }
+}
+
+/// Fields of a signal, each with the values that it may have.
+pub type Conditions = Vec<(Field, Vec<Value>)>;
+
+/// One rule, checked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Scenario {
+    pub name: String,
+    pub version: u32,
+    pub status: Status,
+    /// The finding in words; `{count}` and the field that it groups by in braces are filled in.
+    pub says: String,
+    /// The reason that a customer reads, as it is; empty if the rule brings none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub tell_customer: String,
+    pub on: SignalKind,
+    /// All must match; each matches if the signal has one of the values.
+    #[serde(rename = "where")]
+    pub conditions: Conditions,
+    /// A signal that matches any of these does not count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub except: Conditions,
+    pub group_by: Field,
+    pub distinct: Option<Field>,
+    /// The bucket's capacity; one more raises the flag.
+    pub capacity: u32,
+    pub leak_every_millis: u64,
+    pub raises: FlagKind,
+    /// Honest causes of the same signals.
+    pub honest: Vec<String>,
+}
+
+impl Scenario {
+    /// Whether the scenario counts a signal.
+    #[must_use]
+    pub fn is_about(&self, signal: &Signal) -> bool {
+        let holds = |(field, wanted): &(Field, Vec<Value>)| {
+            let value = signal.value(*field);
+            value.is_some_and(|value| wanted.iter().any(|wanted| wanted.takes(&value)))
+        };
+        self.on == signal.kind && self.conditions.iter().all(holds) && !self.except.iter().any(holds)
+    }
+}
+
+/// The rules in force, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct ScenarioSet {
+    pub(crate) scenarios: BTreeMap<String, Scenario>,
+}
+
+impl ScenarioSet {
+    pub fn iter(&self) -> impl Iterator<Item = &Scenario> {
+        self.scenarios.values()
+    }
+
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&Scenario> {
+        self.scenarios.get(name)
+    }
+
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.scenarios.len()
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.scenarios.is_empty()
+    }
+
+    /// These scenarios and those of `other`, which take the place of others with the same name.
+    #[must_use]
+    pub fn with(&self, other: &ScenarioSet) -> ScenarioSet {
+        let mut scenarios = self.scenarios.clone();
+        scenarios.extend(other.scenarios.iter().map(|(name, scenario)| (name.clone(), scenario.clone())));
+        ScenarioSet { scenarios }
+    }
+
+    /// These scenarios without some.
+    #[must_use]
+    pub fn without(&self, names: &[String]) -> ScenarioSet {
+        let mut scenarios = self.scenarios.clone();
+        scenarios.retain(|name, _| !names.contains(name));
+        ScenarioSet { scenarios }
+    }
+
+    #[must_use]
+    pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
+        self.iter().any(|scenario| scenario.on == kind)
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads scenarios from one text or several, and checks what concerns the whole set. Each error has its line.
+
+use super::limits::{SCENARIOS_MAX, TEXT_BYTES_MAX};
+use super::{Scenario, ScenarioSet, loops};
+use crate::rules::file::{Item, Read, Reader, RuleError};
+use std::collections::BTreeMap;
+
+/// Where a scenario stands: the number of its text, and the offset in it.
+type Place = (usize, usize);
+
+impl ScenarioSet {
+    /// Reads a text that was adopted. Whether its scenarios make sense was asked before, perhaps by other rules.
+    pub fn read_adopted(text: &str) -> Read<ScenarioSet> {
+        ScenarioSet::read_checked(&[("", text)], true, |_| None).map_err(|(_, error)| error)
+    }
+
+    /// `doubt` says what is wrong with a scenario that can be read and makes no sense.
+    pub(crate) fn read_checked(
+        files: &[(&str, &str)],
+        is_adopted: bool,
+        doubt: impl Fn(&Scenario) -> Option<Doubt>,
+    ) -> Result<ScenarioSet, (usize, RuleError)> {
+        let mut all = Vec::new();
+        for (file, (_, text)) in files.iter().enumerate() {
+            let read = Reader::rules(text, "scenario", |reader, name, value| {
+                let (offset, scenario) = reader.adopted(is_adopted).scenario(name, value)?;
+                let Some((field, what)) = doubt(&scenario) else { return Ok((offset, scenario)) };
+                let item = value.get_ref().as_table().and_then(|fields| fields.get(field));
+                reader.refuse(&item.map_or_else(|| name.span(), Item::span), what)
+            });
+            let read = read.map_err(|error| (file, error))?;
+            all.extend(read.into_iter().map(|(offset, scenario)| ((file, offset), scenario)));
+        }
+        let refuse = |(file, offset): Place, what: String| {
+            let text = files.get(file).map_or("", |(_, text)| *text);
+            (file, RuleError::at(text, Some(offset..offset), what))
+        };
+        if let Some((place, first)) = all.get(SCENARIOS_MAX) {
+            let what = format!(
+                "a set has at most {SCENARIOS_MAX} scenarios, and [scenario.{}] is one more; there are {}. Rules that differ \
+                 in a value only are one rule with a list in `where`",
+                first.name,
+                all.len()
+            );
+            return Err(refuse(*place, what));
+        }
+        let (mut places, mut set, mut bytes) = (BTreeMap::new(), ScenarioSet::default(), 0);
+        for (place, scenario) in all {
+            if let Some((file, _)) = places.get(&scenario.name) {
+                let other = files.get(*file).map_or("", |(name, _)| *name);
+                let what = format!("[scenario.{}] is also in {other}; give one another name", scenario.name);
+                return Err(refuse(place, what));
+            }
+            // Between two of them is an empty line.
+            bytes += scenario.text().len() + usize::from(!set.is_empty());
+            if bytes > TEXT_BYTES_MAX {
+                let what = format!(
+                    "with [scenario.{}] the set has {bytes} bytes, and at most {TEXT_BYTES_MAX} are allowed; shorten `says` and \
+                     `honest`, or lists in `where`",
+                    scenario.name
+                );
+                return Err(refuse(place, what));
+            }
+            places.insert(scenario.name.clone(), place);
+            set.scenarios.insert(scenario.name.clone(), scenario);
+        }
+        if let Some(chain) = loops::find(&set) {
+            let first = chain.first().map_or("", |scenario| scenario.name.as_str());
+            return Err(refuse(places.get(first).copied().unwrap_or_default(), sets_itself_off(&chain)));
+        }
+        Ok(set)
+    }
+}
+
+/// `[scenario.a] raises itself: …`
+fn sets_itself_off(chain: &[&Scenario]) -> String {
+    let Some(first) = chain.first() else { return String::new() };
+    let mut what =
+        format!("[scenario.{}] raises itself: its `{}` flags are counted by", first.name, first.raises);
+    for scenario in chain.iter().skip(1) {
+        what.push_str(&format!(
+            " [scenario.{}], whose `{}` flags are counted by",
+            scenario.name, scenario.raises
+        ));
+    }
+    what + &format!(
+        " [scenario.{}]. Name other kinds in `where`, such as where = {{ kind = [\"clone\"] }}",
+        first.name
+    )
+}
+
+/// The field that is to be changed, and why.
+pub(crate) type Doubt = (&'static str, String);

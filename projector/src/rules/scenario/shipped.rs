@@ -1,0 +1,46 @@
+//! The scenarios that come with muster, each file with its test cases.
+
+use super::ScenarioSet;
+
+/// One file of scenarios.
+#[derive(Clone, Copy, Debug)]
+pub struct ShippedFile {
+    pub name: &'static str,
+    pub text: &'static str,
+    pub cases: &'static str,
+}
+
+macro_rules! shipped {
+    ($($name:literal),+ $(,)?) => {
+        /// All files, by name.
+        pub const SHIPPED: &[ShippedFile] = &[$(ShippedFile {
+            name: $name,
+            text: include_str!(concat!("../../../scenarios/", $name, ".toml")),
+            cases: include_str!(concat!("../../../scenarios/", $name, ".cases.toml")),
+        }),+];
+    };
+}
+
+shipped! {
+    "code-bruteforce",
+    "code-reuse",
+    "downgrade",
+    "flood",
+    "forgery",
+    "impossible-travel",
+    "license-moves",
+    "lot-leak",
+    "replay",
+    "rollback",
+    "silence",
+    "simulator",
+    "zombie",
+}
+
+/// The scenarios of a new cluster.
+#[must_use]
+#[allow(clippy::expect_used, reason = "constant files, which a test reads")]
+pub fn shipped() -> ScenarioSet {
+    let files: Vec<_> = SHIPPED.iter().map(|file| (file.name, file.text)).collect();
+    ScenarioSet::read_checked(&files, false, |_| None).expect("the shipped files are sound")
+}

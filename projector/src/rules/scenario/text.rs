@@ -1,0 +1,89 @@
+//! The canonical text of a set: what the log keeps. Equal sets have equal texts.
+
+use super::{Scenario, ScenarioSet};
+use crate::rules::signal::{Field, Value};
+use std::fmt::Write as _;
+
+impl ScenarioSet {
+    /// Reads back as the same set.
+    #[must_use]
+    pub fn text(&self) -> String {
+        self.iter().map(Scenario::text).collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl Scenario {
+    #[must_use]
+    pub fn text(&self) -> String {
+        let mut text = format!("[scenario.{}]\n", self.name);
+        let mut line = |key: &str, value: String| {
+            let _ = writeln!(text, "{key} = {value}");
+        };
+        line("version", self.version.to_string());
+        line("status", quoted(self.status.as_str()));
+        if !self.says.is_empty() {
+            line("says", quoted(&self.says));
+        }
+        if !self.tell_customer.is_empty() {
+            line("tell_customer", quoted(&self.tell_customer));
+        }
+        line("on", quoted(self.on.as_str()));
+        for (key, conditions) in [("where", &self.conditions), ("except", &self.except)] {
+            if conditions.is_empty() {
+                continue;
+            }
+            let condition = |(field, wanted): &(Field, Vec<Value>)| {
+                let values: Vec<_> = wanted.iter().map(|value| literal(*field, value)).collect();
+                format!("{field} = [{}]", values.join(", "))
+            };
+            let fields: Vec<_> = conditions.iter().map(condition).collect();
+            line(key, format!("{{ {} }}", fields.join(", ")));
+        }
+        line("group_by", quoted(self.group_by.as_str()));
+        if let Some(distinct) = self.distinct {
+            line("distinct", quoted(distinct.as_str()));
+        }
+        line("capacity", self.capacity.to_string());
+        line("leak_every", quoted(&duration(self.leak_every_millis)));
+        line("raises", quoted(self.raises.as_str()));
+        if !self.honest.is_empty() {
+            let honest: Vec<_> = self.honest.iter().map(|honest| quoted(honest)).collect();
+            line("honest", format!("[{}]", honest.join(", ")));
+        }
+        text
+    }
+}
+
+fn literal(field: Field, value: &Value) -> String {
+    match value {
+        // It may be of any kind, so its name alone is not enough.
+        Value::Subject(subject) if field == Field::Subject => quoted(&subject.to_string()),
+        Value::Subject(_) | Value::Word(_) | Value::Below(_) | Value::Above(_) => quoted(&value.to_string()),
+        Value::Number(_) | Value::YesNo(_) => value.to_string(),
+    }
+}
+
+/// A basic string of TOML.
+fn quoted(text: &str) -> String {
+    let mut quoted = String::from("\"");
+    for char in text.chars() {
+        match char {
+            '"' => quoted.push_str("\\\""),
+            '\\' => quoted.push_str("\\\\"),
+            char if char.is_control() => {
+                let _ = write!(quoted, "\\u{:04X}", u32::from(char));
+            }
+            char => quoted.push(char),
+        }
+    }
+    quoted.push('"');
+    quoted
+}
+
+/// In the largest unit that says it exactly.
+#[must_use]
+pub(crate) fn duration(millis: u64) -> String {
+    let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
+    let exact = units.iter().find(|(_, unit)| millis >= *unit && millis.is_multiple_of(*unit));
+    exact.map_or_else(|| format!("{millis}ms"), |(name, unit)| format!("{}{name}", millis / unit))
+}

@@ -1,0 +1,164 @@
+//! Signals: typed facts that scenarios count.
+//!
+//! Code that applies an event calls [`Step::signal`] for relevant facts, which adds lot, station, reseller and
+//! address of the device. Signals are judged once the whole entry is applied, so their order within it does not
+//! matter.
+//!
+//! - `device` is set only if its own key or signature was verified, so that a forged message accuses nobody.
+//! - Refusals that muster itself caused (lag, restarts) give no signal.
+//! - Routine heartbeats give none either.
+
+mod kind;
+mod value;
+
+pub use kind::{Field, SignalKind};
+pub use value::Value;
+
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{
+    AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, RegionName, SourceId, StationId,
+};
+use events::time::Timestamp;
+use events::vocabulary::rejection::TamperReason;
+use events::vocabulary::shared::{Factor, FlagKind, OperationKind};
+use serde::{Deserialize, Serialize};
+
+/// One signal. Unknown fields, and those that its kind lacks, are none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signal {
+    pub kind: SignalKind,
+    /// How often it happened, since refusals come as sums.
+    pub count: u32,
+    /// Only if the device was authenticated.
+    pub device: Option<DeviceId>,
+    pub source: Option<SourceId>,
+    pub address: Option<AddressDigest>,
+    pub lot: Option<LotId>,
+    pub station: Option<StationId>,
+    pub reseller: Option<String>,
+    pub batch: Option<CodeBatchId>,
+    pub code: Option<CodeDigest>,
+    pub record: Option<RecordDigest>,
+    pub from: Option<RegionName>,
+    pub minutes: Option<u32>,
+    pub hour: Option<u32>,
+    pub firmware: Option<u32>,
+    pub boot_count: Option<u32>,
+    pub mismatched: bool,
+    pub directed: bool,
+    pub first: bool,
+    pub new_address: bool,
+    pub known: bool,
+    pub detail: Option<Detail>,
+    pub subject: Option<FlagSubject>,
+    /// Whether the device has a license that has not ended, and answers challenges; for back-tests.
+    pub licensed: bool,
+    pub answers: bool,
+    /// Whether a terminal with a license uses the source; for back-tests.
+    pub source_is_licensed: bool,
+}
+
+/// Fields of single kinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Detail {
+    Code(CodeTrouble),
+    Tamper(TamperReason),
+    Operation(OperationKind),
+    Factor(Factor),
+    Flag(FlagKind),
+}
+
+/// How long something lasted, as a signal says it.
+#[must_use]
+pub(crate) fn minutes_between(from: Timestamp, until: Timestamp) -> u32 {
+    u32::try_from(until.millis_since(from) / 60_000).unwrap_or(u32::MAX)
+}
+
+/// Why a code that exists was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CodeTrouble {
+    /// It opened another device's license.
+    Used,
+    /// It was voided, or another code took its place.
+    Void,
+    /// It is unused, and the device may not redeem it now.
+    NotNow,
+}
+
+impl CodeTrouble {
+    pub(crate) const ALL: [CodeTrouble; 3] = [CodeTrouble::Used, CodeTrouble::Void, CodeTrouble::NotNow];
+
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            CodeTrouble::Used => "used",
+            CodeTrouble::Void => "void",
+            CodeTrouble::NotNow => "not_now",
+        }
+    }
+}
+
+impl Detail {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Detail::Code(trouble) => trouble.as_str(),
+            Detail::Tamper(reason) => reason.as_str(),
+            Detail::Operation(kind) => kind.as_str(),
+            Detail::Factor(factor) => factor.as_str(),
+            Detail::Flag(kind) => kind.as_str(),
+        }
+    }
+}
+
+impl Signal {
+    /// A signal without a subject.
+    #[must_use]
+    pub fn new(kind: SignalKind) -> Self {
+        Signal {
+            kind,
+            count: 1,
+            device: None,
+            source: None,
+            address: None,
+            lot: None,
+            station: None,
+            reseller: None,
+            batch: None,
+            code: None,
+            record: None,
+            from: None,
+            minutes: None,
+            hour: None,
+            firmware: None,
+            boot_count: None,
+            mismatched: false,
+            directed: false,
+            first: false,
+            new_address: false,
+            known: false,
+            detail: None,
+            subject: None,
+            licensed: false,
+            answers: false,
+            source_is_licensed: false,
+        }
+    }
+
+    /// A signal about an authenticated device.
+    #[must_use]
+    pub fn of_device(kind: SignalKind, device: DeviceId) -> Self {
+        Signal { device: Some(device), ..Signal::new(kind) }
+    }
+
+    /// A signal about a source, whichever device its messages named.
+    #[must_use]
+    pub fn of_source(kind: SignalKind, source: SourceId, count: u32) -> Self {
+        Signal { source: Some(source), count, ..Signal::new(kind) }
+    }
+
+    #[must_use]
+    pub fn with(self, detail: Detail) -> Self {
+        Signal { detail: Some(detail), ..self }
+    }
+}

@@ -1,0 +1,149 @@
+//! Values of a signal's fields, and their text form.
+
+use super::{CodeTrouble, Field, Signal, SignalKind};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{IdError, RegionName, SourceId};
+use events::vocabulary::rejection::TamperReason;
+use events::vocabulary::shared::{Factor, FlagKind, OperationKind};
+use serde::{Deserialize, Serialize};
+use std::str::FromStr;
+
+/// A field's value.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Value {
+    /// A subject that a flag can name.
+    Subject(FlagSubject),
+    Word(String),
+    Number(u32),
+    YesNo(bool),
+    /// In conditions only: any smaller number, written `<60`.
+    Below(u32),
+    /// In conditions only: any larger number, written `>60`.
+    Above(u32),
+}
+
+impl Value {
+    /// Whether a signal's value meets this one of a condition.
+    #[must_use]
+    pub(crate) fn takes(&self, value: &Value) -> bool {
+        match (self, value) {
+            (Value::Below(limit), Value::Number(number)) => number < limit,
+            (Value::Above(limit), Value::Number(number)) => number > limit,
+            _ => self == value,
+        }
+    }
+}
+
+impl std::fmt::Display for Value {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Value::Subject(subject) => f.write_str(&subject.name()),
+            Value::Word(word) => f.write_str(word),
+            Value::Number(number) => write!(f, "{number}"),
+            Value::YesNo(yes) => write!(f, "{yes}"),
+            Value::Below(limit) => write!(f, "<{limit}"),
+            Value::Above(limit) => write!(f, ">{limit}"),
+        }
+    }
+}
+
+impl Signal {
+    /// The value of a field; none if it is unknown or the signal's kind lacks it.
+    #[must_use]
+    pub fn value(&self, field: Field) -> Option<Value> {
+        if !self.kind.has(field) {
+            return None;
+        }
+        let number = |number: Option<u32>| number.map(Value::Number);
+        let subject = match field {
+            Field::Device => self.device.map(FlagSubject::Device),
+            Field::Source => self.source.clone().map(FlagSubject::Source),
+            Field::Region => self.source.as_ref().and_then(region).map(FlagSubject::Region),
+            Field::Address => self.address.map(FlagSubject::Address),
+            Field::Lot => self.lot.map(FlagSubject::Lot),
+            Field::Station => self.station.map(FlagSubject::Station),
+            Field::Reseller => self.reseller.clone().map(FlagSubject::Reseller),
+            Field::Batch => self.batch.map(FlagSubject::Batch),
+            Field::Code => self.code.map(FlagSubject::Code),
+            Field::Record => self.record.map(FlagSubject::Record),
+            Field::Subject => self.subject.clone(),
+            Field::From => return self.from.as_ref().map(|from| Value::Word(from.to_string())),
+            Field::Minutes => return number(self.minutes),
+            Field::Hour => return number(self.hour),
+            Field::Firmware => return number(self.firmware),
+            Field::BootCount => return number(self.boot_count),
+            Field::Mismatched => return Some(Value::YesNo(self.mismatched)),
+            Field::Directed => return Some(Value::YesNo(self.directed)),
+            Field::First => return Some(Value::YesNo(self.first)),
+            Field::NewAddress => return Some(Value::YesNo(self.new_address)),
+            Field::Known => return Some(Value::YesNo(self.known)),
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
+                return self.detail.map(|detail| Value::Word(detail.as_str().to_owned()));
+            }
+        };
+        subject.map(Value::Subject)
+    }
+}
+
+impl SignalKind {
+    /// The possible values of a field, if there are few.
+    #[must_use]
+    pub fn words(self, field: Field) -> Vec<&'static str> {
+        match field {
+            Field::Reason if self == SignalKind::Tampered => {
+                TamperReason::ALL.iter().map(|reason| reason.as_str()).collect()
+            }
+            Field::Reason => CodeTrouble::ALL.iter().map(|trouble| trouble.as_str()).collect(),
+            Field::Operation => OperationKind::ALL.iter().map(|kind| kind.as_str()).collect(),
+            Field::Factor => Factor::ALL.iter().map(|factor| factor.as_str()).collect(),
+            Field::Kind => FlagKind::ALL.iter().map(|kind| kind.as_str()).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Parses a value of a field that a person wrote as a condition; the error says what is allowed.
+    pub fn read(self, field: Field, text: &str) -> Result<Value, String> {
+        fn id<T: FromStr<Err = IdError>>(text: &str) -> Result<T, String> {
+            text.parse().map_err(|error: IdError| error.to_string())
+        }
+        let subject = match field {
+            Field::Device => FlagSubject::Device(id(text)?),
+            Field::Source => FlagSubject::Source(id(text)?),
+            Field::Region => FlagSubject::Region(id(text)?),
+            Field::Address => FlagSubject::Address(id(text)?),
+            Field::Lot => FlagSubject::Lot(id(text)?),
+            Field::Station => FlagSubject::Station(id(text)?),
+            Field::Reseller => FlagSubject::Reseller(text.to_owned()),
+            Field::Batch => FlagSubject::Batch(id(text)?),
+            Field::Code => FlagSubject::Code(id(text)?),
+            Field::Record => FlagSubject::Record(id(text)?),
+            Field::Subject => text.parse()?,
+            Field::From => return id::<RegionName>(text).map(|region| Value::Word(region.to_string())),
+            Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount => return number(text),
+            Field::Mismatched | Field::Directed | Field::First | Field::NewAddress | Field::Known => {
+                return text.parse().map(Value::YesNo).map_err(|_| "it is true or false".to_owned());
+            }
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
+                let words = self.words(field);
+                let found = words.contains(&text).then(|| Value::Word(text.to_owned()));
+                return found.ok_or_else(|| format!("it is one of {}", words.join(", ")));
+            }
+        };
+        Ok(Value::Subject(subject))
+    }
+}
+
+/// `60`, `<60` or `>60`.
+fn number(text: &str) -> Result<Value, String> {
+    let (value, number): (fn(u32) -> Value, _) = match text.split_at_checked(1) {
+        Some(("<", number)) => (Value::Below, number),
+        Some((">", number)) => (Value::Above, number),
+        _ => (Value::Number, text),
+    };
+    let wanted = "it is a whole number, or one with `<` or `>` before it in quotes, such as \"<60\"";
+    number.trim().parse().map(value).map_err(|_| wanted.to_owned())
+}
+
+fn region(source: &SourceId) -> Option<RegionName> {
+    source.region()?.parse().ok()
+}

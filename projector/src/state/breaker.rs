@@ -1,0 +1,127 @@
+//! The blast-radius breaker: stops automation that restricts too many devices within an hour, a day or a week.
+
+use crate::vocabulary::{BreakerPeriod, FleetPart};
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The windows and limits of the breaker of the fleet, or of a part of it.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// The shortest first.
+    pub periods: &'static [BreakerPeriod],
+    /// Both by period.
+    pub windows: [u64; 3],
+    pub most: [u32; 3],
+}
+
+impl Limits {
+    pub(crate) fn window(&self, period: BreakerPeriod) -> u64 {
+        self.windows[period as usize]
+    }
+}
+
+/// How many devices automation restricted within a period, and how many it may.
+pub(crate) struct PeriodCount {
+    pub period: BreakerPeriod,
+    pub restricted: u32,
+    pub limit: u32,
+}
+
+/// Open means stopped. It closes once the last counted restriction left the period whose limit was reached, or when a
+/// person resets it. If a person tripped it, only a person closes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Breaker {
+    /// When automation restricted a device, within the longest period; never more than its limit.
+    pub restricted: VecDeque<Timestamp>,
+    /// The period whose limit stopped automation.
+    pub holds: Option<BreakerPeriod>,
+    pub tripped: bool,
+}
+
+impl Breaker {
+    #[must_use]
+    pub(crate) fn is_open(&self) -> bool {
+        self.holds.is_some() || self.tripped
+    }
+
+    /// Whether a person stopped automation.
+    #[must_use]
+    pub(crate) fn is_tripped(&self) -> bool {
+        self.tripped
+    }
+
+    /// Whether it is closed and has counted nothing.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.restricted.is_empty() && !self.is_open()
+    }
+
+    pub(crate) fn count(&self, period: BreakerPeriod, now: Timestamp, limits: &Limits) -> PeriodCount {
+        let older = self.restricted.partition_point(|then| now.millis_since(*then) >= limits.window(period));
+        let restricted = u32::try_from(self.restricted.len() - older).unwrap_or(u32::MAX);
+        PeriodCount { period, restricted, limit: limits.most[period as usize] }
+    }
+
+    /// The count of the period whose limit stopped automation; that of the hour if none did.
+    pub(crate) fn deciding_count(&self, now: Timestamp, limits: &Limits) -> PeriodCount {
+        self.count(self.holds.unwrap_or_default(), now, limits)
+    }
+
+    /// How many more restrictions it allows now.
+    pub(crate) fn left(&self, now: Timestamp, limits: &Limits) -> u32 {
+        let counts = limits.periods.iter().map(|period| self.count(*period, now, limits));
+        let left = counts.map(|count| count.limit.saturating_sub(count.restricted)).min();
+        left.filter(|_| !self.is_open()).unwrap_or(0)
+    }
+
+    pub(crate) fn restricted(&mut self, now: Timestamp) {
+        self.restricted.push_back(now);
+    }
+
+    /// Opens it if a limit is reached; of several the longest one holds. True if it was closed and is open now.
+    pub(crate) fn open_if_full(&mut self, now: Timestamp, limits: &Limits) -> bool {
+        if self.is_open() {
+            return false;
+        }
+        let is_full = |period: &BreakerPeriod| {
+            let count = self.count(*period, now, limits);
+            count.restricted >= count.limit
+        };
+        self.holds = limits.periods.iter().copied().rfind(is_full);
+        self.is_open()
+    }
+
+    /// True if it was closed.
+    pub(crate) fn trip(&mut self) -> bool {
+        let was_closed = !self.is_open();
+        self.tripped = true;
+        was_closed
+    }
+
+    /// Forgets everything; true if that closes the breaker.
+    pub(crate) fn reset(&mut self) -> bool {
+        std::mem::take(self).is_open()
+    }
+
+    /// Forgets what left the longest period; true if the breaker closes now.
+    pub(crate) fn pass_time(&mut self, now: Timestamp, limits: &Limits) -> bool {
+        let kept = limits.periods.last().map_or(0, |period| limits.window(*period));
+        while self.restricted.front().is_some_and(|then| now.millis_since(*then) >= kept) {
+            self.restricted.pop_front();
+        }
+        let is_over = |period: &mut BreakerPeriod| {
+            self.restricted.back().is_none_or(|last| now.millis_since(*last) >= limits.window(*period))
+        };
+        self.holds.take_if(is_over).is_some() && !self.tripped
+    }
+}
+
+/// The breaker of one part; only parts with restrictions are kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartBreaker {
+    pub breaker: Breaker,
+    /// Devices of the part at the first restriction after an hour without one.
+    pub devices: u32,
+}
+
+pub(crate) type Parts = BTreeMap<FleetPart, PartBreaker>;

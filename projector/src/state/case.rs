@@ -1,0 +1,71 @@
+//! Cases. Each restriction by automation, and each step that it asks people to allow, opens one for its finding. A
+//! case has a short number and records what was done and why, when it ends, and what a person decided.
+
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::OperationKind;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Case {
+    /// Index of the finding.
+    pub flag: u32,
+    /// None before the first adoption of policies.
+    pub policy: Option<String>,
+    /// The last step of automation; none while it only asks.
+    pub step: Option<OperationKind>,
+    pub opened: LogIndex,
+    pub opened_at: Timestamp,
+    /// When the step ends by itself; zero is without end.
+    pub until: Timestamp,
+    /// When the reaction was over; zero while it is in force.
+    pub ended_at: Timestamp,
+    /// Whom the step hit when it was taken.
+    pub reach: Option<Reach>,
+    pub ask: Option<Ask>,
+    pub decided: Option<CaseDecision>,
+}
+
+impl Case {
+    /// Whether a restriction is in force or people are asked.
+    #[must_use]
+    pub(crate) fn is_open(&self) -> bool {
+        self.ended_at == Timestamp::ZERO
+    }
+}
+
+/// What automation may do only if people allow it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ask {
+    pub kind: OperationKind,
+    pub needed: u8,
+    pub until: Timestamp,
+    pub given: Vec<Approval>,
+    pub settled: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Approval {
+    /// The authenticated name.
+    pub approver: String,
+    pub by: String,
+    pub reason: String,
+    pub at: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CaseDecision {
+    pub decision: Decision,
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+/// How many terminals a step hits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reach {
+    pub terminals: u32,
+    pub licensed: u32,
+}

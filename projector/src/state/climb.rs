@@ -1,0 +1,112 @@
+//! Positions of subjects on the ladders of policies, and an index of those that are due.
+
+use super::State;
+use super::breaker::Parts;
+use super::detection::Adoption;
+use crate::rules::policy;
+use crate::rules::policy::Policy;
+use crate::vocabulary::subject::FlagSubject;
+use events::time::Timestamp;
+use events::vocabulary::shared::OperationKind;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The subject of a finding, and the policy that applies.
+pub(crate) type ClimbKey = (FlagSubject, String);
+
+/// The adopted policies and their present positions. Empty before the first adoption; until then the fold behaves as
+/// in older levels.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reactions {
+    pub adopted: Option<Adoption>,
+    pub climbs: BTreeMap<ClimbKey, Climb>,
+    /// What simulated policies would have done, by policy and step.
+    pub simulated: BTreeMap<String, BTreeMap<OperationKind, u64>>,
+    pub parts: Parts,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Climb {
+    /// Index of the finding that led here.
+    pub flag: u32,
+    /// The step, counted from 0, and how often it was repeated.
+    pub rung: u8,
+    pub repeats: u8,
+    pub phase: Phase,
+    /// When the phase ends by itself; zero if it waits for people.
+    pub until: Timestamp,
+    /// The step that people are asked for.
+    pub asks: Option<u8>,
+    /// People allowed the step that is wanted.
+    pub approved: bool,
+    /// The step, and its repetitions, that an earlier finding led to. Set while the terminal is asked again, before the
+    /// ladder goes on from there.
+    pub reached: Option<(u8, u8)>,
+    /// When a person reset the breaker that held the step; zero if none did.
+    pub resumed_at: Timestamp,
+}
+
+impl Climb {
+    /// The step that follows, and its repetitions, if this one only notified or asked.
+    #[must_use]
+    pub(crate) fn next(&self, policy: &Policy) -> (usize, u8) {
+        match self.reached {
+            Some((rung, repeats)) => policy.step_after(rung, repeats),
+            None => (usize::from(self.rung) + 1, 0),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// The leader must order the step, unless a guard holds it back.
+    Wanted,
+    /// The step was taken.
+    Running,
+    /// Nothing is done until people allow it.
+    Asking,
+    /// The step is over; without new findings the subject moves down.
+    Over,
+}
+
+/// Derived from the above.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReactionIndex {
+    pub policies: Option<Arc<Vec<Policy>>>,
+    pub wanted: BTreeSet<ClimbKey>,
+    pub due: BTreeSet<(Timestamp, ClimbKey)>,
+    /// The case of each finding that has one.
+    pub cases: BTreeMap<u32, u32>,
+}
+
+impl ReactionIndex {
+    #[must_use]
+    pub(crate) fn of(state: &State) -> Self {
+        let adopted = state.reactions.adopted.as_ref();
+        // The adopted text was parsed before, so it is valid.
+        let policies = adopted.and_then(|adopted| policy::read_adopted(&adopted.text).ok()).map(Arc::new);
+        let mut index = ReactionIndex { policies, ..ReactionIndex::default() };
+        state.reactions.climbs.iter().for_each(|(key, climb)| index.add(key, climb));
+        index.cases.extend(state.cases.numbered().map(|(at, case)| (case.flag, at)));
+        index
+    }
+
+    pub(crate) fn add(&mut self, key: &ClimbKey, climb: &Climb) {
+        if climb.phase == Phase::Wanted {
+            self.wanted.insert(key.clone());
+        }
+        if climb.until > Timestamp::ZERO {
+            self.due.insert((climb.until, key.clone()));
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &ClimbKey, climb: &Climb) {
+        if climb.phase == Phase::Wanted {
+            self.wanted.remove(key);
+        }
+        if climb.until > Timestamp::ZERO {
+            self.due.remove(&(climb.until, key.clone()));
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The buckets of one scenario, one for each group: their contents drain at a steady rate, and an overflow is a
+//! finding.
+//!
+//! Invariants: `order` holds each group once, by the time at which it will be empty; `places` is one for each group
+//! and one more for each further value that it holds, and never above [`PLACES_MAX`]. When all places are taken, the
+//! emptiest group is dropped (ties by name), so that active groups stay, however many appear once.
+
+use crate::rules::scenario::Scenario;
+use crate::rules::scenario::limits::PLACES_MAX;
+use crate::rules::signal::Value;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Log indices that a group keeps as its evidence: the last ones.
+const EVIDENCE_KEPT: usize = 16;
+/// Further subjects that a group remembers if all signals count: the last ones.
+const MEMBERS_KEPT: usize = 8;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Groups {
+    groups: BTreeMap<FlagSubject, Group>,
+    /// Groups that were dropped before they were empty.
+    gave_way: u64,
+    order: BTreeSet<(Timestamp, FlagSubject)>,
+    places: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Group {
+    empty_at: Timestamp,
+    /// The counted values, oldest first, with their entries. If all signals count: further subjects that they named.
+    members: Vec<(Value, LogIndex)>,
+    /// If all signals count: the entries of the last ones.
+    evidence: Vec<LogIndex>,
+}
+
+/// An overflow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Overflow {
+    /// How many the bucket held, this signal included.
+    pub count: u64,
+    /// How many this signal added.
+    pub new: u64,
+    pub evidence: Vec<LogIndex>,
+    pub members: Vec<(Value, LogIndex)>,
+    pub gave_way: u64,
+}
+
+/// The parts of a signal that a bucket uses.
+pub(crate) struct BucketInput {
+    pub count: u32,
+    pub distinct: Option<Value>,
+    /// Who else the signal names.
+    pub with: Option<Value>,
+    pub index: LogIndex,
+    pub now: Timestamp,
+}
+
+impl Groups {
+    /// Counts a signal for a group; returns an overflow.
+    pub(crate) fn pour(
+        &mut self,
+        scenario: &Scenario,
+        group: &FlagSubject,
+        poured: BucketInput,
+    ) -> Option<Overflow> {
+        let now = poured.now;
+        let mut bucket = self.take(group).unwrap_or_else(|| Group {
+            empty_at: now,
+            members: Vec::new(),
+            evidence: Vec::new(),
+        });
+        let overflow = match poured.distinct {
+            None => bucket.pour_all(scenario, poured.count, poured.with, poured.index, now),
+            Some(value) => bucket.pour_distinct(scenario, value, poured.index, now),
+        };
+        self.put(group, bucket, now);
+        overflow.map(|overflow| Overflow { gave_way: self.gave_way, ..overflow })
+    }
+
+    /// What a group's bucket holds.
+    pub(crate) fn held(&self, group: &FlagSubject, now: Timestamp, scenario: &Scenario) -> u64 {
+        let held = |group: &Group| group.empty_at.millis_since(now).div_ceil(scenario.leak_every_millis);
+        self.groups.get(group).map_or(0, held)
+    }
+
+    /// Empties a group's bucket, after a person closed the flag.
+    pub(crate) fn empty(&mut self, group: &FlagSubject) {
+        let _ = self.take(group);
+    }
+
+    /// Forgets empty groups, which changes no result.
+    pub(crate) fn forget_drained(&mut self, now: Timestamp) {
+        while let Some((_, group)) = self.order.first().filter(|(empty_at, _)| *empty_at <= now).cloned() {
+            let _ = self.take(&group);
+        }
+    }
+
+    fn take(&mut self, group: &FlagSubject) -> Option<Group> {
+        let bucket = self.groups.remove(group)?;
+        self.order.remove(&(bucket.empty_at, group.clone()));
+        self.places -= bucket.places();
+        Some(bucket)
+    }
+
+    fn put(&mut self, group: &FlagSubject, bucket: Group, now: Timestamp) {
+        if bucket.empty_at <= now {
+            return;
+        }
+        while self.places + bucket.places() > PLACES_MAX {
+            let Some((empty_at, emptiest)) = self.order.first().cloned() else { break };
+            let _ = self.take(&emptiest);
+            self.gave_way += u64::from(empty_at > now);
+        }
+        self.insert(group.clone(), bucket);
+    }
+
+    fn insert(&mut self, group: FlagSubject, bucket: Group) {
+        self.places += bucket.places();
+        self.order.insert((bucket.empty_at, group.clone()));
+        self.groups.insert(group, bucket);
+    }
+
+    #[must_use]
+    pub(crate) fn is_sound(&self) -> bool {
+        self.places <= PLACES_MAX
+    }
+}
+
+impl Group {
+    fn places(&self) -> usize {
+        let counts_all = !self.evidence.is_empty();
+        if counts_all { 1 } else { self.members.len().max(1) }
+    }
+
+    fn pour_all(
+        &mut self,
+        scenario: &Scenario,
+        count: u32,
+        with: Option<Value>,
+        index: LogIndex,
+        now: Timestamp,
+    ) -> Option<Overflow> {
+        let (leak, capacity) = (scenario.leak_every_millis, u64::from(scenario.capacity));
+        let full = now.plus_millis(capacity * leak);
+        let held = self.empty_at.millis_since(now).div_ceil(leak);
+        let poured = self.empty_at.max(now).plus_millis(u64::from(count).saturating_mul(leak));
+        self.empty_at = poured.min(full);
+        if self.evidence.last() != Some(&index) {
+            if self.evidence.len() == EVIDENCE_KEPT {
+                self.evidence.remove(0);
+            }
+            self.evidence.push(index);
+        }
+        if let Some(with) = with {
+            self.members.retain(|(known, _)| *known != with);
+            if self.members.len() == MEMBERS_KEPT {
+                self.members.remove(0);
+            }
+            self.members.push((with, index));
+        }
+        let new = u64::from(count);
+        let overflow = || Overflow {
+            count: held + new,
+            new,
+            evidence: self.evidence.clone(),
+            members: self.members.clone(),
+            gave_way: 0,
+        };
+        (poured > full).then(overflow)
+    }
+
+    /// A value that is in the bucket already is not added again.
+    fn pour_distinct(
+        &mut self,
+        scenario: &Scenario,
+        value: Value,
+        index: LogIndex,
+        now: Timestamp,
+    ) -> Option<Overflow> {
+        let (leak, capacity) = (scenario.leak_every_millis, scenario.capacity as usize);
+        let held = usize::try_from(self.empty_at.millis_since(now).div_ceil(leak)).unwrap_or(usize::MAX);
+        self.members.drain(..self.members.len().saturating_sub(held));
+        if self.members.iter().any(|(known, _)| *known == value) {
+            return None;
+        }
+        let was_full = self.members.len() >= capacity;
+        self.members.push((value, index));
+        self.empty_at = self.empty_at.max(now).plus_millis(leak);
+        if !was_full {
+            return None;
+        }
+        let members = self.members.clone();
+        let overflow = Overflow {
+            count: members.len() as u64,
+            new: 1,
+            evidence: members.iter().map(|(_, index)| *index).collect(),
+            members,
+            gave_way: 0,
+        };
+        // The oldest value is removed, so that each further one overflows once.
+        self.members.remove(0);
+        self.empty_at = now.plus_millis(capacity as u64 * leak);
+        Some(overflow)
+    }
+}
+
+impl Serialize for Groups {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.groups, self.gave_way).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Groups {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (groups, gave_way): (BTreeMap<FlagSubject, Group>, u64) = Deserialize::deserialize(deserializer)?;
+        let mut all = Groups { gave_way, ..Groups::default() };
+        groups.into_iter().for_each(|(group, bucket)| all.insert(group, bucket));
+        Ok(all)
+    }
+}

@@ -1,0 +1,70 @@
+//! The adopted scenarios, their buckets, and exceptions.
+
+use super::State;
+use super::counts::Groups;
+use crate::rules::scenario::ScenarioSet;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::LogIndex;
+use events::limits::ALLOWANCES_MAX;
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Empty before the first adoption; until then the fold behaves as in older levels.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Detection {
+    pub adopted: Option<Adoption>,
+    /// By scenario.
+    pub counts: BTreeMap<String, Groups>,
+    pub allowed: BTreeMap<FlagSubject, Allowance>,
+}
+
+impl Detection {
+    pub(crate) fn pass_time(&mut self, now: Timestamp) {
+        for groups in self.counts.values_mut() {
+            groups.forget_drained(now);
+        }
+    }
+
+    /// Empties all buckets after a restore.
+    pub(crate) fn empty_all(&mut self) {
+        self.counts.clear();
+    }
+
+    #[must_use]
+    pub(crate) fn is_sound(&self) -> bool {
+        self.allowed.len() <= ALLOWANCES_MAX && self.counts.values().all(Groups::is_sound)
+    }
+}
+
+/// Scenarios or policies that a person adopted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Adoption {
+    /// Read back into the index.
+    pub text: String,
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Allowance {
+    pub since: LogIndex,
+    pub until: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+impl State {
+    /// The scenarios in force, read from what the log adopted; none before.
+    #[must_use]
+    pub(crate) fn read_scenarios(&self) -> Option<Arc<ScenarioSet>> {
+        self.detection
+            .adopted
+            .as_ref()
+            .and_then(|adopted| ScenarioSet::read_adopted(&adopted.text).ok())
+            .map(Arc::new)
+    }
+}

@@ -1,0 +1,99 @@
+//! Findings with their evidence.
+
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, FlagId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flag {
+    pub id: FlagId,
+    pub kind: FlagKind,
+    pub subject: FlagSubject,
+    pub raised: LogIndex,
+    pub raised_at: Timestamp,
+    /// The time of its latest evidence.
+    pub last_seen: Timestamp,
+    /// The first entries that show it.
+    pub evidence: Vec<LogIndex>,
+    /// The amount of evidence, unlisted entries included.
+    pub count: u64,
+    pub cleared: Option<Review>,
+    pub confirmed: Option<Box<Review>>,
+    /// None if the protocol proved it.
+    pub found: Option<Box<ScenarioMatch>>,
+}
+
+/// Somebody closed a flag, or found it right.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Review {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+/// What a scenario said when it raised a flag.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScenarioMatch {
+    pub scenario: String,
+    pub version: u32,
+    pub reports_only: bool,
+    pub says: String,
+    pub tell_customer: String,
+    pub signal: String,
+    pub members: Vec<Participant>,
+    pub honest: Vec<String>,
+    pub gave_way: u64,
+}
+
+/// One counted value, and its entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Participant {
+    pub who: String,
+    pub index: LogIndex,
+}
+
+impl Flag {
+    /// When it was raised, confirmed or closed last.
+    #[must_use]
+    pub fn last_changed(&self) -> (LogIndex, Timestamp) {
+        let judged = self.confirmed.as_deref().into_iter().chain(&self.cleared);
+        judged.map(|judged| (judged.index, judged.stamp)).fold((self.raised, self.raised_at), Ord::max)
+    }
+
+    /// The devices that it names: its subject, or those that took part.
+    pub fn devices(&self) -> impl Iterator<Item = DeviceId> + '_ {
+        let subject = match self.subject {
+            FlagSubject::Device(device) => Some(device),
+            _ => None,
+        };
+        let members = self.found.iter().flat_map(|found| &found.members);
+        let others = members.filter_map(|member| member.who.parse().ok());
+        subject.into_iter().chain(others.filter(move |device| Some(*device) != subject))
+    }
+
+    /// Whether this one is known to have taken part.
+    #[must_use]
+    pub(crate) fn names(&self, who: &str) -> bool {
+        self.found.iter().flat_map(|found| &found.members).any(|member| member.who == who)
+    }
+
+    /// Those who are not known to have taken part.
+    pub(crate) fn not_named(&self, members: &[Participant]) -> Vec<Participant> {
+        if let [one] = members {
+            return if self.names(&one.who) { Vec::new() } else { vec![one.clone()] };
+        }
+        let known = self.found.iter().flat_map(|found| &found.members);
+        let known: BTreeSet<&str> = known.map(|member| member.who.as_str()).collect();
+        members.iter().filter(|member| !known.contains(member.who.as_str())).cloned().collect()
+    }
+
+    /// Whether it comes from an experimental scenario, so that policies ignore it.
+    #[must_use]
+    pub fn reports_only(&self) -> bool {
+        self.found.as_ref().is_some_and(|found| found.reports_only)
+    }
+}

@@ -1,0 +1,24 @@
+//! Orders for devices, and how they ended.
+
+use crate::vocabulary::DirectiveView;
+use events::ids::{DeviceId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::operation::{Cause, Settlement};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Order {
+    /// Its id holds the log index of the order.
+    pub directive: DirectiveView,
+    pub device: DeviceId,
+    pub cause: Cause,
+    pub ordered_at: Timestamp,
+    pub settled: Option<OrderResult>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderResult {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub settlement: Settlement,
+}

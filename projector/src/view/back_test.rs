@@ -1,0 +1,300 @@
+//! Compares what other scenarios and policies would have done with a log with what was done.
+//!
+//! It needs only notes ([`Note`]), so that a year of heartbeats is not folded for each try. Decisions of people
+//! count here too. How a device would have behaved after another step is unknown; it behaves as it did.
+
+use super::reactions::{Comparison, Reactions, Steps};
+use super::shapes::FlagView;
+use crate::apply::notes::Note;
+use crate::apply::projector::Projector;
+use crate::apply::trial::Tally;
+use crate::rules::scenario::{Scenario, ScenarioSet, Status};
+use crate::rules::signal::Field;
+use crate::state::flag::Flag;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most flags and devices that a report lists; it counts all.
+pub(crate) const LISTED_MAX: usize = 1_000;
+
+/// From when on the other rules apply. Before that the log's own rules apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrialStart {
+    Index(LogIndex),
+    Time(Timestamp),
+}
+
+/// The rules to try; where there are none, those that the log adopted apply.
+#[derive(Clone, Debug, Default)]
+pub struct TrialRules {
+    pub scenarios: Option<ScenarioSet>,
+    /// The scenarios stand beside those that the log adopted, instead of replacing them.
+    pub beside: bool,
+    /// Text of policies, read before.
+    pub policies: Option<String>,
+    /// None means from the first entry on.
+    pub since: Option<TrialStart>,
+}
+
+/// A back-test in progress.
+pub struct BackTest {
+    judged: Projector,
+    instead: TrialRules,
+    /// When the trial began.
+    from: Option<Timestamp>,
+    signals: u64,
+    was: Side,
+    would: Side,
+}
+
+/// Flags and reactions of one side.
+#[derive(Default)]
+struct Side {
+    flags: BTreeMap<(FlagKind, FlagSubject), RaisedFlag>,
+    steps: Steps,
+}
+
+/// A flag as it was raised.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Raised))]
+pub struct RaisedFlag {
+    pub kind: FlagKind,
+    pub subject: FlagSubject,
+    pub index: LogIndex,
+    pub at: Timestamp,
+}
+
+/// What one scenario would have done.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Hits))]
+pub struct ScenarioHits {
+    pub scenario: String,
+    pub status: Status,
+    pub raises: FlagKind,
+    /// Whom its findings are about.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
+    pub group_by: Option<Field>,
+    pub raised: u32,
+    pub per_day: f64,
+    /// Devices that its flags name, and how many of them had a license.
+    #[serde(default)]
+    pub devices: u32,
+    #[serde(default)]
+    pub licensed: u32,
+    /// When it raised the first flag, and the last one.
+    #[serde(default)]
+    pub first: Option<Timestamp>,
+    #[serde(default)]
+    pub last: Option<Timestamp>,
+    /// What it counted, also if it found nothing.
+    #[serde(default)]
+    pub counted: Tally,
+    /// What its bucket holds; one more raises the flag.
+    #[serde(default)]
+    pub capacity: u32,
+}
+
+/// The differences between the two sides.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct BackTestReport {
+    pub through: LogIndex,
+    #[serde(rename = "first_stamp")]
+    pub from: Timestamp,
+    pub until: Timestamp,
+    pub signals: u64,
+    pub scenarios: Vec<ScenarioHits>,
+    /// Flags that would have been raised and were not: how many, and the first of them.
+    pub gained_count: u32,
+    pub gained: Vec<FlagView>,
+    /// Flags that were raised and would not be.
+    pub lost_count: u32,
+    pub lost: Vec<RaisedFlag>,
+    /// Raised then and now.
+    pub same_count: u32,
+    /// Subjects with flags, by kind.
+    #[serde(default)]
+    pub flags: BTreeMap<FlagKind, Comparison>,
+    #[serde(default)]
+    pub reactions: Reactions,
+}
+
+impl BackTest {
+    #[must_use]
+    pub fn new(instead: TrialRules) -> BackTest {
+        BackTest {
+            judged: Projector::without_log(),
+            instead,
+            from: None,
+            signals: 0,
+            was: Side::default(),
+            would: Side::default(),
+        }
+    }
+
+    /// Takes the notes of the next entry. Entries without notes may be left out.
+    pub fn take(&mut self, index: LogIndex, stamp: Timestamp, mut notes: Vec<Note>) {
+        let begins = self.from.is_none() && self.begins(index, stamp);
+        let tried = self.instead.scenarios.as_ref().filter(|_| begins);
+        let in_force = self.judged.scenarios().filter(|_| tried.is_none() || self.instead.beside);
+        // Signals that no scenario counts change nothing, and may be missing.
+        notes.retain(|noted| match noted {
+            Note::Signal(signal) => tried.into_iter().chain(in_force).any(|set| set.listens_to(signal.kind)),
+            _ => true,
+        });
+        if notes.is_empty() {
+            return;
+        }
+        if begins {
+            self.begin(index, stamp);
+        }
+        if self.from.is_some() {
+            for noted in &notes {
+                self.signals += u64::from(matches!(noted, Note::Signal(_)));
+                self.was.take(index, stamp, noted);
+            }
+        }
+        let came = self.judged.take_noted(index, stamp, notes);
+        if self.from.is_some() {
+            self.would.take_all(came);
+        }
+    }
+
+    /// Puts the new rules in force, at the time that was asked for.
+    fn begin(&mut self, index: LogIndex, stamp: Timestamp) {
+        let at = match self.instead.since {
+            Some(TrialStart::Time(since)) => since.max(self.judged.stamp()).min(stamp),
+            Some(TrialStart::Index(_)) | None => stamp,
+        };
+        let _ = self.judged.pass_until(at);
+        let TrialRules { scenarios, beside, policies, .. } = &self.instead;
+        let came = match scenarios.as_ref().filter(|_| *beside) {
+            Some(more) => self.judged.try_beside(index, at, more, policies.as_deref()),
+            None => self.judged.try_rules(index, at, scenarios.as_ref(), policies.as_deref()),
+        };
+        self.from = Some(at);
+        self.would.take_all(came);
+    }
+
+    fn begins(&self, index: LogIndex, stamp: Timestamp) -> bool {
+        match self.instead.since {
+            None => true,
+            Some(TrialStart::Index(since)) => index >= since,
+            Some(TrialStart::Time(since)) => stamp >= since,
+        }
+    }
+
+    /// The scenarios that judge now.
+    #[must_use]
+    pub fn scenarios(&self) -> Option<&ScenarioSet> {
+        self.judged.scenarios()
+    }
+
+    /// The report up to this entry.
+    #[must_use]
+    pub fn report(mut self, through: LogIndex, until: Timestamp) -> BackTestReport {
+        if self.from.is_none() && self.begins(through, until) {
+            self.begin(through, until);
+        }
+        // Lets steps end until then, and the next ones follow.
+        let came = self.judged.pass_until(until);
+        if self.from.is_some() {
+            self.would.take_all(came);
+        }
+        let from = self.from.unwrap_or(until);
+        // A short history says nothing about a whole day.
+        let days = (until.millis_since(from) as f64 / 86_400_000.0).max(1.0);
+        let first = |found: &Side, flag: &Flag| {
+            let raised = found.flags.get(&(flag.kind, flag.subject.clone()));
+            raised.is_some_and(|raised| raised.index == flag.raised && raised.at == flag.raised_at)
+        };
+        let is_gained = |flag: &&Flag| {
+            first(&self.would, flag) && !self.was.flags.contains_key(&(flag.kind, flag.subject.clone()))
+        };
+        let lost = || self.was.flags.iter().filter(|(key, _)| !self.would.flags.contains_key(*key));
+        let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
+        let lost_count = count(lost().count());
+        BackTestReport {
+            through,
+            from,
+            until,
+            signals: self.signals,
+            scenarios: self.hits(from, days),
+            gained_count: count(self.judged.flags().filter(is_gained).count()),
+            gained: self.judged.flags().filter(is_gained).take(LISTED_MAX).map(Into::into).collect(),
+            lost_count,
+            lost: lost().take(LISTED_MAX).map(|(_, raised)| raised.clone()).collect(),
+            same_count: count(self.was.flags.len()) - lost_count,
+            flags: self.by_kind(),
+            reactions: Reactions::between(
+                &self.was.steps,
+                &self.would.steps,
+                (self.judged.held_most(), self.judged.unable()),
+            ),
+        }
+    }
+
+    fn by_kind(&self) -> BTreeMap<FlagKind, Comparison> {
+        let of = |found: &Side, kind: FlagKind| -> BTreeSet<FlagSubject> {
+            found.flags.keys().filter(|(of, _)| *of == kind).map(|(_, subject)| subject.clone()).collect()
+        };
+        let compared =
+            |kind: &FlagKind| (*kind, Comparison::of(&of(&self.was, *kind), &of(&self.would, *kind)));
+        FlagKind::ALL
+            .iter()
+            .map(compared)
+            .filter(|(_, compared)| *compared != Comparison::default())
+            .collect()
+    }
+
+    /// What each scenario in force found.
+    fn hits(&self, from: Timestamp, days: f64) -> Vec<ScenarioHits> {
+        let mut flags = BTreeMap::<&str, Vec<&Flag>>::new();
+        for flag in self.judged.flags().filter(|flag| flag.raised_at >= from) {
+            if let Some(found) = &flag.found {
+                flags.entry(&found.scenario).or_default().push(flag);
+            }
+        }
+        let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
+        let hits = |scenario: &Scenario| {
+            let flags = flags.get(scenario.name.as_str()).map(Vec::as_slice).unwrap_or_default();
+            let devices: BTreeSet<_> = flags.iter().flat_map(|flag| flag.devices()).collect();
+            let raised = count(flags.len());
+            ScenarioHits {
+                scenario: scenario.name.clone(),
+                status: scenario.status,
+                raises: scenario.raises,
+                group_by: Some(scenario.group_by),
+                raised,
+                per_day: f64::from(raised) / days,
+                devices: count(devices.len()),
+                licensed: count(devices.iter().filter(|device| self.judged.had_license(device)).count()),
+                first: flags.iter().map(|flag| flag.raised_at).min(),
+                last: flags.iter().map(|flag| flag.raised_at).max(),
+                counted: self.judged.tally(&scenario.name),
+                capacity: scenario.capacity,
+            }
+        };
+        self.judged.scenarios().into_iter().flat_map(ScenarioSet::iter).map(hits).collect()
+    }
+}
+
+impl Side {
+    fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
+        if let Note::Flagged { kind, subject } = noted {
+            let (kind, subject) = (*kind, subject.clone());
+            let raised = || RaisedFlag { kind, subject: subject.clone(), index, at };
+            self.flags.entry((kind, subject.clone())).or_insert_with(raised);
+        }
+        self.steps.take(index, at, noted);
+    }
+
+    fn take_all(&mut self, came: Vec<(LogIndex, Timestamp, Note)>) {
+        came.iter().for_each(|(index, at, noted)| self.take(*index, *at, noted));
+    }
+}

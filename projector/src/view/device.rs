@@ -1,0 +1,331 @@
+//! The view of one device for ingress and operators.
+
+mod explain;
+mod holders;
+mod order_in_force;
+
+use super::shapes::DeviceSummary;
+use crate::apply::judgement::epoch_after;
+use crate::apply::outcome::Grant;
+use crate::apply::working_state::WorkingState;
+use crate::state::device::Record;
+use crate::state::flag::Flag;
+use crate::state::license::license_id;
+use crate::state::row::{Row, marks};
+use crate::state::secret::InlineSecret;
+use crate::state::session::{Link, Origin, Session, Standing};
+use crate::vocabulary::DirectiveView;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, Epoch, Generation, LicenseId, LotId, RecordDigest, Slot, SourceId};
+use events::time::Timestamp;
+use events::vocabulary::provisioning::ComponentDigest;
+use events::vocabulary::shared::{Factors, Legitimacy, Suite, Wrapped};
+use sha2::{Digest, Sha256};
+
+/// One device, borrowed from the state.
+#[derive(Clone, Copy)]
+pub struct DeviceView<'a> {
+    state: &'a WorkingState,
+    slot: Slot,
+    row: &'a Row,
+    record: &'a Record,
+}
+
+/// One epoch of a device, with what a node needs to open its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochView<'a> {
+    pub epoch: Epoch,
+    pub standing: EpochStanding,
+    pub suite: Suite,
+    pub generation: Generation,
+    pub server_nonce: &'a [u8; 32],
+    /// Of a resume; none for an activation.
+    pub client_nonce: Option<&'a [u8; 16]>,
+    /// The epoch that it succeeds; 0 for the first.
+    pub parent: Epoch,
+    /// What the agent can do that asked for it.
+    pub abilities: u8,
+    resumption: &'a InlineSecret,
+}
+
+/// The state of an epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EpochStanding {
+    Current,
+    Pending,
+    Superseded,
+}
+
+impl<'a> DeviceView<'a> {
+    pub(crate) fn of(state: &'a WorkingState, slot: Slot) -> Option<Self> {
+        Some(DeviceView { state, slot, row: state.rows.get(slot)?, record: state.records.get(slot)? })
+    }
+
+    #[must_use]
+    pub fn id(&self) -> DeviceId {
+        self.record.factory.device
+    }
+
+    #[must_use]
+    pub fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    #[must_use]
+    pub fn lot(&self) -> LotId {
+        self.record.factory.lot
+    }
+
+    /// Uncompressed SEC1 point, 97 bytes.
+    #[must_use]
+    pub fn public_key(&self) -> &'a [u8] {
+        &self.record.factory.public_key
+    }
+
+    #[must_use]
+    pub fn pre_shared_key(&self) -> Wrapped {
+        (&self.record.factory.pre_shared_key).into()
+    }
+
+    #[must_use]
+    pub fn nats_key(&self) -> &'a [u8; 32] {
+        &self.record.factory.nats_key
+    }
+
+    #[must_use]
+    pub fn components(&self) -> &'a [ComponentDigest] {
+        &self.record.factory.components
+    }
+
+    #[must_use]
+    pub fn record(&self) -> RecordDigest {
+        self.record.factory.record
+    }
+
+    #[must_use]
+    pub fn legitimacy(&self) -> Legitimacy {
+        self.row.legitimacy
+    }
+
+    /// The legitimacy of the terminal that uses this epoch, since several may use one identity.
+    #[must_use]
+    pub fn legitimacy_under(&self, epoch: Epoch) -> Legitimacy {
+        self.state.speaker(self.slot, epoch).map_or(self.row.legitimacy, |(row, _)| row.legitimacy)
+    }
+
+    /// Whether this epoch belongs to another terminal than the one in the device's row.
+    #[must_use]
+    pub fn is_beside(&self, epoch: Epoch) -> bool {
+        self.state.holder_of(self.slot, epoch).is_some()
+    }
+
+    /// What it is to prove now. A revoked terminal can redeem nothing, so it is asked for nothing.
+    #[must_use]
+    pub fn asks(&self, epoch: Epoch) -> Factors {
+        match self.legitimacy_under(epoch) {
+            Legitimacy::Revoked | Legitimacy::Retired => Factors::NONE,
+            Legitimacy::Provisioned
+            | Legitimacy::Legitimate
+            | Legitimacy::Suspect
+            | Legitimacy::Restricted => self.state.asks(self.slot, epoch),
+        }
+    }
+
+    /// The confirmed epoch; 0 if there was none yet.
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        self.row.epoch
+    }
+
+    /// The number that the next resume gets.
+    #[must_use]
+    pub fn next_epoch(&self) -> Epoch {
+        self.row.next_epoch
+    }
+
+    /// The number that an activation gets if the device claims to know epoch `claimed`.
+    #[must_use]
+    pub fn epoch_for_activation(&self, claimed: Epoch) -> Epoch {
+        epoch_after(self.row.next_epoch, claimed)
+    }
+
+    /// The epochs that are kept: current, pending, then superseded from the latest on.
+    pub fn epochs(&self) -> impl Iterator<Item = EpochView<'a>> + use<'a> {
+        self.record.sessions().flat_map(Session::all).map(EpochView::of)
+    }
+
+    #[must_use]
+    pub fn epoch_view(&self, epoch: Epoch) -> Option<EpochView<'a>> {
+        self.record.sessions().find_map(|session| session.find(epoch)).map(EpochView::of)
+    }
+
+    /// The grant for the same resume before, as an answer; none if the resume is new.
+    #[must_use]
+    pub fn resumed_before(&self, from_epoch: Epoch, client_nonce: &[u8; 16]) -> Option<Box<Grant>> {
+        let link =
+            self.record.sessions().find_map(|session| session.resumed_before(from_epoch, client_nonce))?;
+        self.state.grant(self.slot, link)
+    }
+
+    /// The grant for the activation with this transcript, as an answer; none if it is new, or its epoch is not kept
+    /// any more.
+    #[must_use]
+    pub fn activated_before(&self, transcript: &[u8]) -> Option<Box<Grant>> {
+        let link = self.record.activated_before(&Sha256::digest(transcript).into())?;
+        self.state.grant(self.slot, link)
+    }
+
+    /// The digest of the network from which the device connected last; zero if unknown.
+    #[must_use]
+    pub fn address(&self) -> &'a [u8; 8] {
+        self.row.places.here()
+    }
+
+    /// The source that spoke last under the current epoch.
+    #[must_use]
+    pub fn source(&self) -> Option<&'a SourceId> {
+        self.state.sources.get(self.row.source).map(|source| &source.name)
+    }
+
+    /// The region that it spoke in last.
+    #[must_use]
+    pub fn region(&self) -> Option<&'a str> {
+        self.source()?.region()
+    }
+
+    #[must_use]
+    pub fn firmware(&self) -> u32 {
+        self.row.firmware
+    }
+
+    #[must_use]
+    pub fn condition(&self) -> u8 {
+        self.row.condition
+    }
+
+    #[must_use]
+    pub fn license(&self) -> Option<LicenseId> {
+        let license = self.state.licenses.get(self.record.license?)?;
+        self.state.codes.get(license.code).map(|code| license_id(&code.digest))
+    }
+
+    /// The customer's or the order's reference of its license, as a person entered it.
+    #[must_use]
+    pub fn reference(&self) -> Option<&'a str> {
+        let license = self.state.licenses.get(self.record.license?)?;
+        self.state.references.get(license.code)
+    }
+
+    /// Whether it has a license that has not ended, whatever state the device is in: its customer notices what is
+    /// done to it.
+    #[must_use]
+    pub fn has_customer(&self) -> bool {
+        self.state.has_customer(self.slot)
+    }
+
+    /// Whether the device is served now: it has an active license and is not restricted.
+    #[must_use]
+    pub fn is_licensed(&self) -> bool {
+        let is_served = matches!(self.legitimacy(), Legitimacy::Legitimate | Legitimacy::Suspect);
+        is_served && self.row.has(marks::LICENSED)
+    }
+
+    #[must_use]
+    pub fn directive(&self) -> Option<DirectiveView> {
+        self.record.directive()
+    }
+
+    /// The interval that the device is granted now, in milliseconds.
+    #[must_use]
+    pub fn interval_millis(&self) -> u32 {
+        self.state.interval_of(self.slot)
+    }
+
+    #[must_use]
+    pub fn last_heard(&self) -> Timestamp {
+        self.row.last_heard
+    }
+
+    /// Whether it was heard before, is neither revoked nor retired, and missed three heartbeats.
+    #[must_use]
+    pub fn is_silent(&self) -> bool {
+        self.state.is_silent(self.slot, self.row)
+    }
+
+    #[must_use]
+    pub fn heartbeats(&self) -> u64 {
+        self.row.heartbeats
+    }
+
+    /// The label on its case, as a person entered it.
+    #[must_use]
+    pub fn label(&self) -> Option<&'a str> {
+        self.state.labels.get(self.slot)
+    }
+
+    /// Flags of this device, cleared ones included.
+    pub fn flags(&self) -> impl Iterator<Item = &'a Flag> + use<'a> {
+        self.state.flags_of(&FlagSubject::Device(self.id()))
+    }
+
+    #[must_use]
+    pub fn summary(&self) -> DeviceSummary {
+        let (factory, session) = (&self.record.factory, &self.record.session);
+        DeviceSummary {
+            device: factory.device,
+            slot: self.slot,
+            lot: factory.lot,
+            station: factory.station,
+            unit: factory.unit,
+            record: factory.record,
+            burned_at: factory.burned_at,
+            imported: factory.imported,
+            legitimacy: self.row.legitimacy,
+            epoch: self.row.epoch,
+            pending: session.pending.iter().map(|link| link.epoch).collect(),
+            superseded: session.superseded.iter().map(|old| old.link.epoch).collect(),
+            suite: session.current.as_ref().map(|link| link.suite),
+            source: self.source().cloned(),
+            license: self.license(),
+            firmware: self.row.firmware,
+            boot_count: self.row.boot_count,
+            condition: self.row.condition,
+            heartbeats: self.row.heartbeats,
+            spooled: self.record.spooled,
+            last_heard: self.row.last_heard,
+            directive: self.directive(),
+            flags: self.flags().filter(|flag| flag.cleared.is_none()).map(|flag| flag.id).collect(),
+            label: self.label().map(ToOwned::to_owned),
+        }
+    }
+}
+
+impl<'a> EpochView<'a> {
+    /// The wrapped resumption secret.
+    #[must_use]
+    pub fn resumption(&self) -> Wrapped {
+        self.resumption.into()
+    }
+
+    fn of(standing: Standing<'a>) -> Self {
+        let link: &'a Link = standing.link();
+        EpochView {
+            epoch: link.epoch,
+            standing: match standing {
+                Standing::Current(_) => EpochStanding::Current,
+                Standing::Pending(_) => EpochStanding::Pending,
+                Standing::Superseded(_) => EpochStanding::Superseded,
+            },
+            suite: link.suite,
+            generation: link.generation,
+            server_nonce: &link.server_nonce,
+            client_nonce: match &link.origin {
+                Origin::Resume(nonce) => Some(nonce),
+                Origin::Activation(_) => None,
+            },
+            parent: link.parent,
+            abilities: link.abilities,
+            resumption: &link.resumption,
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! Explains in one sentence a device's state and its reason, and what a person can do next.
+
+use super::DeviceView;
+use super::order_in_force::OrderInForce;
+use crate::apply::lookup::NumberedCase;
+use crate::state::bans::Ban;
+use crate::state::holder::ChallengeResult;
+use crate::state::incidents::RefusalCount;
+use crate::state::row::marks;
+use crate::view::explanation::{Explanation, RefusedView};
+use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::case_number::CaseNumber;
+use events::time::Timestamp;
+use events::vocabulary::heartbeat::condition;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::{Factor, FlagKind, Legitimacy};
+
+type Sentences = (String, Option<String>);
+
+impl DeviceView<'_> {
+    #[must_use]
+    pub fn explain(&self) -> Explanation {
+        let (sentence, next_step) = match self.ban() {
+            Some(ban) => self.cut_off(ban),
+            None => self.standing(),
+        };
+        let sentence = match self.state.next_code_at(self.slot) {
+            Some(at) => {
+                format!("{sentence}; too many of its codes were refused, so the next one waits until {at}")
+            }
+            None => sentence,
+        };
+        let mut refusals: Vec<_> = self
+            .record
+            .incidents
+            .refused
+            .iter()
+            .filter(|refused| !self.was_followed_by_a_session(refused))
+            .filter_map(|refused| {
+                let source = self.source_at(refused.source)?;
+                let (reason, count, last) = (refused.reason.to_string(), refused.count, refused.last);
+                Some(RefusedView { reason, source, count, last })
+            })
+            .collect();
+        refusals.sort_by_key(|refused| std::cmp::Reverse(refused.last));
+        Explanation {
+            sentence,
+            next_step,
+            offline_since: self.is_silent().then(|| self.last_heard()),
+            refusals,
+            holders: self.holders(),
+        }
+    }
+
+    /// Whether the device was refused a session, and got one later.
+    fn was_followed_by_a_session(&self, refused: &RefusalCount) -> bool {
+        let asked_for_session = matches!(
+            refused.reason,
+            RejectionReason::NotLicensed
+                | RejectionReason::EpochStale
+                | RejectionReason::TicketRefused
+                | RejectionReason::Unavailable
+        );
+        let granted = self.record.session.current.as_ref().map(|link| link.granted_at);
+        asked_for_session && granted.is_some_and(|granted| granted > refused.last)
+    }
+
+    fn standing(&self) -> Sentences {
+        match self.legitimacy() {
+            Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
+            Legitimacy::Suspect => self.suspect(),
+            Legitimacy::Retired => ("retired: it gets no service any more".to_owned(), None),
+            Legitimacy::Provisioned if self.epoch() == 0 && self.last_heard() == Timestamp::ZERO => (
+                "provisioned: it was burned and imported, and was never heard".to_owned(),
+                Some("connect it and activate it with a code; if it is connected, look at its own log".to_owned()),
+            ),
+            Legitimacy::Provisioned => (
+                "provisioned: it is genuine and has no license".to_owned(),
+                Some("activate it with a code, or move a license to it: `muster license transfer`".to_owned()),
+            ),
+            Legitimacy::Legitimate if self.condition() & condition::RESTRICTED != 0 => (
+                "legitimate, and holds itself back: its boot check does not find the hardware that was burned".to_owned(),
+                Some(format!(
+                    "`muster-agent boot-check` on the terminal names what differs; if it was repaired, burn it anew and move its \
+                     license to the new identity: `muster license transfer {} --to …`",
+                    self.license().map(|license| license.to_string()).unwrap_or_default()
+                )),
+            ),
+            Legitimacy::Legitimate => self.legitimate(),
+        }
+    }
+
+    fn legitimate(&self) -> Sentences {
+        let license = self.record.license.and_then(|at| self.state.licenses.get(at));
+        let id = self.license().map(|license| license.to_string()).unwrap_or_default();
+        match license.map(|license| (license.state, license.expires)) {
+            Some((LicenseState::Suspended, _)) => match self.taken() {
+                Some(taken) => (
+                    format!("legitimate, but its license is suspended {}", self.why_and_until(&taken)),
+                    Some(format!("`muster license resume {id}` gives it back")),
+                ),
+                None => (
+                    format!("legitimate, but its license is suspended{}", self.by_whom_suspended()),
+                    Some(format!("`muster license resume {id}` ends it")),
+                ),
+            },
+            Some((LicenseState::Expired, at)) => (
+                format!("legitimate, but its license ended {at}"),
+                Some(format!("renew it: `muster license renew {id}`")),
+            ),
+            Some((LicenseState::Active, _)) | None if self.is_silent() && self.ban().is_none() => (
+                format!("legitimate, and silent: nothing was heard since {}", self.last_heard()),
+                Some(
+                    "look at its power and its network; refusals, if there are any, say what was not taken"
+                        .to_owned(),
+                ),
+            ),
+            Some((LicenseState::Active, Timestamp::ZERO)) | None => {
+                (format!("legitimate, and {}", self.heard()), None)
+            }
+            Some((LicenseState::Active, until)) => {
+                (format!("legitimate, licensed until {until}, and {}", self.heard()), None)
+            }
+        }
+    }
+
+    /// A person suspended the license: when, who and why.
+    fn by_whom_suspended(&self) -> String {
+        let moves = self.license().and_then(|license| self.state.index.moves_of.get(&license));
+        let last = moves.into_iter().flatten().rev().filter_map(|&at| self.state.moves.get(at));
+        let mut last = last.filter(|change| change.what == LicenseMove::Suspended);
+        last.next().map_or_else(String::new, |change| {
+            format!(" since {}: {} ordered it, {}", change.stamp, change.by, change.reason)
+        })
+    }
+
+    fn heard(&self) -> String {
+        match self.last_heard() {
+            Timestamp::ZERO => "sent no heartbeat yet".to_owned(),
+            at => format!("was heard {at}"),
+        }
+    }
+
+    fn suspect(&self) -> Sentences {
+        if self.open_clone() {
+            return self.cloned();
+        }
+        let until = self.record.incidents.suspect_until;
+        let ends =
+            if until == Timestamp::ZERO { String::new() } else { format!(", and it ends {until} by itself") };
+        let closed = || {
+            self.flags()
+                .filter(|flag| flag.kind == FlagKind::Clone)
+                .filter_map(|flag| flag.cleared.as_ref())
+                .last()
+        };
+        let why = if self.row.has(marks::FORKED) {
+            "its session was taken back once, by a copy or by flash that forgot a write".to_owned()
+        } else if let Some(challenged) = self.challenged() {
+            challenged
+        } else if let Some(closed) = closed() {
+            format!(
+                "two terminals used its identity; {} closed that finding at {} ({})",
+                closed.by, closed.stamp, closed.reason
+            )
+        } else {
+            "nothing is open against it any more".to_owned()
+        };
+        (format!("suspect: {why}{ends}"), None)
+    }
+
+    /// What it was asked to prove, why, and what came of it.
+    fn challenged(&self) -> Option<String> {
+        let contest = &self.record.incidents.contest;
+        let challenge = contest.challenge?;
+        let order = self.state.operations.get(challenge.order)?;
+        let factors: Vec<_> = challenge.factors.iter().map(Factor::as_str).collect();
+        let result = match challenge.judged {
+            _ if contest.proof.is_complete() => "has proven it",
+            ChallengeResult::NotYet => "has not answered yet",
+            ChallengeResult::ForPeople => "its software answers no challenges",
+            ChallengeResult::ForOne | ChallengeResult::Undecided => "did not prove it in time",
+        };
+        let (factors, why) = (factors.join(", "), self.why(&order.cause));
+        Some(format!("it was asked at {} to prove {factors} ({why}), and {result}", challenge.asked_at))
+    }
+
+    /// Its `clone` finding is open, and nothing is taken yet.
+    fn cloned(&self) -> Sentences {
+        let (device, sentence) = (self.id(), "suspect: two terminals use its identity");
+        let asking = self.state.open_clone(self.slot).and_then(|flag| self.state.case_of_flag(flag));
+        if let Some((from, (case, _))) = self.state.undecided(&FlagSubject::Device(device)).zip(asking) {
+            let next = format!(
+                "the customer types the activation code at the terminal, which decides it; or `muster operation approve {}`. \
+                 If nobody decides, the policy goes on from {from}; clear the flag if both are the customer's",
+                CaseNumber::of(case)
+            );
+            return (
+                format!("{sentence}, and the software of at least one answers no challenges"),
+                Some(next),
+            );
+        }
+        let whom = match self.state.is_settled(self.slot) {
+            true => "the one that did not prove itself",
+            false => "both until the customer types the activation code",
+        };
+        let next = format!(
+            "`muster device restrict {device}` restricts {whom}; clear the flag if both are the customer's"
+        );
+        (sentence.to_owned(), Some(next))
+    }
+
+    /// Restricted or revoked by an order.
+    fn bound(&self) -> Sentences {
+        let (device, standing) = (self.id(), self.legitimacy());
+        let sentence = match self.taken() {
+            Some(taken) => format!("{standing} {}", self.why_and_until(&taken)),
+            None => standing.to_string(),
+        };
+        let next = match (self.open_clone(), self.asks(self.epoch()).has(Factor::Code)) {
+            (true, true) => format!(
+                "the customer types the activation code at the terminal: it works again at once, and the other one stays \
+                 restricted. `muster device reinstate {device}` gives both their rights back"
+            ),
+            (true, false) => format!(
+                "find out which holder is the customer's; `muster device reinstate {device}` lets it go on, `muster license \
+                 transfer` moves its license to another unit"
+            ),
+            (false, _) => format!("`muster device reinstate {device}` ends it, once the reason is gone"),
+        };
+        (sentence, Some(next))
+    }
+
+    fn why_and_until(&self, taken: &OrderInForce<'_>) -> String {
+        let OrderInForce { order, case } = taken;
+        time_and_reason(order.ordered_at, order.directive.expires, *case, &self.why(&order.cause))
+    }
+
+    /// Messages of the device do not arrive, so nothing else that the cluster does reaches it.
+    fn cut_off(&self, ban: &Ban) -> Sentences {
+        let (besides, next) = self.standing();
+        let (source, case) = (&ban.source, self.case_of_ban(ban));
+        let why = time_and_reason(ban.at, ban.until, case, &self.why(&ban.cause));
+        let way_back = match case.filter(|(_, case)| case.decided.is_none()) {
+            Some((at, _)) => format!("muster case decide {} --reverse", CaseNumber::of(at)),
+            None => format!("muster source unban {source}"),
+        };
+        let next = next.map_or_else(String::new, |next| format!("; after that: {next}"));
+        let connection = match source.at_gate() {
+            Some(_) => "its connection".to_owned(),
+            None => format!("its connection {source}"),
+        };
+        (
+            format!("cut off, because {connection} is refused {why}; besides, it is {besides}"),
+            Some(format!("`{way_back}` lets it in again{next}")),
+        )
+    }
+
+    fn why(&self, cause: &Cause) -> String {
+        match cause {
+            Cause::Operator { name, reason } => format!("{name} ordered it, {reason}"),
+            Cause::Flag(id) => {
+                let flag = self.state.index.flags.get(id).and_then(|at| self.state.flags.get(*at));
+                match flag {
+                    Some(flag) if flag.kind == FlagKind::Clone => "two terminals use its identity".to_owned(),
+                    Some(flag) => flag.says().unwrap_or_else(|| in_a_sentence(flag.reason())),
+                    None => format!("flag {id} was raised"),
+                }
+            }
+        }
+    }
+
+    pub(super) fn open_clone(&self) -> bool {
+        self.flags().any(|flag| flag.kind == FlagKind::Clone && flag.cleared.is_none())
+    }
+}
+
+/// Since when, until when, under which number, and why.
+fn time_and_reason(since: Timestamp, until: Timestamp, case: Option<NumberedCase<'_>>, why: &str) -> String {
+    let until = if until == Timestamp::ZERO { "without end".to_owned() } else { format!("until {until}") };
+    let case = case.map_or_else(String::new, |(at, _)| format!(", case {}", CaseNumber::of(at)));
+    format!("since {since}, {until}{case}: {why}")
+}
+
+/// A complete sentence as a part of another one.
+fn in_a_sentence(text: &str) -> String {
+    let mut letters = text.trim_end_matches('.').chars();
+    letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect()
+}

@@ -1,0 +1,83 @@
+//! The terminals that use one identity, as far as they can be distinguished.
+
+use super::DeviceView;
+use crate::apply::claimants::Claimant;
+use crate::state::session::{Link, Standing};
+use crate::view::explanation::HolderView;
+use events::ids::{Epoch, SourceId};
+use events::time::Timestamp;
+use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
+
+impl DeviceView<'_> {
+    /// Finds the holders of an identity: where two successors follow one epoch, two terminals hold its secret. Each
+    /// is identified by its last epoch.
+    pub(super) fn holders(&self) -> Vec<HolderView> {
+        if !self.record.incidents.contest.holders.is_empty() {
+            return self.contenders();
+        }
+        let session = &self.record.session;
+        if session.forks.is_empty() && !self.open_clone() {
+            return Vec::new();
+        }
+        // Unconfirmed epochs may be retries of one terminal, so they do not count.
+        let confirmed = session.all().filter(|standing| !matches!(standing, Standing::Pending(_)));
+        let links: Vec<&Link> = confirmed.map(Standing::link).collect();
+        let successors = |epoch: Epoch| links.iter().filter(move |link| link.parent == epoch);
+        let last = links.iter().filter(|link| successors(link.epoch).next().is_none());
+        let holders = last.map(|last| {
+            let mut sessions = vec![last.granted_at];
+            let mut parent = last.parent;
+            while let Some(link) = links.iter().find(|link| link.epoch == parent)
+                && successors(parent).count() == 1
+            {
+                sessions.push(link.granted_at);
+                parent = link.parent;
+            }
+            sessions.reverse();
+            self.holder(last, sessions)
+        });
+        let holders: Vec<_> = holders.collect();
+        if holders.len() > 1 { holders } else { Vec::new() }
+    }
+
+    /// The terminals that are distinguished already; the one in the device's row comes first.
+    fn contenders(&self) -> Vec<HolderView> {
+        let view = |Claimant { row, session, proof, .. }: Claimant<'_>| {
+            let proof = self.state.with_code(self.slot, proof);
+            let link = session.current.as_ref().or(session.pending.first())?;
+            let sessions = session.superseded.iter().map(|old| old.link.granted_at).chain([link.granted_at]);
+            Some(HolderView {
+                last_heard: row.last_heard,
+                is_current: link.epoch == self.epoch(),
+                legitimacy: Some(row.legitimacy),
+                asked: proof.asked.iter().collect(),
+                proven: proof.proven.iter().collect(),
+                answers: session.answers_challenges(),
+                ..self.holder(link, sessions.collect())
+            })
+        };
+        self.state.claimants(self.slot).into_iter().filter_map(view).collect()
+    }
+
+    fn holder(&self, link: &Link, sessions: Vec<Timestamp>) -> HolderView {
+        let is_current = link.epoch == self.epoch();
+        HolderView {
+            legitimacy: None,
+            asked: Vec::new(),
+            proven: Vec::new(),
+            answers: link.abilities & ANSWERS_CHALLENGES != 0,
+            epoch: link.epoch,
+            source: self.source_at(link.source),
+            since: link.granted_at,
+            sessions,
+            last_heard: if is_current { self.last_heard() } else { link.granted_at },
+            boot_count: link.boot_count,
+            firmware: link.firmware,
+            is_current,
+        }
+    }
+
+    pub(super) fn source_at(&self, at: u32) -> Option<SourceId> {
+        self.state.sources.get(at).map(|source| source.name.clone())
+    }
+}

@@ -1,0 +1,215 @@
+//! Search by what people type: the beginning of an id, a label, or a reference.
+//!
+//! There is no index for it. The caller searches in parts, so that apply waits only for one part at a time.
+
+mod fuzzy_words;
+
+use crate::apply::projector::Projector;
+use crate::state::license::{code_of, license_id};
+use crate::text::names::{base_letters, letters};
+use events::ids::{DeviceId, LicenseId, Slot};
+use fuzzy_words::FuzzyWords;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+/// Fewer letters of a device's id match too many devices.
+const ID_LETTERS_MIN: usize = 4;
+const ID_LETTERS: usize = 26;
+
+/// Search words, reduced to letters and digits in lower case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SearchWords {
+    plain: String,
+    /// The same without accents.
+    base: String,
+    /// Devices whose ids begin so.
+    devices: Option<RangeInclusive<DeviceId>>,
+    /// Licenses whose ids begin so, if the words have their prefix.
+    licenses: Option<RangeInclusive<LicenseId>>,
+}
+
+/// An item whose id begins with the words, or whose name contains them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hit<T> {
+    pub what: T,
+    /// Found by its id, else by its name.
+    pub by_id: bool,
+    /// The words equal the whole name.
+    pub whole: bool,
+}
+
+impl SearchWords {
+    /// None if there is no letter or digit in `words`.
+    #[must_use]
+    pub fn new(words: &str) -> Option<Self> {
+        let (mut plain, mut base, words) = (String::new(), String::new(), words.trim());
+        letters(words, &mut plain);
+        base_letters(words, &mut base);
+        let licenses =
+            after(LicenseId::PREFIX, words).and_then(|rest| ids_that_begin(LicenseId::PREFIX, rest));
+        (!plain.is_empty()).then(|| SearchWords { plain, base, devices: devices_that_begin(words), licenses })
+    }
+
+    /// Whether a name contains the words; `Some(true)` if they equal it.
+    #[must_use]
+    pub fn is_in(&self, name: &str) -> Option<bool> {
+        self.is_in_with(name, &mut String::new())
+    }
+
+    fn is_in_with(&self, name: &str, room: &mut String) -> Option<bool> {
+        letters(name, room);
+        room.contains(&self.plain).then(|| *room == self.plain)
+    }
+}
+
+fn after<'a>(prefix: &str, words: &'a str) -> Option<&'a str> {
+    let (start, rest) = words.split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then_some(rest)
+}
+
+fn devices_that_begin(words: &str) -> Option<RangeInclusive<DeviceId>> {
+    ids_that_begin(DeviceId::PREFIX, after(DeviceId::PREFIX, words).unwrap_or(words))
+}
+
+/// Ids sort like their texts, so that ids with a common beginning form a range.
+fn ids_that_begin<T: FromStr>(prefix: &str, letters: &str) -> Option<RangeInclusive<T>> {
+    if !(ID_LETTERS_MIN..=ID_LETTERS).contains(&letters.len()) || !letters.is_ascii() {
+        return None;
+    }
+    let missing = ID_LETTERS - letters.len();
+    let first = format!("{prefix}{letters}{}", "0".repeat(missing));
+    // The last letter of an id has three bits.
+    let last = match missing {
+        0 => first.clone(),
+        _ => format!("{prefix}{letters}{}w", "z".repeat(missing - 1)),
+    };
+    Some(first.parse().ok()?..=last.parse().ok()?)
+}
+
+/// What `hit` returns for `count` items from `from` on; none if there are no items from there on.
+fn among<T>((from, count): (u32, u32), length: usize, hit: impl FnMut(u32) -> Option<T>) -> Option<Vec<T>> {
+    let until = from.saturating_add(count).min(length as u32);
+    (from < until).then(|| (from..until).filter_map(hit).collect())
+}
+
+impl Projector {
+    /// The matches among `count` devices from `from` on; none if there are no devices from there on.
+    #[must_use]
+    pub fn devices_like(&self, sought: &SearchWords, from: Slot, count: u32) -> Option<Vec<Hit<Slot>>> {
+        let mut room = String::new();
+        among((from, count), self.state.records.len(), |slot| {
+            let id = self.state.records.get(slot)?.factory.device;
+            if sought.devices.as_ref().is_some_and(|devices| devices.contains(&id)) {
+                let whole = sought.devices.as_ref().is_some_and(|devices| devices.start() == devices.end());
+                return Some(Hit { what: slot, by_id: true, whole });
+            }
+            let whole = sought.is_in_with(self.state.labels.get(slot)?, &mut room)?;
+            Some(Hit { what: slot, by_id: false, whole })
+        })
+    }
+
+    /// As [`Projector::devices_like`], for labels from which the words differ by typing errors, and their number.
+    #[must_use]
+    pub fn devices_almost_like(
+        &self,
+        sought: &SearchWords,
+        from: Slot,
+        count: u32,
+    ) -> Option<Vec<(u8, Hit<Slot>)>> {
+        let (mut misspelled, mut room) = (FuzzyWords::new(&sought.base), String::new());
+        among((from, count), self.state.records.len(), |slot| {
+            base_letters(self.state.labels.get(slot)?, &mut room);
+            Some((misspelled.errors_in(&room)?, Hit { what: slot, by_id: false, whole: false }))
+        })
+    }
+
+    /// The licenses among `count` from `from` on whose ids begin with the words; none if there are no more to look at.
+    #[must_use]
+    pub fn licenses_like(&self, sought: &SearchWords, from: u32, count: u32) -> Option<Vec<Hit<LicenseId>>> {
+        let licenses = sought.licenses.as_ref()?;
+        among((from, count), self.state.licenses.len(), |at| {
+            let what = self.state.id_of_license(at).filter(|id| licenses.contains(id))?;
+            Some(Hit { what, by_id: true, whole: licenses.start() == licenses.end() })
+        })
+    }
+
+    /// The codes among `count` from `from` on whose reference contains the words, as the ids of their licenses,
+    /// redeemed or not; none if there are no references from there on.
+    #[must_use]
+    pub fn references_like(
+        &self,
+        sought: &SearchWords,
+        from: u32,
+        count: u32,
+    ) -> Option<Vec<Hit<LicenseId>>> {
+        let mut room = String::new();
+        among((from, count), self.state.references.len(), |at| {
+            let whole = sought.is_in_with(self.state.references.get(at)?, &mut room)?;
+            Some(Hit { what: self.license_of_code(at)?, by_id: false, whole })
+        })
+    }
+
+    /// As [`Projector::references_like`], for references from which the words differ by typing errors, and their number.
+    #[must_use]
+    pub fn references_almost_like(
+        &self,
+        sought: &SearchWords,
+        from: u32,
+        count: u32,
+    ) -> Option<Vec<(u8, Hit<LicenseId>)>> {
+        let (mut misspelled, mut room) = (FuzzyWords::new(&sought.base), String::new());
+        among((from, count), self.state.references.len(), |at| {
+            base_letters(self.state.references.get(at)?, &mut room);
+            let errors = misspelled.errors_in(&room)?;
+            Some((errors, Hit { what: self.license_of_code(at)?, by_id: false, whole: false }))
+        })
+    }
+
+    fn license_of_code(&self, code: u32) -> Option<LicenseId> {
+        Some(license_id(&self.state.codes.get(code)?.digest))
+    }
+
+    /// The reference of the code that names a license, redeemed or not.
+    #[must_use]
+    pub fn reference(&self, license: &LicenseId) -> Option<&str> {
+        let code = self.state.code_at(&code_of(license))?;
+        self.state.references.get(code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_name_is_found_however_it_is_written() {
+        let sought = |words| SearchWords::new(words).unwrap();
+        assert_eq!(sought("sn 0070-11").is_in("SN-007011"), Some(true));
+        assert_eq!(sought("7011").is_in("SN-007011"), Some(false));
+        assert_eq!(sought("ÄRGER").is_in("ärger 12"), Some(false));
+        assert_eq!(sought("Bu\u{308}ro Su\u{308}d").is_in("BÜRO SÜD"), Some(true));
+        assert_eq!(sought("Büro").is_in("Bu\u{308}ro Su\u{308}d"), Some(false));
+        assert_eq!(sought("7012").is_in("SN-007011"), None);
+        assert_eq!(SearchWords::new(" -- "), None);
+    }
+
+    proptest! {
+        #[test]
+        fn a_device_is_among_those_that_begin_as_its_id_does(id: [u8; 16], other: [u8; 16], letters in 4usize..=26) {
+            let (id, other) = (DeviceId::from_bytes(id), DeviceId::from_bytes(other));
+            let text = id.to_string();
+            let begins = &text[4..4 + letters];
+            for words in [begins.to_owned(), format!("dev_{begins}"), begins.to_uppercase()] {
+                let range = devices_that_begin(&words).unwrap();
+                prop_assert!(range.contains(&id));
+                prop_assert_eq!(range.contains(&other), other.to_string()[4..].starts_with(begins));
+            }
+        }
+
+        #[test]
+        fn no_words_panic(words: String) {
+            let _ = SearchWords::new(&words);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Who took part in a finding. A scenario's finding names them itself. For what the protocol proved they are read from
+//! the state when somebody asks, as far as it still knows them; the log has the rest.
+
+use super::device::DeviceView;
+use super::scenario::Member;
+use crate::apply::decide::POLICY;
+use crate::apply::projector::Projector;
+use crate::apply::working_state::WorkingState;
+use crate::state::flag::Flag;
+use crate::state::session::{Session, Standing};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, Epoch, LogIndex, SourceId};
+use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::FlagKind;
+
+impl Projector {
+    /// Who took part in a finding, each with an entry of the log that shows it. The terminals that use one identity are
+    /// told by their sources and epochs.
+    #[must_use]
+    pub fn members_of(&self, flag: &Flag) -> Vec<Member> {
+        match (&flag.found, &flag.subject) {
+            (Some(found), _) => found.members.iter().map(Into::into).collect(),
+            (None, FlagSubject::Device(device)) => self.state.members_of_device(flag, device),
+            (None, _) => self.state.accused_with(flag),
+        }
+    }
+
+    /// Whether people found a flag right; none while nobody judged it. The decision of its case comes first. Without one,
+    /// who confirmed it counts more than who closed it, since people also close a flag that is right. A flag that
+    /// automation closed was judged by nobody.
+    #[must_use]
+    pub fn is_right(&self, flag: &Flag) -> Option<bool> {
+        let decided = self.state.index.flags.get(&flag.id).and_then(|&at| self.state.decided(at));
+        let by_person = flag.cleared.as_ref().is_some_and(|cleared| cleared.by != POLICY);
+        match decided {
+            Some(decision) => Some(decision == Decision::Upheld),
+            None if flag.confirmed.is_some() => Some(true),
+            None => by_person.then_some(false),
+        }
+    }
+}
+
+impl WorkingState {
+    fn members_of_device(&self, flag: &Flag, device: &DeviceId) -> Vec<Member> {
+        let index = flag.evidence.last().copied().unwrap_or(flag.raised);
+        let own = Member { who: device.to_string(), index };
+        let others = match flag.kind {
+            FlagKind::Clone => self.holders(flag, device),
+            FlagKind::Rollback => self.rollouts_in(flag),
+            _ => self.accused_with(flag),
+        };
+        std::iter::once(own).chain(others).collect()
+    }
+
+    /// While the flag is open, the terminals that are known now; then those whose epochs its evidence shows.
+    fn holders(&self, flag: &Flag, device: &DeviceId) -> Vec<Member> {
+        let Some(view) = self.slot_of(device).and_then(|slot| DeviceView::of(self, slot)) else {
+            return Vec::new();
+        };
+        let known = if flag.cleared.is_none() { view.explain().holders } else { Vec::new() };
+        if !known.is_empty() {
+            let members = known.into_iter().map(|holder| {
+                let index = self.granted(device, holder.epoch).map_or(flag.raised, |(index, _)| index);
+                Member { who: holder_name(holder.epoch, holder.source.as_ref()), index }
+            });
+            return members.collect();
+        }
+        let Some(record) = self.slot_of(device).and_then(|slot| self.records.get(slot)) else {
+            return Vec::new();
+        };
+        let mut members = Vec::<Member>::new();
+        for index in &flag.evidence {
+            for epoch in record.story.epochs_at(*index) {
+                let source = self.granted(device, epoch).and_then(|(_, source)| source);
+                let who = holder_name(epoch, source.as_ref());
+                if members.iter().all(|known| known.who != who) {
+                    members.push(Member { who, index: *index });
+                }
+            }
+        }
+        let is_open = flag.cleared.is_none();
+        if let Some(shared) = record.session.current.as_ref().filter(|_| members.is_empty() && is_open) {
+            // Both speak under one epoch.
+            let source = view.source();
+            members.push(Member { who: holder_name(shared.epoch, source), index: shared.granted });
+        }
+        members
+    }
+
+    /// The entry that granted an epoch, and the source that asked for it; none if the epoch is not kept any more.
+    fn granted(&self, device: &DeviceId, epoch: Epoch) -> Option<(LogIndex, Option<SourceId>)> {
+        let record = self.records.get(self.slot_of(device)?)?;
+        let mut links = record.sessions().flat_map(Session::all).map(Standing::link);
+        let link = links.find(|link| link.epoch == epoch)?;
+        Some((link.granted, self.sources.get(link.source).map(|source| source.name.clone())))
+    }
+
+    /// The rollouts below whose floor the firmware is.
+    fn rollouts_in(&self, flag: &Flag) -> Vec<Member> {
+        let in_evidence = self.rollouts.iter().filter(|rollout| flag.evidence.contains(&rollout.created));
+        in_evidence.map(|rollout| Member { who: rollout.id().to_string(), index: rollout.created }).collect()
+    }
+
+    /// Whom else the same entries accuse of the same.
+    fn accused_with(&self, flag: &Flag) -> Vec<Member> {
+        let same_kind = self.flags.iter().filter(|other| other.kind == flag.kind && other.id != flag.id);
+        let proven = same_kind.filter(|other| other.found.is_none());
+        let shared = proven.filter_map(|other| {
+            let index = other.evidence.iter().find(|index| flag.evidence.contains(index))?;
+            Some(Member { who: other.subject.name(), index: *index })
+        });
+        shared.collect()
+    }
+}
+
+fn holder_name(epoch: Epoch, source: Option<&SourceId>) -> String {
+    source.map_or_else(|| format!("epoch {epoch}"), |source| format!("{source}, epoch {epoch}"))
+}

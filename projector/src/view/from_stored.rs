@@ -1,0 +1,53 @@
+//! The views that show one stored value.
+
+use super::case::{ApprovalView, AskView, DecisionView};
+use super::charts::RegionBar;
+use super::scenario::{AdoptionView, Member, ScenarioFinding};
+use super::shapes::{
+    BanView, CodeBatchView, FlagDecision, FlagView, OperationView, OrderEnd, RolloutEndView,
+};
+use crate::state::bans::Ban;
+use crate::state::case::{Approval, Ask, CaseDecision};
+use crate::state::charts::RegionCount;
+use crate::state::detection::Adoption;
+use crate::state::flag::{Flag, Participant, Review, ScenarioMatch};
+use crate::state::license::CodeBatch;
+use crate::state::order::{Order, OrderResult};
+use crate::state::update::RolloutEnd;
+
+/// A view with the stored fields of the same names, and with those after `;`.
+macro_rules! view_of {
+    ($stored:ident: $from:ty => $view:ident { $($same:ident),+ $(; $($other:ident: $value:expr),+)? }) => {
+        impl From<&$from> for $view {
+            fn from($stored: &$from) -> Self {
+                $view { $($same: $stored.$same.clone(),)+ $($($other: $value),+)? }
+            }
+        }
+    };
+}
+
+view_of!(flag: Flag => FlagView {
+    id, kind, subject, raised, raised_at, last_seen, evidence, count;
+    cleared: flag.cleared.as_ref().map(Into::into),
+    confirmed: flag.confirmed.as_deref().map(|review| Box::new(review.into())),
+    found: flag.found.as_deref().map(|found| Box::new(found.into()))
+});
+view_of!(review: Review => FlagDecision { index, stamp, by, reason });
+view_of!(found: ScenarioMatch => ScenarioFinding {
+    scenario, version, reports_only, says, tell_customer, signal, honest, gave_way;
+    members: found.members.iter().map(Into::into).collect()
+});
+view_of!(participant: Participant => Member { who, index });
+view_of!(order: Order => OperationView {
+    directive, device, cause, ordered_at;
+    settled: order.settled.as_ref().map(Into::into)
+});
+view_of!(result: OrderResult => OrderEnd { index, stamp, settlement });
+view_of!(batch: CodeBatch => CodeBatchView { batch, plan, reseller, issued, used, void });
+view_of!(ban: Ban => BanView { source, until, cause, index, at });
+view_of!(decided: CaseDecision => DecisionView { decision, index, at, by, reason });
+view_of!(approval: Approval => ApprovalView { by, reason, at });
+view_of!(ask: Ask => AskView { kind, needed, until, settled; given: ask.given.iter().map(Into::into).collect() });
+view_of!(end: RolloutEnd => RolloutEndView { index, at, how, by, reason });
+view_of!(count: RegionCount => RegionBar { heartbeats, silent });
+view_of!(adoption: Adoption => AdoptionView { index, at, by, reason, text });

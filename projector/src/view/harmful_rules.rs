@@ -1,0 +1,47 @@
+//! Finds rules in force that harm honest customers. Earlier versions shipped them, and an upgrade changes no rule.
+
+use crate::apply::projector::Projector;
+use crate::rules::policy::{Policy, Rung};
+use crate::rules::scenario::{Scenario, Status};
+use crate::rules::signal::{Field, SignalKind};
+use events::vocabulary::shared::{FlagKind, OperationKind};
+
+impl Projector {
+    /// One sentence for each such rule: what it does, and how to replace it.
+    #[must_use]
+    pub fn harmful_rules(&self) -> Vec<String> {
+        let scenarios = self.scenarios().into_iter().flat_map(|set| set.iter());
+        let scenarios = scenarios.filter(|scenario| takes_cards_for_guesses(scenario)).map(|scenario| {
+            format!(
+                "scenario {} takes voided and used cards for guessed codes. Add `except = {{ known = true }}` to it, or \
+                 run `muster scenario adopt --shipped`",
+                scenario.name
+            )
+        });
+        let policies = self.state.index.reactions.policies.iter().flat_map(|policies| policies.iter());
+        let policies = policies.filter(|policy| bans_for_guesses(policy)).map(|policy| {
+            format!(
+                "policy {} cuts off a whole connection for refused codes, so that valid codes fail there too. Take \
+                 `code_bruteforce` out of it, as `muster policy show --shipped` does",
+                policy.name
+            )
+        });
+        scenarios.chain(policies).collect()
+    }
+}
+
+/// A scenario that names `known` means what it counts.
+fn takes_cards_for_guesses(scenario: &Scenario) -> bool {
+    scenario.status == Status::Stable
+        && (scenario.on, scenario.raises) == (SignalKind::CodeRefused, FlagKind::CodeBruteforce)
+        && !scenario.conditions.iter().chain(&scenario.except).any(|(field, _)| *field == Field::Known)
+}
+
+/// A policy that names its scenarios, or asks people, is somebody's own choice.
+fn bans_for_guesses(policy: &Policy) -> bool {
+    let bans = |rung: &Rung| rung.kind == OperationKind::BanSource && rung.approvals == 0;
+    !policy.simulate
+        && policy.scenarios.is_none()
+        && policy.flags.contains(&FlagKind::CodeBruteforce)
+        && policy.ladder.iter().any(bans)
+}

@@ -1,0 +1,41 @@
+//! What the API, the console and commands are told: types of their own, made from the state. Server and clients of the
+//! operators' API share them. A new field here changes no snapshot and no digest.
+
+pub(crate) mod back_test;
+pub(crate) mod breaker;
+pub(crate) mod case;
+mod case_words;
+mod charts;
+pub(crate) mod device;
+mod explanation;
+pub mod find;
+mod findings;
+mod from_stored;
+mod harmful_rules;
+pub(crate) mod held;
+pub(crate) mod hits;
+pub(crate) mod ladder;
+pub(crate) mod preview;
+pub(crate) mod reactions;
+mod read;
+pub mod reasons;
+mod scenario;
+pub(crate) mod scenario_test;
+mod shapes;
+mod story;
+mod unknown_names;
+pub(crate) mod updates;
+pub(crate) mod whole_story;
+
+pub use crate::apply::changes::LicenseMoveView;
+pub use crate::state::checkpoints::CheckpointView;
+pub use crate::vocabulary::subject::FlagSubject;
+pub use crate::vocabulary::{
+    BreakerPeriod, LicenseMove, LicenseState, RolloutEnding, RolloutStanding, SessionStart,
+};
+pub use breaker::{BreakerCount, BreakerView};
+pub use charts::{ChartBar, Charts, RegionBar};
+pub use explanation::{Explanation, HolderView, RefusedView};
+pub use scenario::{AdoptionView, AllowanceView, Member, ScenarioFinding};
+pub use shapes::*;
+pub use story::StoryLine;

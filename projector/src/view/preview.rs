@@ -1,0 +1,222 @@
+//! What would follow at once if other policies or scenarios were adopted now. They are adopted in a copy of the state, by
+//! the code that would do it in reality.
+
+use crate::apply::decide::ban::BanGuard;
+use crate::apply::decide::may_enter;
+use crate::apply::projector::Projector;
+use crate::apply::step::Step;
+use crate::apply::working_state::WorkingState;
+use crate::rules::policy::{Policy, answering, takes};
+use crate::rules::scenario::{ScenarioSet, Status};
+use crate::state::climb::{Climb, ClimbKey, Phase};
+use crate::state::flag::Flag;
+use crate::state::index::Index;
+use crate::vocabulary::subject::FlagSubject;
+use events::vocabulary::shared::OperationKind;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most subjects of one step that are named; all are counted.
+const NAMED_MAX: usize = 20;
+
+/// What would follow at once if other rules were adopted now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AdoptionPreview {
+    /// Open findings that each policy would answer.
+    pub findings: BTreeMap<String, u32>,
+    /// Devices and sources from which something would be taken.
+    pub devices: u32,
+    /// Those of them that have a license, or that a device with a license uses.
+    #[serde(default)]
+    pub licensed: u32,
+    /// How many the breaker allows now.
+    pub allowed: u32,
+    /// The steps that would begin, by policy.
+    #[serde(default)]
+    pub steps: Vec<NextStep>,
+}
+
+/// One step of a policy, and for whom it would begin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct NextStep {
+    pub policy: String,
+    pub step: OperationKind,
+    pub how: StepStart,
+    /// How many subjects of findings.
+    pub count: u32,
+    /// Those of them that have a license, or that a device with a license uses.
+    pub licensed: u32,
+    /// The first of them.
+    pub subjects: Vec<FlagSubject>,
+}
+
+/// How a step begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = StepBegins))]
+#[serde(rename_all = "snake_case")]
+pub enum StepStart {
+    /// It is taken, unless the breaker holds it.
+    Taken,
+    /// People are asked to allow it.
+    Asked,
+    /// The policy is simulated: the step is only counted.
+    Simulated,
+    /// The terminal's software answers no challenges, so that people are told.
+    LeftToPeople,
+}
+
+/// A copy of the state to adopt rules in. It shares nearly all memory with the fold.
+pub struct TrialCopy {
+    state: WorkingState,
+}
+
+impl Projector {
+    /// A copy in which rules can be adopted to see what follows.
+    #[must_use]
+    pub fn trial_copy(&self) -> TrialCopy {
+        let WorkingState { stored, index: known, settings, .. } = &self.state;
+        let source = |subject: &FlagSubject| match subject {
+            FlagSubject::Source(source) => Some((source.clone(), *known.sources.get(source)?)),
+            _ => None,
+        };
+        let index = Index {
+            devices: known.devices.clone(),
+            sources: known.open_flags.keys().filter_map(|(_, subject)| source(subject)).collect(),
+            open_flags: known.open_flags.clone(),
+            reactions: known.reactions.clone(),
+            ..Index::default()
+        };
+        let (stored, settings) = (stored.clone(), settings.clone());
+        TrialCopy { state: WorkingState { stored, index, settings, ..WorkingState::default() } }
+    }
+}
+
+impl TrialCopy {
+    /// Adopts these policies in place of the present ones.
+    #[must_use]
+    pub fn with_policies(self, policies: &[Policy]) -> AdoptionPreview {
+        self.after(|step| step.replace_policies(policies.to_vec()))
+    }
+
+    /// Adopts these scenarios in place of the present ones. A flag that an experimental scenario raised leads to a reaction
+    /// with its next signal, if the scenario is stable now.
+    #[must_use]
+    pub fn with_scenarios(self, set: &ScenarioSet) -> AdoptionPreview {
+        let is_armed = |flag: &Flag| {
+            let found = flag.found.as_ref().filter(|found| found.reports_only);
+            let scenario = found.and_then(|found| set.get(&found.scenario));
+            scenario.is_some_and(|scenario| scenario.status == Status::Stable)
+        };
+        let open = self.state.index.open_flags.values().copied();
+        let armed: Vec<u32> = open.filter(|at| self.state.flags.get(*at).is_some_and(is_armed)).collect();
+        self.after(|step| {
+            for at in armed {
+                let flag = step.state.flags.get_mut(at);
+                if let Some(found) = flag.and_then(|flag| flag.found.as_mut()) {
+                    found.reports_only = false;
+                }
+                step.see_again(at, step.now);
+                step.react(at);
+            }
+        })
+    }
+
+    fn after(mut self, adopt: impl FnOnce(&mut Step<'_>)) -> AdoptionPreview {
+        // A position that only moves to another name or place begins no step.
+        let course = |key: &ClimbKey, climb: &Climb, state: &WorkingState| {
+            let step = state
+                .policy(&key.1)
+                .zip(state.rung_of(key))
+                .map(|(policy, rung)| (policy.simulate, rung.kind));
+            (climb.flag, step, climb.phase as u8, climb.until, climb.asks.is_some())
+        };
+        let climbs = self.state.reactions.climbs.iter();
+        let before: BTreeSet<_> = climbs.map(|(key, climb)| course(key, climb, &self.state)).collect();
+        let unchanged = self.state.reactions.climbs.clone();
+        let (index, now) = (self.state.applied, self.state.stamp);
+        adopt(&mut Step::begin(&mut self.state, index, now));
+        let state = &self.state;
+        let mut preview = AdoptionPreview {
+            findings: state.answered_findings(),
+            allowed: state.breaker.left(state.stamp, &state.limits()),
+            ..AdoptionPreview::default()
+        };
+        let (mut begins, mut loses) = (BTreeMap::<_, BTreeSet<&FlagSubject>>::new(), BTreeSet::new());
+        let is_new = |(key, climb): &(&ClimbKey, &Climb)| {
+            unchanged.get(*key) != Some(*climb) && !before.contains(&course(key, climb, state))
+        };
+        for (key, climb) in state.reactions.climbs.iter().filter(is_new) {
+            for (kind, how) in state.beginning(key, climb) {
+                begins.entry((&key.1, kind, how)).or_default().insert(&key.0);
+                if how == StepStart::Taken && takes(kind) {
+                    loses.insert(&key.0);
+                }
+            }
+        }
+        preview.devices = count(loses.len());
+        preview.licensed = state.licensed_among(&loses);
+        preview.steps = begins
+            .into_iter()
+            .map(|((policy, step, how), subjects)| NextStep {
+                policy: policy.clone(),
+                step,
+                how,
+                count: count(subjects.len()),
+                licensed: state.licensed_among(&subjects),
+                subjects: subjects.into_iter().take(NAMED_MAX).cloned().collect(),
+            })
+            .collect();
+        preview
+    }
+}
+
+impl WorkingState {
+    fn answered_findings(&self) -> BTreeMap<String, u32> {
+        let mut answered = BTreeMap::new();
+        let policies = self.index.reactions.policies.as_deref().map(Vec::as_slice).unwrap_or_default();
+        for flag in self.index.open_flags.values().filter_map(|at| self.flags.get(*at)) {
+            for policy in answering(policies, &self.finding(flag)) {
+                *answered.entry(policy.name.clone()).or_default() += 1;
+            }
+        }
+        answered
+    }
+
+    /// The steps that begin on a position that was just reached.
+    fn beginning(&self, key: &ClimbKey, climb: &Climb) -> Vec<(OperationKind, StepStart)> {
+        let Some(policy) = self.policy(&key.1) else { return Vec::new() };
+        let kind_at = |rung: u8| policy.ladder.get(usize::from(rung)).map(|rung| rung.kind);
+        let slot = self.slot_of_subject(&key.0);
+        // A person decided a moment ago, and automation leaves it alone.
+        let is_let_alone = |kind| match &key.0 {
+            FlagSubject::Source(source) => matches!(self.ban_guard(source), Some(BanGuard::CoolDown(_))),
+            _ => slot.is_some_and(|slot| may_enter(self, slot, kind).is_err()),
+        };
+        let now = kind_at(climb.rung).and_then(|kind| {
+            let how = match climb.phase {
+                Phase::Asking | Phase::Over => return None,
+                Phase::Running if policy.simulate => StepStart::Simulated,
+                Phase::Running => StepStart::Taken,
+                Phase::Wanted if self.is_outdated(key, climb) => return None,
+                Phase::Wanted if slot.is_some_and(|slot| self.waits_for_software(slot, kind)) => {
+                    StepStart::LeftToPeople
+                }
+                Phase::Wanted if is_let_alone(kind) => return None,
+                Phase::Wanted => StepStart::Taken,
+            };
+            Some((kind, how))
+        });
+        let asked = climb.asks.and_then(kind_at).map(|kind| (kind, StepStart::Asked));
+        now.into_iter().chain(asked).collect()
+    }
+
+    fn licensed_among(&self, subjects: &BTreeSet<&FlagSubject>) -> u32 {
+        count(self.with_customers(&subjects.iter().copied().collect::<Vec<_>>()).len())
+    }
+}
+
+fn count(len: usize) -> u32 {
+    u32::try_from(len).unwrap_or(u32::MAX)
+}

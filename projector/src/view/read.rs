@@ -1,0 +1,388 @@
+//! Reading the state: for ingress, with each message (cheap, without allocation), and for operators.
+
+use super::breaker::BreakerView;
+use super::charts::Charts;
+use super::device::DeviceView;
+use super::scenario::{AdoptionView, AllowanceView};
+use super::shapes::{CodeBatchView, CodeState, Counts, LicenseView, LotView, SourceView, StationView};
+use super::story::StoryLine;
+use crate::apply::judgement::Judgement;
+use crate::apply::projector::Projector;
+use crate::rules::policy::select::PolicyTargets;
+use crate::state::bans::Ban;
+use crate::state::checkpoints::CheckpointView;
+use crate::state::device::Record;
+use crate::state::factory::{Lot, Station};
+use crate::state::flag::Flag;
+use crate::state::license::CodeStatus;
+use crate::state::order::Order;
+use crate::state::row::HeardHeader;
+use crate::state::source::Source;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{
+    BootId, CodeDigest, DeviceId, FlagId, LicenseId, LogIndex, LotId, NodeId, RecordDigest, Slot, SourceId,
+    StationId,
+};
+use events::vocabulary::MemberPlace;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::FlagKind;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+
+impl Projector {
+    #[must_use]
+    pub fn slot_of(&self, device: &DeviceId) -> Option<Slot> {
+        self.state.slot_of(device)
+    }
+
+    #[must_use]
+    pub fn device(&self, slot: Slot) -> Option<DeviceView<'_>> {
+        DeviceView::of(&self.state, slot)
+    }
+
+    /// All devices in the order of their slots.
+    pub fn devices(&self) -> impl DoubleEndedIterator<Item = DeviceView<'_>> + '_ {
+        self.state.records.numbered().filter_map(|(slot, _)| self.device(slot))
+    }
+
+    /// The device whose OTP record has this digest.
+    #[must_use]
+    pub fn slot_of_record(&self, record: &RecordDigest) -> Option<Slot> {
+        self.state.slot_of_record(record)
+    }
+
+    /// Judges a heartbeat whose tag has verified.
+    #[must_use]
+    pub fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
+        self.state.judge(slot, heard)
+    }
+
+    /// As [`Projector::judge`], even if the sender knows later entries: for a node that knows that there are none.
+    #[must_use]
+    pub fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
+        self.state.judge_regardless(slot, heard)
+    }
+
+    /// Whether the device may activate with this code, or re-key without one.
+    pub fn judge_code(&self, slot: Slot, code: Option<&CodeDigest>) -> Result<(), RejectionReason> {
+        self.state.judge_code(slot, code)
+    }
+
+    /// Whether this activation would be granted: its code is valid, and neither a code nor a re-key is too early. A repetition is
+    /// granted again.
+    pub fn judge_activation(
+        &self,
+        slot: Slot,
+        code: Option<&CodeDigest>,
+        boot: &BootId,
+        transcript: &[u8],
+    ) -> Result<(), RejectionReason> {
+        let known = |record: &Record| record.transcripts().contains(&Sha256::digest(transcript).into());
+        match self.state.records.get(slot) {
+            Some(record) if known(record) => Ok(()),
+            _ if code.is_some_and(|code| self.state.code_must_wait(slot, code)) => {
+                Err(RejectionReason::RateExceeded)
+            }
+            Some(_) | None => self.state.judge_root(slot, code, boot),
+        }
+    }
+
+    #[must_use]
+    pub fn code(&self, digest: &CodeDigest) -> CodeState {
+        match self.state.code(digest).map(|code| code.status) {
+            None => CodeState::Unknown,
+            Some(CodeStatus::Unused) => CodeState::Unused,
+            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => CodeState::Void,
+            Some(CodeStatus::Used(at)) => match (self.state.licenses.get(at), self.state.id_of_license(at)) {
+                (Some(license), Some(id)) => CodeState::Used { license: id, slot: license.slot },
+                _ => CodeState::Unknown,
+            },
+        }
+    }
+
+    /// The issue that a code belongs to.
+    #[must_use]
+    pub fn code_batch_of(&self, digest: &CodeDigest) -> Option<CodeBatchView> {
+        self.code_batch_numbered(self.state.code(digest)?.batch)
+    }
+
+    #[must_use]
+    pub fn license(&self, license: &LicenseId) -> Option<LicenseView> {
+        self.state.license_by_id(license).and_then(|at| self.license_view(at))
+    }
+
+    /// All licenses in the order in which they were created.
+    pub fn licenses(&self) -> impl Iterator<Item = LicenseView> + '_ {
+        self.state.licenses.numbered().filter_map(|(at, _)| self.license_view(at))
+    }
+
+    /// The license that was created as number `at`, counted from 0.
+    #[must_use]
+    pub fn license_numbered(&self, at: u32) -> Option<LicenseView> {
+        self.license_view(at)
+    }
+
+    pub fn code_batches(&self) -> impl Iterator<Item = CodeBatchView> + '_ {
+        self.state.code_batches.iter().map(Into::into)
+    }
+
+    /// An issue of codes by its place in the order of issues.
+    #[must_use]
+    pub fn code_batch_numbered(&self, at: u32) -> Option<CodeBatchView> {
+        self.state.code_batches.get(at).map(Into::into)
+    }
+
+    /// A lot as the state keeps it, with the wrapped key for tamper reports.
+    #[must_use]
+    pub fn lot(&self, lot: &LotId) -> Option<&Lot> {
+        self.state.lots.get(lot)
+    }
+
+    pub fn lots(&self) -> impl Iterator<Item = LotView> + '_ {
+        self.state.lots.iter().map(|(&id, lot)| LotView {
+            lot: id,
+            sku: lot.sku.clone(),
+            required: lot.required.clone(),
+            optional: lot.optional.clone(),
+            threshold: lot.threshold,
+            devices: lot.devices,
+        })
+    }
+
+    /// A station as the state keeps it, with its certificate.
+    #[must_use]
+    pub fn station(&self, station: &StationId) -> Option<&Station> {
+        self.state.stations.get(station)
+    }
+
+    pub fn stations(&self) -> impl Iterator<Item = StationView> + '_ {
+        self.state.stations.iter().map(|(&id, station)| StationView {
+            station: id,
+            lot: station.lot,
+            quota: station.quota,
+            used: station.used,
+            until: station.until,
+            revoked: station.revoked,
+        })
+    }
+
+    pub fn sources(&self) -> impl Iterator<Item = SourceView> + '_ {
+        self.state.sources.iter().map(source_view)
+    }
+
+    /// Sources that are refused, by name.
+    pub fn bans(&self) -> impl Iterator<Item = &Ban> + '_ {
+        self.state.bans.iter()
+    }
+
+    #[must_use]
+    pub fn is_banned(&self, source: &SourceId) -> bool {
+        self.state.bans.get(source).is_some()
+    }
+
+    /// Whether the terminal of this id, or one of this lot without a key, is refused at the gate.
+    #[must_use]
+    pub fn is_banned_at_gate(&self, who: &str) -> bool {
+        self.state.bans.has_at_gate(who)
+    }
+
+    /// A counter that changes with each change of the bans.
+    #[must_use]
+    pub fn bans_revision(&self) -> u64 {
+        self.state.bans.revision()
+    }
+
+    /// Index of the last ban, so that a caller can see without a search whether there are new ones.
+    #[must_use]
+    pub fn last_ban(&self) -> LogIndex {
+        self.state.bans.last()
+    }
+
+    /// A source by its place in the order in which they were first heard.
+    #[must_use]
+    pub fn source_numbered(&self, at: u32) -> Option<SourceView> {
+        self.state.sources.get(at).map(source_view)
+    }
+
+    #[must_use]
+    pub fn source(&self, source: &SourceId) -> Option<SourceView> {
+        let at = *self.state.index.sources.get(source)?;
+        self.state.sources.get(at).map(source_view)
+    }
+
+    #[must_use]
+    pub fn flag(&self, flag: &FlagId) -> Option<&Flag> {
+        self.state.flags.get(*self.state.index.flags.get(flag)?)
+    }
+
+    /// Flags of one subject, cleared ones included.
+    pub fn flags_of(&self, subject: &FlagSubject) -> impl Iterator<Item = &Flag> + '_ {
+        self.state.flags_of(subject)
+    }
+
+    /// When and by whom they were adopted.
+    #[must_use]
+    pub fn adoption(&self) -> Option<AdoptionView> {
+        self.state.detection.adopted.as_ref().map(Into::into)
+    }
+
+    /// Subjects that scenarios do not flag.
+    pub fn allowances(&self) -> impl Iterator<Item = AllowanceView> + '_ {
+        self.state.detection.allowances()
+    }
+
+    #[must_use]
+    pub fn open_flag(&self, kind: FlagKind, subject: &FlagSubject) -> Option<&Flag> {
+        self.state.open_flag(kind, subject)
+    }
+
+    /// All orders, settled ones included, in the order in which they were given.
+    pub fn operations(&self) -> impl DoubleEndedIterator<Item = &Order> + '_ {
+        self.state.operations.iter()
+    }
+
+    /// All orders for a device, settled ones included, in the order in which they were given.
+    pub fn operations_of(&self, device: &DeviceId) -> impl DoubleEndedIterator<Item = &Order> + '_ {
+        let theirs = self.state.index.operations_of.get(device).map(Vec::as_slice).unwrap_or_default();
+        theirs.iter().filter_map(|&at| self.state.operations.get(at))
+    }
+
+    /// The last signed heads of the log, by size.
+    pub fn checkpoints(&self) -> impl DoubleEndedIterator<Item = &CheckpointView> + '_ {
+        self.state.checkpoints.iter()
+    }
+
+    /// The state of the blast-radius breaker.
+    #[must_use]
+    pub fn breaker(&self) -> BreakerView {
+        self.state.breaker_view()
+    }
+
+    /// What people decided about members since the cluster was formed; none stands for a node that was removed.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, Option<&MemberPlace>)> + '_ {
+        self.state.members.iter()
+    }
+
+    /// The data of charts. Devices that are silent now are not included: see [`Projector::silent_by_region`].
+    #[must_use]
+    pub fn charts(&self) -> Charts {
+        self.state.charts_view()
+    }
+
+    /// Silent devices by region, among `count` slots from `from` on; none if there are no devices from there on. A
+    /// caller asks for a whole fleet in parts, so that apply waits only for one part at a time.
+    #[must_use]
+    pub fn silent_by_region(&self, from: Slot, count: u32) -> Option<BTreeMap<String, u32>> {
+        let is_there = (from as usize) < self.state.rows.len();
+        is_there.then(|| self.state.silent_by_region(from, count))
+    }
+
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        Counts {
+            burned: u32::try_from(self.state.rows.len()).unwrap_or(u32::MAX),
+            legitimacy: self.state.index.legitimacy.clone(),
+            licenses: self.state.index.licenses.clone(),
+            heartbeats: self.state.heartbeats,
+            flags: self.state.index.open_flags_count.clone(),
+            unsettled: self.state.index.unsettled_count.clone(),
+        }
+    }
+
+    /// What happened to a device: the beginning, and what came last. Empty for an unknown device.
+    #[must_use]
+    pub fn story(&self, device: &DeviceId) -> Vec<StoryLine> {
+        let mut lines = self.story_without_reasons(device);
+        self.add_reasons(device, &mut lines);
+        lines
+    }
+
+    #[must_use]
+    pub(crate) fn story_without_reasons(&self, device: &DeviceId) -> Vec<StoryLine> {
+        let record = self.slot_of(device).and_then(|slot| self.state.records.get(slot));
+        record.map(|record| record.story.lines()).unwrap_or_default()
+    }
+
+    /// How many lines a device's history has had so far, dropped ones included, which shows whether an entry added
+    /// some. Zero for an unknown device.
+    #[must_use]
+    pub(crate) fn story_length(&self, slot: Slot) -> u64 {
+        self.state.records.get(slot).map_or(0, |record| record.story.told())
+    }
+
+    /// The last line of a device's story. What comes in many messages, as a spool does, is one line whose words change.
+    #[must_use]
+    pub(crate) fn story_end(&self, slot: Slot) -> Option<StoryLine> {
+        self.state.records.get(slot)?.story.end_line()
+    }
+
+    /// How many flags were raised, cleared ones included.
+    #[must_use]
+    pub fn flag_count(&self) -> u32 {
+        u32::try_from(self.state.flags.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The flag that was raised as number `at`, counted from 0.
+    #[must_use]
+    pub fn flag_numbered(&self, at: u32) -> Option<&Flag> {
+        self.state.flags.get(at)
+    }
+
+    /// How many orders were given, settled ones included.
+    #[must_use]
+    pub fn operation_count(&self) -> u32 {
+        u32::try_from(self.state.operations.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The order that was given as number `at`, counted from 0.
+    #[must_use]
+    pub fn operation_numbered(&self, at: u32) -> Option<&Order> {
+        self.state.operations.get(at)
+    }
+
+    /// The entry that did what this key was used for, if it is among the last.
+    #[must_use]
+    pub fn request(&self, key: &[u8; 16]) -> Option<LogIndex> {
+        let written = self.state.index.keyed_writes.get(key).map(|(_, first)| *first);
+        written.or_else(|| self.state.requests.find(key).map(|(_, first)| first))
+    }
+
+    fn license_view(&self, at: u32) -> Option<LicenseView> {
+        let license = self.state.licenses.get(at)?;
+        let code = self.state.codes.get(license.code)?;
+        let batch = self.state.code_batches.get(code.batch)?;
+        let id = self.state.id_of_license(at)?;
+        let moves = self.state.index.moves_of.get(&id).into_iter().flatten();
+        Some(LicenseView {
+            license: id,
+            device: self.state.records.get(license.slot)?.factory.device,
+            state: license.state,
+            plan: batch.plan.clone(),
+            reseller: batch.reseller.clone(),
+            batch: batch.batch,
+            created: license.created,
+            created_at: license.created_at,
+            expires: license.expires,
+            leases: license.leases,
+            moves: moves.filter_map(|&at| self.state.moves.get(at)).map(Into::into).collect(),
+            reference: self.state.references.get(license.code).map(ToOwned::to_owned),
+        })
+    }
+
+    /// What policies can select now.
+    #[must_use]
+    pub fn selectable(&self) -> PolicyTargets {
+        let scenarios = self.scenarios().map(PolicyTargets::scenarios_of).unwrap_or_default();
+        PolicyTargets { scenarios, lots: Some(self.lots().map(|lot| lot.lot).collect()) }
+    }
+}
+
+fn source_view(source: &Source) -> SourceView {
+    SourceView {
+        source: source.name.clone(),
+        first_heard: source.first_heard,
+        last_heard: source.last_heard,
+        heartbeats: source.heartbeats,
+        refused: source.refused.iter().map(|(reason, &count)| (reason.to_string(), count)).collect(),
+    }
+}

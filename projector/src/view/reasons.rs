@@ -1,0 +1,123 @@
+//! Reasons in words: of a finding for its customer, and in a device's history the evidence of flags, the cause of orders, and
+//! who changed a license.
+
+use super::shapes::FlagView;
+use super::story::{ReasonIn, StoryLine};
+use crate::apply::projector::Projector;
+use crate::rules::signal::SignalKind;
+use crate::state::flag::Flag;
+use crate::vocabulary::subject::FlagSubject;
+use events::case_notice;
+use events::ids::{DeviceId, LicenseId, LogIndex};
+use events::vocabulary::shared::{FlagKind, OperationKind};
+
+/// Nodes have the stored flag and clients its view, and both say the same.
+macro_rules! sentences {
+    ($flag:ty) => {
+        impl $flag {
+            /// Its kind, if the sentence of that kind follows from its evidence. A scenario may raise any kind for any signal.
+            #[must_use]
+            pub fn shown_kind(&self) -> Option<FlagKind> {
+                let Some(signal) = self.found.as_ref().and_then(|found| SignalKind::named(&found.signal))
+                else {
+                    return Some(self.kind);
+                };
+                let shown = match signal {
+                    SignalKind::Replayed => FlagKind::Replay,
+                    SignalKind::NotAuthentic => FlagKind::Forgery,
+                    SignalKind::RateExceeded => FlagKind::Flood,
+                    SignalKind::Disobeyed => FlagKind::Zombie,
+                    SignalKind::CodeRefused => FlagKind::CodeBruteforce,
+                    SignalKind::Moved => FlagKind::ImpossibleTravel,
+                    SignalKind::FirmwareLowered => FlagKind::Rollback,
+                    SignalKind::Tampered => FlagKind::Tamper,
+                    SignalKind::Silent => FlagKind::Silence,
+                    SignalKind::DowngradeRefused => FlagKind::Downgrade,
+                    _ => return None,
+                };
+                (shown == self.kind).then_some(shown)
+            }
+
+            /// The reason in one sentence for the customer. It names no evidence and nobody else.
+            #[must_use]
+            pub fn reason(&self) -> &str {
+                if let Some(found) = self.found.as_ref().filter(|found| !found.tell_customer.is_empty()) {
+                    return &found.tell_customer;
+                }
+                match (&self.subject, self.shown_kind()) {
+                    (FlagSubject::Device(_), Some(kind))
+                    | (_, Some(kind @ (FlagKind::CodeBruteforce | FlagKind::Flood))) => {
+                        case_notice::reason(kind)
+                    }
+                    (FlagSubject::Device(_), None) => {
+                        "A check of the operator found unusual use of this terminal."
+                    }
+                    (FlagSubject::Source(_), Some(FlagKind::Replay)) => {
+                        "Old messages were sent again through this connection."
+                    }
+                    (FlagSubject::Source(_), Some(FlagKind::Forgery)) => {
+                        "Forged messages came through this connection."
+                    }
+                    (FlagSubject::Source(_), _) => {
+                        "A check of the operator found unusual use of this connection."
+                    }
+                    (_, _) => "A check of the operator found unusual use.",
+                }
+            }
+
+            /// The finding in a sentence; none if no scenario found it.
+            #[must_use]
+            pub fn says(&self) -> Option<String> {
+                let found = self.found.as_ref()?;
+                if found.says.is_empty() {
+                    let (scenario, signal, subject) = (&found.scenario, &found.signal, self.subject.name());
+                    return Some(format!("scenario {scenario} counted {signal} signals of {subject}"))
+                        .filter(|_| !signal.is_empty());
+                }
+                let says = found.says.replace("{count}", &self.count.to_string());
+                // The remaining placeholder is the field that it groups by.
+                let (Some(from), Some(to)) = (says.find('{'), says.find('}')) else { return Some(says) };
+                let place = says.get(from..=to)?.to_owned();
+                Some(says.replace(&place, &self.subject.name()))
+            }
+        }
+    };
+}
+
+sentences!(Flag);
+sentences!(FlagView);
+
+impl Projector {
+    pub(crate) fn add_reasons(&self, device: &DeviceId, lines: &mut [StoryLine]) {
+        for line in lines {
+            let reason = line.reason.take().and_then(|reason| match reason {
+                ReasonIn::Flag(flag) => {
+                    self.flag(&flag).map(|flag| format!(", {}", evidence(&flag.evidence)))
+                }
+                ReasonIn::Order(kind) => self.cause_of(device, line.index, kind),
+                ReasonIn::License(license) => self.who_changed(license, line.index),
+            });
+            line.what.push_str(&reason.unwrap_or_default());
+        }
+    }
+
+    fn cause_of(&self, device: &DeviceId, index: LogIndex, kind: OperationKind) -> Option<String> {
+        let mut orders = self.operations_of(device).map(|order| (&order.directive, &order.cause));
+        let (_, cause) = orders.find(|(order, _)| order.id.index == index && order.kind == kind)?;
+        Some(format!(", {cause}"))
+    }
+
+    fn who_changed(&self, license: LicenseId, index: LogIndex) -> Option<String> {
+        let moves = self.state.index.moves_of.get(&license)?;
+        let mut moves = moves.iter().filter_map(|at| self.state.moves.get(*at));
+        let done = moves.find(|done| done.index == index)?;
+        Some(format!(" by {}: {}", done.by, done.reason))
+    }
+}
+
+/// `evidence at log index 12, 14`
+#[must_use]
+pub fn evidence(indices: &[LogIndex]) -> String {
+    let shown: Vec<_> = indices.iter().map(ToString::to_string).collect();
+    format!("evidence at log index {}", shown.join(", "))
+}

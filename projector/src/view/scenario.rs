@@ -1,0 +1,98 @@
+//! Views of scenarios for operators: findings, adopted scenarios, exceptions.
+
+use super::shapes::FlagView;
+use crate::state::detection::Detection;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{DeviceId, LogIndex};
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The finding of a scenario, kept with its flag.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Found))]
+pub struct ScenarioFinding {
+    pub scenario: String,
+    pub version: u32,
+    /// The scenario is experimental: policy does nothing about the flag.
+    pub reports_only: bool,
+    /// With placeholders in braces; [`FlagView::says`] fills them in.
+    pub says: String,
+    /// The scenario's own words for the customer; empty if it has none.
+    #[serde(default)]
+    pub tell_customer: String,
+    /// The signal that it counted; empty from nodes of earlier versions.
+    #[serde(default)]
+    pub signal: String,
+    /// The participants: for distinct values, all in the bucket when it overflowed; otherwise the last few that were
+    /// named besides the flag's subject.
+    pub members: Vec<Member>,
+    /// Honest causes of the same signals.
+    pub honest: Vec<String>,
+    /// Groups that were dropped for lack of places, whose contents were lost.
+    pub gave_way: u64,
+}
+
+/// One counted value, and its entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Member {
+    pub who: String,
+    pub index: LogIndex,
+}
+
+/// The scenarios in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AdoptionView {
+    /// The log index from which on they apply.
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub by: String,
+    pub reason: String,
+    /// As TOML, in its canonical form.
+    pub text: String,
+}
+
+/// A subject that scenarios do not count until then.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AllowanceView {
+    pub subject: FlagSubject,
+    /// The log index of the event.
+    #[serde(rename = "since_index")]
+    pub since: LogIndex,
+    pub until: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+impl FlagView {
+    /// The devices that it names: its subject, or those that took part.
+    pub fn devices(&self) -> impl Iterator<Item = DeviceId> + '_ {
+        let subject = match self.subject {
+            FlagSubject::Device(device) => Some(device),
+            _ => None,
+        };
+        let members = self.found.iter().flat_map(|found| &found.members);
+        let others = members.filter_map(|member| member.who.parse().ok());
+        subject.into_iter().chain(others.filter(move |device| Some(*device) != subject))
+    }
+
+    /// Whether it comes from an experimental scenario, so that policies ignore it.
+    #[must_use]
+    pub fn reports_only(&self) -> bool {
+        self.found.as_ref().is_some_and(|found| found.reports_only)
+    }
+}
+
+impl Detection {
+    pub(crate) fn allowances(&self) -> impl Iterator<Item = AllowanceView> + '_ {
+        self.allowed.iter().map(|(subject, allowance)| AllowanceView {
+            subject: subject.clone(),
+            since: allowance.since,
+            until: allowance.until,
+            by: allowance.by.clone(),
+            reason: allowance.reason.clone(),
+        })
+    }
+}

@@ -1,0 +1,334 @@
+//! Views of the state for operators, as JSON. Server and clients of the operators' API share them.
+
+use super::scenario::ScenarioFinding;
+use crate::apply::changes::LicenseMoveView;
+use crate::vocabulary::subject::FlagSubject;
+use crate::vocabulary::{DirectiveView, LicenseState, RolloutEnding, RolloutStanding};
+use events::ids::{
+    CodeBatchId, DeviceId, Epoch, FlagId, LicenseId, LogIndex, LotId, RecordDigest, RolloutId, Slot,
+    SourceId, StationId,
+};
+use events::time::Timestamp;
+use events::update::UpdateScope;
+use events::vocabulary::license::Plan;
+use events::vocabulary::operation::{Cause, Settlement};
+use events::vocabulary::rollout::RolloutPlan;
+use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind, Suite};
+use events::vocabulary::update::RolloutRules;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// One device, for lists and `device show`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct DeviceSummary {
+    pub device: DeviceId,
+    pub slot: Slot,
+    pub lot: LotId,
+    pub station: StationId,
+    pub unit: u32,
+    pub record: RecordDigest,
+    pub burned_at: Timestamp,
+    pub imported: LogIndex,
+    pub legitimacy: Legitimacy,
+    /// The confirmed epoch; 0 if there was none yet.
+    pub epoch: Epoch,
+    pub pending: Vec<Epoch>,
+    pub superseded: Vec<Epoch>,
+    pub suite: Option<Suite>,
+    pub source: Option<SourceId>,
+    pub license: Option<LicenseId>,
+    pub firmware: u32,
+    pub boot_count: u32,
+    /// Bit set of `events::vocabulary::heartbeat::condition`.
+    pub condition: u8,
+    pub heartbeats: u64,
+    /// Those that came later, from the terminal's spool.
+    pub spooled: u64,
+    /// Zero if it was never heard.
+    pub last_heard: Timestamp,
+    pub directive: Option<DirectiveView>,
+    /// Open flags on this device.
+    pub flags: Vec<FlagId>,
+    /// The label on its case, as a person entered it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+}
+
+/// A finding with its evidence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct FlagView {
+    pub id: FlagId,
+    pub kind: FlagKind,
+    pub subject: FlagSubject,
+    /// The log index at which it was raised.
+    pub raised: LogIndex,
+    pub raised_at: Timestamp,
+    /// The time of its latest evidence; zero from nodes of earlier versions.
+    #[serde(default)]
+    pub last_seen: Timestamp,
+    /// Log indices of its evidence: the first ones, at most 16.
+    pub evidence: Vec<LogIndex>,
+    /// The amount of evidence, unlisted entries included.
+    pub count: u64,
+    pub cleared: Option<FlagDecision>,
+    /// A person found it right.
+    #[serde(default)]
+    pub confirmed: Option<Box<FlagDecision>>,
+    /// The finding of the scenario that raised it; none if the protocol proved it.
+    #[serde(default)]
+    pub found: Option<Box<ScenarioFinding>>,
+}
+
+/// A person closed a flag, or found it right.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Cleared))]
+pub struct FlagDecision {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+/// An order and how it ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct OperationView {
+    /// Its directive's id holds the log index of the order.
+    pub directive: DirectiveView,
+    pub device: DeviceId,
+    pub cause: Cause,
+    pub ordered_at: Timestamp,
+    pub settled: Option<OrderEnd>,
+}
+
+/// How an order ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Settled))]
+pub struct OrderEnd {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub settlement: Settlement,
+}
+
+/// A license.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LicenseView {
+    pub license: LicenseId,
+    pub device: DeviceId,
+    pub state: LicenseState,
+    pub plan: Plan,
+    pub reseller: String,
+    pub batch: CodeBatchId,
+    pub created: LogIndex,
+    pub created_at: Timestamp,
+    /// Zero is without end.
+    pub expires: Timestamp,
+    /// Leases given so far.
+    pub leases: u32,
+    /// What people did to it, in order.
+    pub moves: Vec<LicenseMoveView>,
+    /// Its reference, such as an order number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+}
+
+/// When, how and by whom a rollout was ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = RolloutEnd))]
+pub struct RolloutEndView {
+    pub index: LogIndex,
+    pub at: Timestamp,
+    pub how: RolloutEnding,
+    pub by: String,
+    pub reason: String,
+}
+
+/// One rollout of software update.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RolloutView {
+    pub rollout: RolloutId,
+    pub standing: RolloutStanding,
+    pub scope: UpdateScope,
+    pub firmware: u32,
+    pub floor: u32,
+    pub kind: String,
+    pub size: u64,
+    pub not_after: Timestamp,
+    pub urls: Vec<String>,
+    pub rules: RolloutRules,
+    /// Counted from 1; 0 while only the chosen devices get the offer.
+    pub phase: u8,
+    pub phase_began: Timestamp,
+    /// The phase lasted its time, but too few devices with the offer run the new version yet.
+    pub awaits_results: bool,
+    /// Devices that got the offer.
+    pub offered: u32,
+    pub installed: u32,
+    /// Devices that failed, by code of `UpdateFailure`.
+    pub failed: BTreeMap<String, u32>,
+    pub created: LogIndex,
+    pub created_at: Timestamp,
+    /// Who started, paused or resumed it last, and why.
+    pub by: String,
+    pub reason: String,
+    pub end: Option<RolloutEndView>,
+    /// Of the artifact, in hexadecimal.
+    #[serde(default)]
+    pub sha384: String,
+    /// Lots that another rollout took out of it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without: Vec<LotId>,
+    /// What an operator planned; none of one that was created before there were plans.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RolloutPlan>,
+    /// Counts up with each retry, from 1.
+    #[serde(default)]
+    pub attempt: u16,
+    /// Since when it does not go on by itself: a person decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stalled: Option<Timestamp>,
+    /// Why pending devices do not get the artifact: the ten most frequent reasons, the most frequent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cannot_download: Vec<DownloadFault>,
+}
+
+/// A reason why devices cannot download an artifact now. They keep trying.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct DownloadFault {
+    /// As their agents say it.
+    pub reason: String,
+    pub devices: u32,
+}
+
+/// The result of a rollout on one device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RolloutDeviceView {
+    pub device: DeviceId,
+    pub lot: LotId,
+    pub state: RolloutDeviceState,
+    /// Code of `UpdateFailure`, if it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// The last output of its install hook, or what its agent says about the download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub words: Option<String>,
+    /// The time of that output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub said_at: Option<Timestamp>,
+    /// The version that it runs.
+    pub firmware: u32,
+    pub last_heard: Timestamp,
+    /// Its agent knows plans: it retries a failed rollout, respects windows, and reports the output of its hook.
+    pub knows_plans: bool,
+}
+
+/// The state of a rollout on a device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutDeviceState {
+    /// The device is in scope and did not get the offer yet.
+    Waiting,
+    /// It got the offer; there is no result yet.
+    Pending,
+    /// Its hook said "not now" and is asked again.
+    NotNow,
+    Installed,
+    Failed,
+}
+
+/// The state of an activation code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CodeState {
+    Unknown,
+    Unused,
+    /// Redeemed by the device in this slot.
+    Used {
+        license: LicenseId,
+        slot: Slot,
+    },
+    Void,
+}
+
+/// One issue of codes; several events may carry parts of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct CodeBatchView {
+    pub batch: CodeBatchId,
+    pub plan: Plan,
+    pub reseller: String,
+    pub issued: u32,
+    pub used: u32,
+    pub void: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LotView {
+    pub lot: LotId,
+    pub sku: String,
+    pub required: Vec<ComponentKind>,
+    pub optional: Vec<ComponentKind>,
+    pub threshold: u8,
+    pub devices: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct StationView {
+    pub station: StationId,
+    pub lot: LotId,
+    pub quota: u32,
+    pub used: u32,
+    pub until: Timestamp,
+    pub revoked: bool,
+}
+
+/// A source: the name to which the NATS server confines a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct SourceView {
+    pub source: SourceId,
+    pub first_heard: Timestamp,
+    pub last_heard: Timestamp,
+    pub heartbeats: u64,
+    /// Refusals by reason; reasons that never occurred are left out.
+    pub refused: BTreeMap<String, u64>,
+}
+
+/// A banned source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct BanView {
+    pub source: SourceId,
+    /// The ban ends at this time; zero is without end.
+    pub until: Timestamp,
+    pub cause: Cause,
+    /// The log index of the ban.
+    pub index: LogIndex,
+    pub at: Timestamp,
+}
+
+/// The fleet in numbers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Counts {
+    /// Devices imported.
+    pub burned: u32,
+    pub legitimacy: BTreeMap<Legitimacy, u32>,
+    pub licenses: BTreeMap<LicenseState, u32>,
+    /// Open flags by kind.
+    pub flags: BTreeMap<FlagKind, u32>,
+    /// Orders that are not settled, by kind.
+    pub unsettled: BTreeMap<OperationKind, u32>,
+    /// Heartbeats committed.
+    pub heartbeats: u64,
+}

@@ -1,0 +1,138 @@
+//! Names that nobody has: a rule, an exception, a ban or a filter for a misspelled shop would select nothing, and nobody would notice.
+
+use crate::apply::projector::Projector;
+use crate::rules::scenario::Scenario;
+use crate::rules::signal::Value;
+use crate::text::names::{did_you_mean, same};
+use crate::text::{names, near};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::SourceId;
+use std::collections::BTreeSet;
+
+/// Unknown names that are told of one scenario, since the search for what was meant reads all names.
+const NAMES_SHOWN_MAX: usize = 4;
+
+impl Projector {
+    /// What is unknown about somebody, with the name that was probably meant; none if the cluster knows him. Addresses are
+    /// digests that people copy, and are not looked up.
+    #[must_use]
+    pub fn unknown_name(&self, subject: &FlagSubject) -> Option<String> {
+        let state = &self.state;
+        let is_known = match subject {
+            FlagSubject::Device(device) => state.slot_of(device).is_some(),
+            FlagSubject::Record(record) => state.slot_of_record(record).is_some(),
+            FlagSubject::Lot(lot) => state.lots.contains_key(lot),
+            FlagSubject::Station(station) => state.stations.contains_key(station),
+            FlagSubject::Batch(batch) => state.index.code_batches.contains_key(batch),
+            FlagSubject::Code(code) => state.code(code).is_some(),
+            FlagSubject::Source(source) => state.index.sources.contains_key(source),
+            FlagSubject::Address(_) => true,
+            FlagSubject::Region(region) => {
+                state.sources.iter().any(|source| source.name.region() == Some(region.as_str()))
+            }
+            FlagSubject::Reseller(reseller) => {
+                state.code_batches.iter().any(|batch| batch.reseller == *reseller)
+            }
+        };
+        if is_known {
+            return None;
+        }
+        let name = subject.name();
+        let meant = self.in_a_region(subject).or_else(|| near::near(&name, self.alike(subject)));
+        // Both may look alike, in two Unicode forms.
+        let hint = match meant {
+            Some(known) if same(known, &name) => format!(" in this spelling (copy `{known}`)"),
+            _ => did_you_mean(meant),
+        };
+        Some(format!("the cluster knows no {subject}{hint}"))
+    }
+
+    /// The subject as the cluster spells it. Rules and exceptions compare the name of a reseller exactly.
+    #[must_use]
+    pub fn spelled(&self, subject: FlagSubject) -> FlagSubject {
+        let FlagSubject::Reseller(typed) = &subject else { return subject };
+        let spellings: Vec<_> = self.alike(&subject).into_iter().filter(|known| same(known, typed)).collect();
+        match spellings[..] {
+            [only] => FlagSubject::Reseller(only.to_owned()),
+            _ => subject,
+        }
+    }
+
+    /// As [`Projector::unknown_name`], of a source whose region may be left out.
+    #[must_use]
+    pub fn unknown_source(&self, source: &SourceId) -> Option<String> {
+        if let Some(terminal) = source.at_gate() {
+            return self.unknown_name(&terminal.parse().ok()?);
+        }
+        let subject = FlagSubject::Source(source.clone());
+        if self.in_a_region(&subject).is_some() {
+            return None;
+        }
+        // The name that was typed may lack its region, or have a wrong one.
+        let (known, typed) = (self.alike(&subject), without_region(source.as_str()));
+        let of_name = |name: &str| known.iter().copied().find(|known| without_region(known) == name);
+        let nearest = match source.region() {
+            Some(_) => near::near(source.as_str(), known.iter().copied()).or_else(|| of_name(typed)),
+            None => near::near(typed, known.iter().copied().map(without_region)).and_then(of_name),
+        };
+        Some(format!("the cluster knows no {subject}{}", did_you_mean(nearest)))
+    }
+
+    /// As [`Projector::unknown_name`], of a reseller in any spelling.
+    #[must_use]
+    pub fn unknown_reseller(&self, name: &str) -> Option<String> {
+        names::unknown("reseller", name, self.alike(&FlagSubject::Reseller(name.to_owned())))
+    }
+
+    /// As [`Projector::unknown_name`], among the scenarios in force.
+    #[must_use]
+    pub fn unknown_scenario(&self, name: &str) -> Option<String> {
+        let in_force = self.scenarios().into_iter().flat_map(|set| set.iter());
+        names::unknown("scenario", name, in_force.map(|scenario| scenario.name.as_str()))
+    }
+
+    /// As [`Projector::unknown_name`], among the policies in force.
+    #[must_use]
+    pub fn unknown_policy(&self, name: &str) -> Option<String> {
+        let in_force = self.state.index.reactions.policies.iter().flat_map(|policies| policies.iter());
+        names::unknown("policy", name, in_force.map(|policy| policy.name.as_str()))
+    }
+
+    /// The source of that name, if its region was left out.
+    fn in_a_region(&self, subject: &FlagSubject) -> Option<&str> {
+        let FlagSubject::Source(asked) = subject else { return None };
+        let source = self.state.sources.iter().find(|source| source.name.is_meant_by(asked))?;
+        Some(source.name.as_str())
+    }
+
+    /// The names of the same kind, if people type them.
+    fn alike(&self, subject: &FlagSubject) -> BTreeSet<&str> {
+        let sources = || self.state.sources.iter().map(|source| &source.name);
+        match subject {
+            FlagSubject::Reseller(_) => {
+                self.state.code_batches.iter().map(|batch| batch.reseller.as_str()).collect()
+            }
+            FlagSubject::Region(_) => sources().filter_map(|source| source.region()).collect(),
+            // Refused messages of a terminal at the gate have its id in their source.
+            FlagSubject::Source(_) => {
+                sources().filter(|source| source.at_gate().is_none()).map(|source| source.as_str()).collect()
+            }
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// The first of those whom the conditions of a scenario name, and the cluster does not know.
+    #[must_use]
+    pub fn unknown_names_in(&self, scenario: &Scenario) -> Vec<String> {
+        let named = scenario.conditions.iter().chain(&scenario.except).flat_map(|(_, values)| values);
+        let unknown = |value: &Value| match value {
+            Value::Subject(subject) => self.unknown_name(subject),
+            _ => None,
+        };
+        named.filter_map(unknown).take(NAMES_SHOWN_MAX).collect()
+    }
+}
+
+fn without_region(source: &str) -> &str {
+    source.split_once('.').map_or(source, |(_, name)| name)
+}

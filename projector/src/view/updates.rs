@@ -1,0 +1,216 @@
+//! Reading rollouts, for nodes and operators.
+
+use super::shapes::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
+use crate::apply::projector::Projector;
+use crate::state::device::Record;
+use crate::state::steering::Topic;
+use crate::state::update::{Rollout, UpdateResult};
+use events::ids::{DeviceId, LotId, RolloutId, Slot};
+use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
+use events::vocabulary::UpdateReported;
+use events::vocabulary::heartbeat::condition;
+use events::vocabulary::rollout::RolloutPlan;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The most reasons that the view of a rollout names.
+const FAULTS_SHOWN: usize = 10;
+
+/// An offer for one terminal, and what its operator planned for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OfferedUpdate<'a> {
+    pub signed: &'a [u8],
+    /// For a device whose agent knows plans.
+    pub plan: Option<(&'a RolloutPlan, u16)>,
+}
+
+impl Projector {
+    /// Rollouts of software update, in the order in which they were created.
+    pub fn rollouts(&self) -> impl DoubleEndedIterator<Item = RolloutView> + '_ {
+        self.state.rollouts.iter().filter_map(|rollout| self.rollout_view(rollout))
+    }
+
+    #[must_use]
+    pub fn rollout(&self, rollout: &RolloutId) -> Option<RolloutView> {
+        let at = self.state.index.rollouts.get(rollout)?;
+        self.state.rollouts.get(*at).and_then(|rollout| self.rollout_view(rollout))
+    }
+
+    fn rollout_view(&self, rollout: &Rollout) -> Option<RolloutView> {
+        let at = *self.state.index.rollouts.get(&rollout.id())?;
+        let is_pending = |slot| {
+            self.state.records.get(slot).and_then(|record| tried_of(record, at)) == Some(UpdateResult::Open)
+        };
+        let mut counts = BTreeMap::<&str, u32>::new();
+        let steering = rollout.steering.as_deref().filter(|_| rollout.is_active());
+        for (slot, report) in steering.into_iter().flat_map(|steering| &steering.reports) {
+            if report.topic == Topic::CannotDownload && is_pending(*slot) {
+                *counts.entry(&report.words).or_default() += 1;
+            }
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, devices)| Reverse(*devices));
+        let faults = counts.into_iter().take(FAULTS_SHOWN).map(|(words, devices)| DownloadFault {
+            reason: printable(words.trim_start_matches(CANNOT_DOWNLOAD).trim_start_matches([':', ' '])),
+            devices,
+        });
+        Some(RolloutView { cannot_download: faults.collect(), ..rollout.view()? })
+    }
+
+    /// The signed offer for a terminal of this lot that runs `firmware`, if one is out for it now. `subject` is its device id,
+    /// or the record digest of one without a key.
+    #[must_use]
+    pub fn offer_for(&self, lot: &LotId, subject: &[u8; 16], firmware: u32) -> Option<OfferedUpdate<'_>> {
+        let at = self.state.active_rollout_of(lot)?;
+        let (rollout, active) = (self.state.rollouts.get(at)?, self.state.index.active_rollouts.get(&at)?);
+        let slot = self.slot_of(&DeviceId::from_bytes(*subject));
+        let knows =
+            |slot| self.state.rows.get(slot).is_some_and(|row| row.condition & condition::KNOWS_PLANS != 0);
+        let knows = slot.is_some_and(knows);
+        let steering = rollout.steering.as_deref();
+        let is_open = steering.is_none_or(|steering| steering.is_open(self.state.stamp, knows));
+        let due =
+            rollout.is_running() && is_open && firmware < active.offer.firmware && rollout.includes(subject);
+        let plan = steering.filter(|_| knows).map(|steering| (&steering.plan, steering.attempt));
+        due.then_some(OfferedUpdate { signed: &rollout.signed[..], plan })
+    }
+
+    /// Whether a terminal's report contains anything new; others are not logged.
+    #[must_use]
+    pub fn is_news(&self, report: &UpdateReported) -> bool {
+        self.slot_of(&report.device).is_some_and(|slot| self.state.is_news(slot, report))
+    }
+
+    /// Whether the device got the offer that it reports on, or may get it now. Other reports would be declined.
+    #[must_use]
+    pub fn awaits_report(&self, report: &UpdateReported) -> bool {
+        let found = self.slot_of(&report.device).zip(self.state.index.rollouts.get(&report.rollout));
+        found.is_some_and(|(slot, &at)| {
+            self.state.records.get(slot).and_then(|record| tried_of(record, at)).is_some()
+                || self.state.is_due(slot, at)
+        })
+    }
+
+    /// Devices of a rollout in the order of their slots: at most `limit` that are `wanted` among `count` slots from
+    /// `from` on, and the slot to continue from. It is bounded, so that apply does not wait for a million devices.
+    pub fn rollout_devices(
+        &self,
+        rollout: &RolloutId,
+        (from, count): (Slot, u32),
+        limit: usize,
+        wanted: impl Fn(&RolloutDeviceView) -> bool,
+    ) -> Option<(Vec<RolloutDeviceView>, Option<Slot>)> {
+        let at = *self.state.index.rollouts.get(rollout)?;
+        let end = self.state.records.len() as Slot;
+        let (until, mut found) = (from.saturating_add(count).min(end), Vec::new());
+        for slot in from..until {
+            if found.len() == limit {
+                return Some((found, Some(slot)));
+            }
+            found.extend(self.rollout_device(at, slot).filter(|device| wanted(device)));
+        }
+        Some((found, (until < end).then_some(until)))
+    }
+
+    fn rollout_device(&self, at: u32, slot: Slot) -> Option<RolloutDeviceView> {
+        let (rollout, record, row) =
+            (self.state.rollouts.get(at)?, self.state.records.get(slot)?, self.state.rows.get(slot)?);
+        let steering = rollout.steering.as_deref();
+        let report = steering.and_then(|steering| steering.reports.get(&slot));
+        let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
+        let (state, failure) = match tried_of(record, at) {
+            Some(UpdateResult::Open) if now_not => (RolloutDeviceState::NotNow, None),
+            Some(UpdateResult::Open) => (RolloutDeviceState::Pending, None),
+            Some(UpdateResult::Installed) => (RolloutDeviceState::Installed, None),
+            Some(UpdateResult::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
+            None if self.state.active_rollout_of(&record.factory.lot) == Some(at)
+                && self.state.will_be_due(slot, at) =>
+            {
+                (RolloutDeviceState::Waiting, None)
+            }
+            None => return None,
+        };
+        Some(RolloutDeviceView {
+            device: record.factory.device,
+            lot: record.factory.lot,
+            state,
+            failure,
+            words: report.map(|report| printable(&report.words)).filter(|words| !words.is_empty()),
+            said_at: report.map(|report| report.at),
+            firmware: row.firmware,
+            last_heard: row.last_heard,
+            knows_plans: row.condition & condition::KNOWS_PLANS != 0,
+        })
+    }
+
+    /// Rollouts that do not go on by themselves.
+    #[must_use]
+    pub fn stalled_rollouts(&self) -> u64 {
+        let active = self.state.index.active_rollouts.keys();
+        active.filter_map(|at| self.state.rollouts.get(*at)?.stalled()).count() as u64
+    }
+
+    /// Named groups of devices.
+    pub fn groups(&self) -> impl Iterator<Item = (&str, &[DeviceId])> {
+        self.state.groups.iter().map(|(name, devices)| (name.as_str(), &devices[..]))
+    }
+
+    /// The devices of a group, ascending; none if there is no such group.
+    #[must_use]
+    pub fn group(&self, name: &str) -> Option<&[DeviceId]> {
+        self.state.groups.get(name).map(Vec::as_slice)
+    }
+}
+
+fn tried_of(record: &Record, at: u32) -> Option<UpdateResult> {
+    record.incidents.tried.filter(|tried| tried.rollout == at).map(|tried| tried.result)
+}
+
+/// A terminal's words must not steer the screen of an operator.
+fn printable(words: &str) -> String {
+    words.replace(char::is_control, " ")
+}
+
+fn failure_name(code: u8) -> String {
+    UpdateFailure::from_number(code).map_or("UNKNOWN", UpdateFailure::as_str).to_owned()
+}
+
+impl Rollout {
+    pub(crate) fn view(&self) -> Option<RolloutView> {
+        let offer = self.offer()?;
+        let steering = self.steering.as_deref();
+        Some(RolloutView {
+            rollout: offer.rollout,
+            standing: self.shown_standing(),
+            scope: offer.scope,
+            firmware: offer.firmware,
+            floor: offer.floor,
+            kind: offer.kind,
+            size: offer.size,
+            not_after: offer.not_after,
+            urls: offer.urls,
+            rules: self.rules.clone(),
+            phase: self.shown_phase(),
+            phase_began: self.phase_began,
+            awaits_results: self.awaits_results,
+            offered: self.offered,
+            installed: self.installed,
+            failed: self.failed.iter().map(|(code, count)| (failure_name(*code), *count)).collect(),
+            created: self.created,
+            created_at: self.created_at,
+            by: self.by.clone(),
+            reason: self.reason.clone(),
+            end: self.end.as_ref().map(Into::into),
+            sha384: hex(&offer.digest),
+            without: self.without.clone(),
+            plan: steering.map(|steering| steering.plan.clone()),
+            attempt: steering.map_or(1, |steering| steering.attempt),
+            stalled: self.stalled(),
+            cannot_download: Vec::new(),
+        })
+    }
+}
+
+fn hex(digest: &[u8; 48]) -> String {
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,145 @@
+//! The subject of a flag, as people write it: `source eu.shop-7`.
+
+use crate::text::excerpt;
+use crate::text::names::key;
+use events::ids::{
+    AddressDigest, CodeBatchId, CodeDigest, DeviceId, IdError, LotId, RecordDigest, RegionName, SourceId,
+    StationId,
+};
+use serde::{Deserialize, Serialize};
+use std::str::FromStr;
+
+/// What a flag is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum FlagSubject {
+    Device(DeviceId),
+    Source(SourceId),
+    Record(RecordDigest),
+    Lot(LotId),
+    Station(StationId),
+    Region(RegionName),
+    Address(AddressDigest),
+    Reseller(String),
+    Batch(CodeBatchId),
+    Code(CodeDigest),
+}
+
+impl FlagSubject {
+    /// Reads what a person typed, in any case. The fold and rules take only the exact spelling.
+    pub fn typed(text: &str) -> Result<Self, String> {
+        text.parse().or_else(|wrong| key(text).parse().map_err(|_| wrong))
+    }
+
+    /// Its kind: `device`, `source`, ……
+    #[must_use]
+    pub const fn what(&self) -> &'static str {
+        match self {
+            FlagSubject::Device(_) => "device",
+            FlagSubject::Source(_) => "source",
+            FlagSubject::Record(_) => "record",
+            FlagSubject::Lot(_) => "lot",
+            FlagSubject::Station(_) => "station",
+            FlagSubject::Region(_) => "region",
+            FlagSubject::Address(_) => "address",
+            FlagSubject::Reseller(_) => "reseller",
+            FlagSubject::Batch(_) => "batch",
+            FlagSubject::Code(_) => "code",
+        }
+    }
+
+    /// Its name alone.
+    #[must_use]
+    pub fn name(&self) -> String {
+        match self {
+            FlagSubject::Device(device) => device.to_string(),
+            FlagSubject::Source(source) => source.to_string(),
+            FlagSubject::Record(record) => record.to_string(),
+            FlagSubject::Lot(lot) => lot.to_string(),
+            FlagSubject::Station(station) => station.to_string(),
+            FlagSubject::Region(region) => region.to_string(),
+            FlagSubject::Address(address) => address.to_string(),
+            FlagSubject::Reseller(reseller) => reseller.clone(),
+            FlagSubject::Batch(batch) => batch.to_string(),
+            FlagSubject::Code(code) => code.to_string(),
+        }
+    }
+
+    /// The device itself, or the one whose own connection at the gate it is.
+    #[must_use]
+    pub fn device(&self) -> Option<DeviceId> {
+        match self {
+            FlagSubject::Device(device) => Some(*device),
+            FlagSubject::Source(source) => source.at_gate()?.parse().ok(),
+            _ => None,
+        }
+    }
+}
+
+impl std::fmt::Display for FlagSubject {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.what(), self.name())
+    }
+}
+
+impl FromStr for FlagSubject {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        fn id<T: FromStr<Err = IdError>>(name: &str) -> Result<T, String> {
+            name.parse().map_err(|error: IdError| error.to_string())
+        }
+        let (what, name) = text.trim().split_once(' ').unwrap_or((text.trim(), ""));
+        let name = name.trim();
+        Ok(match what {
+            "device" => FlagSubject::Device(id(name)?),
+            "source" => FlagSubject::Source(id(name)?),
+            "record" => FlagSubject::Record(id(name)?),
+            "lot" => FlagSubject::Lot(id(name)?),
+            "station" => FlagSubject::Station(id(name)?),
+            "region" => FlagSubject::Region(id(name)?),
+            "address" => FlagSubject::Address(id(name)?),
+            "reseller" if !name.is_empty() => FlagSubject::Reseller(name.to_owned()),
+            "batch" => FlagSubject::Batch(id(name)?),
+            "code" => FlagSubject::Code(id(name)?),
+            _ => return named_by_id(text.trim()).ok_or_else(|| wanted(text)),
+        })
+    }
+}
+
+fn wanted(text: &str) -> String {
+    let all = "device, source, record, lot, station, region, address, reseller, batch, code";
+    format!("expected one of {all} and its name, such as `source eu.shop-7`; got `{}`", excerpt(text))
+}
+
+/// An id says by itself what it names.
+fn named_by_id(text: &str) -> Option<FlagSubject> {
+    let factory = || {
+        let lot = text.parse().map(FlagSubject::Lot).ok();
+        lot.or_else(|| text.parse().map(FlagSubject::Station).ok())
+            .or_else(|| text.parse().map(FlagSubject::Record).ok())
+    };
+    let sold = || {
+        let batch = text.parse().map(FlagSubject::Batch).ok();
+        batch.or_else(|| text.parse().map(FlagSubject::Code).ok())
+    };
+    let device = text.parse().map(FlagSubject::Device).ok();
+    device.or_else(|| text.parse().map(FlagSubject::Address).ok()).or_else(factory).or_else(sold)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_alone_names_somebody_and_a_word_alone_does_not() {
+        for id in ["dev_7ba5v10yxf8bhyv0jfqhks9xx4", "lot_g40r40g", "sta_a400000", "cba_nsd7ktq5hyykw"] {
+            let subject: FlagSubject = id.parse().unwrap();
+            assert_eq!(subject.name(), id);
+            assert_eq!(subject.to_string().parse(), Ok(subject));
+        }
+        let why = "corner-shop".parse::<FlagSubject>().unwrap_err();
+        assert!(why.ends_with("got `corner-shop`"), "{why}");
+    }
+}
