@@ -18,20 +18,26 @@ pub mod uploads;
 pub use freshness::OldState;
 
 use crate::context::{ClientCertificate, Context};
-use crate::exit::{UNREACHABLE, USAGE, coded, refusal_of, refused};
+use crate::exit::{UNREACHABLE, refusal_of, refused, usage};
+use crate::files::{read_one_secret, read_pem};
 use crate::output::say;
+use crate::random::random_text;
+use crate::unknown_kinds::read_known;
 use answer::Answer;
 use anyhow::{Context as _, Result, anyhow};
 use avoided_nodes::AvoidedNodes;
+use bytes::Bytes;
 use events::ids::LogIndex;
 use freshness::Freshness;
+use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use nodes::api::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
+use nodes::entropy::OsEntropy;
+use reqwest::header::CONTENT_TYPE;
 use reqwest::{Identity, Method};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Once;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -83,46 +89,31 @@ pub struct Api {
 impl Api {
     /// Reads the authority, and the token or the certificate from the context.
     pub fn of(context: &Context) -> Result<Self> {
-        let wrong = |error: anyhow::Error| coded(USAGE, format!("{error:#}"));
-        let read = |path: &Path| crate::files::read_pem(path).map_err(wrong);
-        let token = context.token.as_deref().map(crate::files::read_one_secret).transpose()?;
+        let token = context.token.as_deref().map(read_one_secret).transpose()?;
         let identity = match &context.client {
             Some(ClientCertificate { certificate, key }) => {
-                let both = Zeroizing::new([read(certificate)?.as_str(), read(key)?.as_str()].concat());
-                let identity = Identity::from_pem(both.as_bytes()).with_context(|| {
-                    format!(
-                        "{} and {} are not a certificate and its key",
-                        certificate.display(),
-                        key.display()
-                    )
-                });
-                Some(identity.map_err(wrong)?)
+                let both =
+                    Zeroizing::new([read_pem(certificate)?.as_str(), read_pem(key)?.as_str()].concat());
+                let (certificate, key) = (certificate.display(), key.display());
+                let wrong = || format!("{certificate} and {key} are not a certificate and its key");
+                Some(Identity::from_pem(both.as_bytes()).with_context(wrong).map_err(usage)?)
             }
             None => None,
         };
         if token.is_none() && identity.is_none() {
             let why =
                 "the context has no credentials: it needs `token`, or `client` with `certificate` and `key`";
-            return Err(coded(USAGE, why.to_owned()));
+            return Err(usage(why));
         }
-        Api::new(context.apis.clone(), &read(&context.ca)?, token, identity)
-    }
+        let ca = read_pem(&context.ca)?;
 
-    /// An API behind any of `urls` whose certificates come from `ca` (PEM).
-    fn new(
-        urls: Vec<String>,
-        ca: &str,
-        token: Option<Zeroizing<String>>,
-        identity: Option<Identity>,
-    ) -> Result<Self> {
         crate::tls::install_provider();
         let authority =
             reqwest::Certificate::from_pem(ca.as_bytes()).context("reading the cluster's ca.pem")?;
-        let http = reqwest::Client::builder();
-        let http = match identity {
-            Some(identity) => http.identity(identity),
-            None => http,
-        };
+        let mut http = reqwest::Client::builder();
+        if let Some(identity) = identity {
+            http = http.identity(identity);
+        }
         let http = http
             .tls_backend_rustls()
             .tls_certs_only([authority])
@@ -132,7 +123,7 @@ impl Api {
             .connect_timeout(CONNECT_WITHIN)
             .build()
             .context("preparing the HTTPS client")?;
-        Ok(Api::over(http, urls, token))
+        Ok(Api::over(http, context.apis.clone(), token))
     }
 
     fn over(http: reqwest::Client, urls: Vec<String>, token: Option<Zeroizing<String>>) -> Self {
@@ -165,35 +156,38 @@ impl Api {
     }
 
     /// Sends a GET request to one node after the other until one answers.
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+    pub async fn get<T: DeserializeOwned + Send>(&self, path: &str) -> Result<T> {
         self.get_where(path, &[]).await
     }
 
     /// As [`Api::get`], with a query, whose values are encoded here.
-    pub async fn get_where<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
-        self.ask_any(ApiRequest { path, query, body: None::<&()>, kind: RequestKind::Read }).await
+    pub async fn get_where<T: DeserializeOwned + Send>(&self, path: &str, query: Query<'_>) -> Result<T> {
+        self.send(ApiRequest { path, query, body: None, kind: RequestKind::Read }).await
     }
 
     /// As [`Api::get`], for a POST request that changes nothing.
-    pub async fn look_up<B: Serialize + ?Sized, T: DeserializeOwned>(
+    pub async fn look_up<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
         path: &str,
         body: &B,
     ) -> Result<T> {
-        self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind: RequestKind::Read }).await
+        self.send(ApiRequest::post(path, body, RequestKind::Read)?).await
     }
 
     /// Sends a POST request to any node, which finds the leader by itself.
-    pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned>(&self, path: &str, body: &B) -> Result<T> {
-        let kind = RequestKind::Write { key: idempotency_key(), unchanged_since: None };
-        self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind }).await
+    pub async fn post<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<T> {
+        self.send(ApiRequest::post(path, body, RequestKind::write(None))?).await
     }
 
     /// As [`Api::post`], for a write that was computed from a read. `since` is the log index of the last change that the read
     /// showed, and `is_changed` reads again. Returns none, and writes nothing, if somebody else changed it meanwhile.
     pub async fn post_unless_changed<
         B: Serialize + ?Sized,
-        T: DeserializeOwned,
+        T: DeserializeOwned + Send,
         F: Future<Output = Result<bool>>,
     >(
         &self,
@@ -207,8 +201,7 @@ impl Api {
         if is_changed().await? {
             return Ok(None);
         }
-        let kind = RequestKind::Write { key: idempotency_key(), unchanged_since: Some(since) };
-        let refused = match self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind }).await {
+        let refused = match self.send(ApiRequest::post(path, body, RequestKind::write(Some(since)))?).await {
             Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
             other => return other.map(Some),
         };
@@ -217,12 +210,12 @@ impl Api {
     }
 
     /// As [`Api::post`], for a request that knows no idempotency key. If its answer is lost, no other node is asked.
-    pub async fn post_once<B: Serialize + ?Sized, T: DeserializeOwned>(
+    pub async fn post_once<B: Serialize + ?Sized, T: DeserializeOwned + Send>(
         &self,
         path: &str,
         body: &B,
     ) -> Result<T> {
-        self.ask_any(ApiRequest { path, query: &[], body: Some(body), kind: RequestKind::WriteOnce }).await
+        self.send(ApiRequest::post(path, body, RequestKind::WriteOnce)?).await
     }
 
     /// Opens a stream of events at the first node that offers one. The stream does not end by itself.
@@ -243,15 +236,20 @@ impl Api {
 
     /// Sends the same request to all nodes at once. The answers are in the order of the context's URLs. Once one node has
     /// answered, the others have only a short time.
-    pub async fn get_from_each<T: DeserializeOwned>(&self, path: &str) -> Vec<(String, Result<T>)> {
-        let wanted = &ApiRequest { path, query: &[], body: None::<&()>, kind: RequestKind::OfEachNode };
+    pub async fn get_from_each<T: DeserializeOwned + Send>(&self, path: &str) -> Vec<(String, Result<T>)> {
+        let read = |body: Bytes| read_known(&body).with_context(|| format!("{path} answered another shape"));
+        self.ask_each(path).await.into_iter().map(|(url, body)| (url, body.and_then(read))).collect()
+    }
+
+    async fn ask_each(&self, path: &str) -> Vec<(String, Result<Bytes>)> {
+        let wanted = &ApiRequest { path, query: &[], body: None, kind: RequestKind::OfEachNode };
         let were_silent = self.silent_nodes();
         let asks =
             self.urls.iter().enumerate().map(|(at, url)| async move {
                 (at, self.ask(url, wanted).await.and_then(Answer::into_result))
             });
         let mut asked: FuturesUnordered<_> = asks.collect();
-        let (mut answers, mut first) = (BTreeMap::<usize, Result<T>>::new(), None::<Instant>);
+        let (mut answers, mut first) = (BTreeMap::<usize, Result<Bytes>>::new(), None::<Instant>);
         loop {
             let mut missing = (0..self.urls.len()).filter(|at| !answers.contains_key(at));
             let is_known = missing.all(|at| were_silent.contains(&self.urls[at]));
@@ -281,16 +279,20 @@ impl Api {
         urls
     }
 
-    /// Asks one node after the other, and goes on to the next one if there is no answer for a while.
-    async fn ask_any<B: Serialize + ?Sized, T: DeserializeOwned>(
-        &self,
-        wanted: ApiRequest<'_, B>,
-    ) -> Result<T> {
-        let wanted = &wanted;
+    /// Only this small function is compiled for each type of answer.
+    async fn send<T: DeserializeOwned + Send>(&self, wanted: ApiRequest<'_>) -> Result<T> {
+        let mut value = None;
+        self.ask_any(&wanted, &mut |body| read_known(body).map(|read| value = Some(read))).boxed().await?;
+        value.context("no node answered")
+    }
+
+    /// Asks one node after the other, and goes on to the next one if there is no answer for a while. `read` gets each body that
+    /// is better than those before it; if it fails, the node counts as one that did not answer.
+    async fn ask_any(&self, wanted: &ApiRequest<'_>, read: &mut ReadBody<'_>) -> Result<()> {
         let mut left = self.best_first().into_iter().peekable();
         let (mut asked, mut failures, mut last_code) = (FuturesUnordered::new(), Vec::new(), None);
         // The newest of the answers from old state.
-        let mut old: Option<(OldState, Box<Answer<T>>)> = None;
+        let mut old: Option<(OldState, Box<Answer>)> = None;
         loop {
             let latest = left.next();
             asked.extend(latest.map(|url| async move { (url, self.ask(url, wanted).await) }));
@@ -313,7 +315,15 @@ impl Api {
                 }
                 continue;
             };
-            let Some((url, answer)) = answer else { break };
+            let Some((url, mut answer)) = answer else { break };
+            if let (Ok(Answer::Old(age, _)), Some((newest, _))) = (&answer, &old)
+                && *age >= newest.age
+            {
+                continue;
+            }
+            if let Some(Err(error)) = answer.as_ref().ok().and_then(Answer::body).map(&mut *read) {
+                answer = Err(anyhow!("{} answered another shape: {error}", wanted.path));
+            }
             match answer {
                 Ok(Answer::Unavailable(why, code @ Some(RefusalCode::Unknown | RefusalCode::TimedOut)))
                     if !wanted.is_repeatable() =>
@@ -326,14 +336,10 @@ impl Api {
                     failures.push(format!("{url}: {why}"));
                 }
                 Ok(Answer::Unreached(why)) => failures.push(format!("{url}: {why}")),
-                Ok(Answer::Old(age, answer)) => {
-                    if old.as_ref().is_none_or(|(known, _)| age < known.age) {
-                        old = Some((OldState { url: url.to_owned(), age }, answer));
-                    }
-                }
+                Ok(Answer::Old(age, answer)) => old = Some((OldState { url: url.to_owned(), age }, answer)),
                 Ok(answer) => {
                     *self.freshness.old.lock() = None;
-                    return answer.into_result();
+                    return answer.into_result().map(drop);
                 }
                 Err(error) if !wanted.is_repeatable() => {
                     let why = format!("{url}: {error:#}; the request may have been carried out");
@@ -348,7 +354,7 @@ impl Api {
                 WARNED.call_once(|| say(&format!("muster: warning: {state}")));
             }
             *self.freshness.old.lock() = Some(state);
-            return answer.into_result();
+            return answer.into_result().map(drop);
         }
         let tried = failures.join("\n  ");
         Err(refused(
@@ -358,11 +364,11 @@ impl Api {
         ))
     }
 
-    async fn ask<B: Serialize + ?Sized, T: DeserializeOwned>(
+    async fn ask(
         &self,
         url: &str,
-        ApiRequest { path, query, body, kind }: &ApiRequest<'_, B>,
-    ) -> Result<Answer<T>> {
+        ApiRequest { path, query, body, kind }: &ApiRequest<'_>,
+    ) -> Result<Answer> {
         let (method, within) = match body {
             None => (Method::GET, self.timeouts.read),
             Some(_) => (Method::POST, self.timeouts.write),
@@ -383,7 +389,7 @@ impl Api {
             request = request.header(READ_HEADER, "current");
         }
         if let Some(body) = body {
-            request = request.json(body);
+            request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
         }
         let response = request.send().await;
         self.silent.note(url, response.is_err());
@@ -395,13 +401,8 @@ impl Api {
         let status = response.status();
         let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
-        let answer = if status.is_success() {
-            let value = crate::unknown_kinds::read_known(&bytes)
-                .with_context(|| format!("{path} answered another shape"))?;
-            Answer::Value(value)
-        } else {
-            Answer::of_failure(status, &bytes)
-        };
+        let answer =
+            if status.is_success() { Answer::Value(bytes) } else { Answer::of_failure(status, &bytes) };
         match answer {
             Answer::Unavailable(_, None) => self.silent.note(url, true),
             Answer::Value(_) | Answer::Refused(..) if *kind != RequestKind::OfEachNode => {
@@ -419,11 +420,13 @@ impl Api {
 /// Names and values of a query.
 pub type Query<'a> = &'a [(&'a str, String)];
 
+type ReadBody<'a> = dyn FnMut(&[u8]) -> serde_json::Result<()> + Send + 'a;
+
 /// A POST request if it has a body, and otherwise a GET request.
-struct ApiRequest<'a, B: ?Sized> {
+struct ApiRequest<'a> {
     path: &'a str,
     query: Query<'a>,
-    body: Option<&'a B>,
+    body: Option<Bytes>,
     kind: RequestKind,
 }
 
@@ -439,19 +442,22 @@ enum RequestKind {
     WriteOnce,
 }
 
-impl<B: ?Sized> ApiRequest<'_, B> {
+impl RequestKind {
+    fn write(unchanged_since: Option<LogIndex>) -> Self {
+        RequestKind::Write { key: random_text(&OsEntropy, 16).to_string(), unchanged_since }
+    }
+}
+
+impl<'a> ApiRequest<'a> {
+    fn post(path: &'a str, body: &(impl Serialize + ?Sized), kind: RequestKind) -> Result<Self> {
+        let body = serde_json::to_vec(body).context("encoding the request")?;
+        Ok(ApiRequest { path, query: &[], body: Some(body.into()), kind })
+    }
+
     /// Whether two nodes may get it, without a second effect.
     fn is_repeatable(&self) -> bool {
         self.kind != RequestKind::WriteOnce
     }
-}
-
-/// 16 random bytes as hexadecimal digits.
-fn idempotency_key() -> String {
-    use nodes::entropy::Entropy;
-    let mut bytes = [0_u8; 16];
-    nodes::entropy::OsEntropy.fill(&mut bytes);
-    data_encoding::HEXLOWER.encode(&bytes)
 }
 
 /// reqwest wraps the reason several times, and people need the innermost one.

@@ -1,6 +1,6 @@
 //! Reads the values of a terminal's hardware components from files.
 
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use anyhow::{Context as _, Result};
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::vocabulary::shared::ComponentKind;
@@ -44,8 +44,8 @@ pub fn read_fingerprint(files: &[(ComponentKind, PathBuf)]) -> Result<Fingerprin
 
 pub fn fingerprint_of(values: &[Value]) -> Result<Fingerprint> {
     let component = |Value { kind, file, bytes }: &Value| {
-        Component::new(*kind, bytes).map_err(|why| coded(USAGE, format!("{}: {why}", file.display())))
+        Component::new(*kind, bytes).map_err(|why| usage(format!("{}: {why}", file.display())))
     };
     let components = values.iter().map(component).collect::<Result<_>>()?;
-    Fingerprint::new(components).map_err(|why| coded(USAGE, why.to_string()))
+    Fingerprint::new(components).map_err(usage)
 }

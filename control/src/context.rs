@@ -4,7 +4,7 @@
 //! Found by `--context`, then `MUSTER_CONTEXT`, then `.dev/context.json` in the working directory. Paths in it are
 //! relative to the file.
 
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use crate::files::read_text;
 use anyhow::{Context as _, Result};
 use events::ids::ClusterId;
@@ -57,14 +57,11 @@ impl Context {
     pub fn load(named: Option<&Path>) -> Result<Self> {
         let path = named.unwrap_or_else(|| Path::new(DEFAULT_PATH));
         if let Err(error) = std::fs::File::open(path) {
-            return Err(coded(USAGE, no_context(named, &error)));
+            return Err(usage(no_context(named, &error)));
         }
         let text = read_text(path)?;
         let mut context: Context = json::read(&text).map_err(|error| {
-            coded(
-                USAGE,
-                format!("{} is not a context file of `muster cluster init`: {error}", path.display()),
-            )
+            usage(format!("{} is not a context file of `muster cluster init`: {error}", path.display()))
         })?;
         context.resolve(path.parent().unwrap_or(Path::new("")));
         Ok(context)
@@ -98,12 +95,10 @@ impl Context {
 
 fn no_context(named: Option<&Path>, error: &std::io::Error) -> String {
     match named {
-        Some(path) => {
-            format!(
-                "no context in {}: {error}; `muster cluster init` and `muster dev` write one",
-                path.display()
-            )
-        }
+        Some(path) => format!(
+            "no context in {}: {error}; `muster cluster init` and `muster dev` write one",
+            path.display()
+        ),
         None => format!(
             "no cluster named: give --context FILE or set MUSTER_CONTEXT (`muster cluster init` and `muster dev` write \
              such a file; looked for {DEFAULT_PATH} too). What only reads a log, or writes a file, needs no cluster: give \
@@ -115,6 +110,7 @@ fn no_context(named: Option<&Path>, error: &std::io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::{USAGE, code_of};
 
     fn context() -> Context {
         Context {
@@ -150,7 +146,7 @@ mod tests {
     fn a_missing_context_says_what_to_do() {
         let error = Context::load(Some(Path::new("/nowhere/context.json"))).unwrap_err();
         assert!(error.to_string().contains("muster cluster init"), "{error}");
-        assert_eq!(crate::exit::code_of(&error), USAGE);
+        assert_eq!(code_of(&error), USAGE);
     }
 
     #[test]
@@ -158,6 +154,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("context.json");
         std::fs::write(&path, "{\"cluster\":7}").unwrap();
-        assert_eq!(crate::exit::code_of(&Context::load(Some(&path)).unwrap_err()), USAGE);
+        assert_eq!(code_of(&Context::load(Some(&path)).unwrap_err()), USAGE);
     }
 }

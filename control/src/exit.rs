@@ -50,6 +50,12 @@ pub fn coded(code: i32, message: impl Into<String>) -> anyhow::Error {
     anyhow::Error::new(ExitError { code, message: message.into(), refusal: None, answered: false })
 }
 
+/// The error of wrong flags or a wrong file. It names the causes of `why`, too.
+#[must_use]
+pub fn usage(why: impl std::fmt::Display) -> anyhow::Error {
+    coded(USAGE, format!("{why:#}"))
+}
+
 /// As [`coded`], with an error code of the API.
 #[must_use]
 pub fn refused(code: i32, refusal: Option<RefusalCode>, message: impl Into<String>) -> anyhow::Error {
@@ -174,6 +180,14 @@ pub fn in_words(error: &anyhow::Error) -> String {
 #[must_use]
 pub fn refusal_of(error: &anyhow::Error) -> Option<RefusalCode> {
     find(error).and_then(|coded| coded.refusal)
+}
+
+/// Separates a refusal of the cluster, in words, from other errors, for a caller that goes on after a refusal.
+pub fn catch_refusal<T>(answer: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
+    match answer {
+        Err(error) if code_of(&error) == REFUSED => Ok(Err(in_words(&error))),
+        other => other.map(Ok),
+    }
 }
 
 /// Whether the command's JSON answer already contains the error.

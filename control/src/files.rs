@@ -1,10 +1,11 @@
 //! Writes small files atomically and with the right permissions, and reads the files that people give.
 
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use anyhow::{Context, Result};
 use events::limits::{FILE_BYTES_MAX, LARGE_FILE_BYTES_MAX};
 use events::text::{TextError, decode, decode_guessing, pem, trim, with_plain_signs};
 use fileio::{atomic_file, text_file, toml_text};
+use nodes::config::NodeConfig;
 use serde::de::DeserializeOwned;
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -12,12 +13,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Writes a file that everybody may read.
+/// Writes a file that everybody may read. A reader sees the old file or the new one, also after a power cut.
 pub fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
     write(path, bytes, 0o644)
 }
 
-/// Writes a file that only its owner may read (mode 0600).
+/// The same for a file that only its owner may read (mode 0600).
 pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<()> {
     write(path, bytes, 0o600)
 }
@@ -87,16 +88,16 @@ pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
 
 fn read_up_to(path: &Path, most: usize) -> Result<Zeroizing<Vec<u8>>> {
     let bytes = std::fs::File::open(path).and_then(|mut file| text_file::read_up_to(&mut file, most));
-    bytes.map_err(|error| coded(USAGE, format!("reading {}: {error}", path.display())))
+    bytes.map_err(|error| usage(format!("reading {}: {error}", path.display())))
 }
 
 fn read(path: &Path, most: usize, decode: Decode) -> Result<Zeroizing<String>> {
-    decode(&read_up_to(path, most)?).map_err(|why| coded(USAGE, format!("{}: {why}", path.display())))
+    decode(&read_up_to(path, most)?).map_err(|why| usage(format!("{}: {why}", path.display())))
 }
 
 /// The value in a TOML file. A mistake in it counts as a wrong file.
 pub fn load_toml<T: DeserializeOwned>(path: &Path) -> Result<T> {
-    toml_text::parse(&read_text(path)?).map_err(|error| coded(USAGE, format!("{}: {error}", path.display())))
+    toml_text::parse(&read_text(path)?).map_err(|error| usage(format!("{}: {error}", path.display())))
 }
 
 /// Reads a TOML file. Blanks and quotation marks that a word processor or a web page put there become plain ones, if the text is no
@@ -111,11 +112,16 @@ pub fn read_toml(path: &Path) -> Result<String> {
     Ok(if is_toml(&plain) { plain } else { text })
 }
 
+/// Reads a node's configuration, and checks it as the node does.
+pub fn read_node_config(path: &Path) -> Result<NodeConfig> {
+    NodeConfig::load(path).map_err(usage)
+}
+
 /// Reads a file with one secret, such as a password or a token.
 pub fn read_one_secret(path: &Path) -> Result<Zeroizing<String>> {
     let text = Zeroizing::new(read_text(path)?);
     match trim(&text) {
-        "" => Err(coded(USAGE, format!("{} is empty; expected a secret in it", path.display()))),
+        "" => Err(usage(format!("{} is empty; expected a secret in it", path.display()))),
         secret => Ok(Zeroizing::new(secret.to_owned())),
     }
 }
@@ -123,6 +129,7 @@ pub fn read_one_secret(path: &Path) -> Result<Zeroizing<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::{USAGE, code_of};
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
     #[test]
@@ -171,6 +178,6 @@ mod tests {
         write_secret(&path, b"one\nM\xfcnchen").unwrap();
         let wrong = read_text(&path).unwrap_err();
         assert!(wrong.to_string().contains("password: line 2 is not UTF-8"), "{wrong}");
-        assert_eq!(crate::exit::code_of(&wrong), USAGE);
+        assert_eq!(code_of(&wrong), USAGE);
     }
 }

@@ -19,6 +19,7 @@ pub mod listing;
 pub mod nats;
 pub mod offline;
 pub mod output;
+pub mod random;
 pub mod stop;
 pub mod times;
 pub mod tls;

@@ -4,20 +4,13 @@ pub mod pages;
 pub mod with_unknown;
 
 use crate::api::{Api, Query};
-use crate::output::{Format, Table, line, part};
+use crate::output::{Column, Format, Table, counted, line, part};
 use crate::unknown_kinds::MaybeKnown;
-use crate::views::counted::counted;
 use anyhow::{Context, Result};
 use pages::Page;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use with_unknown::PageWithUnknown;
-
-/// One column of a table: its header and its values.
-pub struct Column<T> {
-    pub head: &'static str,
-    pub cell: fn(&T) -> String,
-}
 
 /// A list that is being printed: with JSON an array on one line, for people a table. If it is interrupted, the JSON
 /// is incomplete, and its line ends, so that the error message gets a line of its own.
@@ -100,7 +93,7 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
                     self.page(&[])?;
                 }
                 let more = if more { "; there may be more, but --limit ends the list here" } else { "" };
-                line(&format!("{}{more}", counted(self.printed as u64, noun)))
+                line(&format!("{}{more}", counted(self.printed, noun)))
             }
         }
     }
@@ -116,12 +109,12 @@ impl<T: Serialize + DeserializeOwned> Listing<T> {
 
     fn table(&mut self, items: &[MaybeKnown<T>]) -> String {
         let mut table = match self.begun {
-            false => Table::with_head(&self.columns.iter().map(|column| column.head).collect::<Vec<_>>()),
+            false => Table::with_head(&self.columns.iter().map(|(head, _)| *head).collect::<Vec<_>>()),
             true => Table::default(),
         };
         self.begun = true;
         for item in items.iter().filter_map(|item| item.known.as_ref()) {
-            table.row(self.columns.iter().map(|column| (column.cell)(item)));
+            table.row(self.columns.iter().map(|(_, cell)| cell(item)));
         }
         self.widths = table.widths(&self.widths);
         table.text(&self.widths) + &items.iter().map(MaybeKnown::unknown_lines).collect::<String>()
@@ -141,10 +134,7 @@ impl<T: 'static> Drop for Listing<T> {
 mod tests {
     use super::*;
 
-    const COLUMNS: &[Column<u32>] = &[
-        Column { head: "number", cell: |n| n.to_string() },
-        Column { head: "twice", cell: |n| (2 * n).to_string() },
-    ];
+    const COLUMNS: &[Column<u32>] = &[("number", |n| n.to_string()), ("twice", |n| (2 * n).to_string())];
 
     fn texts(format: Format, pages: &[&[u32]]) -> Vec<String> {
         let mut listing = Listing::new(format, COLUMNS);

@@ -1,8 +1,8 @@
 //! A command's output: one JSON document with `--json`, otherwise text for people.
 
-use crate::unknown_kinds::MaybeKnown;
 use anyhow::{Context, Result};
 use serde::Serialize;
+use std::fmt::Display;
 use std::io::{IsTerminal as _, Write as _};
 
 /// The output format.
@@ -21,11 +21,6 @@ impl Format {
         };
         line(text.trim_end())
     }
-
-    /// As [`Format::print`], for an answer of a node, which may be newer than this program.
-    pub fn show<T: Serialize>(self, answer: &MaybeKnown<T>, human: impl FnOnce(&T) -> String) -> Result<()> {
-        self.print(answer, |answer| answer.text(human))
-    }
 }
 
 /// The name of a code in the documentation and in JSON, such as `NO_ROOM`.
@@ -37,8 +32,8 @@ pub fn name_of(code: &impl Serialize) -> String {
 
 /// A number with separators between its thousands.
 #[must_use]
-pub fn thousands(count: u64) -> String {
-    let digits = count.to_string();
+pub fn thousands(count: impl TryInto<u64>) -> String {
+    let digits = count.try_into().unwrap_or(u64::MAX).to_string();
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
         if at > 0 && (digits.len() - at).is_multiple_of(3) {
@@ -49,6 +44,23 @@ pub fn thousands(count: u64) -> String {
     text
 }
 
+/// `1 device`, `1,200 devices`: `noun` is the word for one.
+#[must_use]
+pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
+    let count = thousands(count);
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// The items with `separator` between them.
+pub fn joined(items: impl IntoIterator<Item: Display>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// The cell of a table for a value that may be missing.
+pub fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 /// Rising numbers of lines: `line 7`, `lines 2-501, 600`.
 #[must_use]
 pub fn lines_in_words(lines: &[usize]) -> String {
@@ -56,7 +68,7 @@ pub fn lines_in_words(lines: &[usize]) -> String {
         [first, .., last] => format!("{first}-{last}"),
         _ => run[0].to_string(),
     });
-    format!("{} {}", if lines.len() == 1 { "line" } else { "lines" }, runs.collect::<Vec<_>>().join(", "))
+    format!("{} {}", if lines.len() == 1 { "line" } else { "lines" }, joined(runs, ", "))
 }
 
 /// Prints one line to stdout. A closed pipe ends the command without an error, as `| head` expects.
@@ -92,6 +104,16 @@ pub fn agrees(question: &str) -> Result<bool> {
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
+/// One column of a table: its header, and the cell for an item.
+pub type Column<T> = (&'static str, fn(&T) -> String);
+
+/// A table with a row for each item.
+pub fn table<T>(items: &[T], columns: &[Column<T>]) -> String {
+    let mut table = Table::with_head(&columns.iter().map(|(head, _)| *head).collect::<Vec<_>>());
+    items.iter().for_each(|item| table.row(columns.iter().map(|(_, cell)| cell(item))));
+    table.to_string()
+}
+
 /// Left-aligned columns, wide enough for their widest cell.
 #[derive(Default)]
 pub struct Table {
@@ -107,9 +129,7 @@ impl Table {
     pub fn row<I: IntoIterator<Item = String>>(&mut self, cells: I) {
         self.rows.push(cells.into_iter().collect());
     }
-}
 
-impl Table {
     /// The width of each column, at least that in `before`.
     #[must_use]
     pub fn widths(&self, before: &[usize]) -> Vec<usize> {
@@ -134,7 +154,7 @@ impl Table {
     }
 }
 
-impl std::fmt::Display for Table {
+impl Display for Table {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.text(&self.widths(&[])))
     }
@@ -143,6 +163,11 @@ impl std::fmt::Display for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_thing_is_named_as_one() {
+        assert_eq!([1, 0, 1_200].map(|count| counted(count, "lot")), ["1 lot", "0 lots", "1,200 lots"]);
+    }
 
     #[test]
     fn columns_line_up_and_lines_end_without_blanks() {

@@ -196,7 +196,7 @@ const fn color_of(state: Legitimacy) -> Color {
 fn devices(now: &Overview) -> Tile {
     let counts = now.legitimacy.iter().filter(|(_, count)| **count > 0);
     let rows = counts.map(|(state, &count)| (state.to_string(), count.into(), color_of(*state))).collect();
-    Tile { name: "devices", value: thousands(now.devices.into()), color: Color::Reset, rows }
+    Tile { name: "devices", value: thousands(now.devices), color: Color::Reset, rows }
 }
 
 fn heartbeats(now: &Overview) -> Tile {
@@ -220,7 +220,7 @@ fn warning(name: &'static str, counts: impl Iterator<Item = (String, u32)>) -> T
     let mut rows: Vec<_> = counts.map(|(name, count)| (name, u64::from(count), Color::Yellow)).collect();
     rows.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
     let color = if rows.is_empty() { Color::Reset } else { Color::Yellow };
-    let sum = rows.iter().map(|(_, count, _)| count).sum();
+    let sum: u64 = rows.iter().map(|(_, count, _)| count).sum();
     Tile { name, value: thousands(sum), color, rows }
 }
 

@@ -1,7 +1,7 @@
 //! Reads lists of devices: a file with an id a line, or a table that contains them.
 
 use anyhow::{Error, Result};
-use control::exit::{USAGE, coded, in_words};
+use control::exit::{in_words, usage};
 use control::files::read_list;
 use control::output::{lines_in_words, say};
 use events::ids::DeviceId;
@@ -18,7 +18,7 @@ impl DeviceList {
     /// Reads it as [`read_devices`] does, and names the lines with `#` that may be meant in another way.
     pub fn read(file: &Path) -> Result<Self> {
         let name = file.display();
-        let read = read_devices(&read_list(file)?).map_err(|why| coded(USAGE, format!("{name}, {why}")));
+        let read = read_devices(&read_list(file)?).map_err(|why| usage(format!("{name}, {why}")));
         let Devices { rows, comments, doubtful } = read?;
         for (lines, what) in [
             (comments, "left out as a comment; put quotes around a first cell that begins with `#`"),
@@ -29,7 +29,7 @@ impl DeviceList {
             }
         }
         match rows.is_empty() {
-            true => Err(coded(USAGE, format!("{name} lists no device"))),
+            true => Err(usage(format!("{name} lists no device"))),
             false => Ok(DeviceList { file: file.to_owned(), devices: rows }),
         }
     }
@@ -59,7 +59,7 @@ impl DeviceList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::exit::{REFUSED, code_of};
+    use control::exit::{REFUSED, code_of, coded};
 
     #[test]
     fn devices_that_a_refusal_names_are_found_in_their_lines() {

@@ -19,5 +19,6 @@ pub mod device_list;
 #[cfg(test)]
 mod fixtures;
 pub mod ocsf;
+mod rollouts;
 pub mod scenarios;
 pub mod spent;

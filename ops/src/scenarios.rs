@@ -1,7 +1,7 @@
 //! Reads scenarios from files. Each file may have its cases beside it (`NAME.cases.toml`).
 
 use anyhow::{Context as _, Result};
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use control::files::read_toml;
 use projector::RuleError;
 use projector::scenario::cases::{self, Case};
@@ -14,7 +14,7 @@ const CASES: &str = ".cases.toml";
 pub fn read(path: &Path) -> Result<ScenarioSet> {
     if holds_cases(path) && path.is_file() {
         let what = format!("{} holds cases; name the file or the folder of their scenarios", path.display());
-        return Err(coded(USAGE, what));
+        return Err(usage(what));
     }
     let files: Vec<_> = files(path)?.into_iter().filter(|file| !holds_cases(file)).collect();
     let read = |file: &PathBuf| Ok((file.display().to_string(), read_toml(file)?));
@@ -27,7 +27,7 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
         });
         match alone.collect::<Vec<_>>() {
             wrong if wrong.is_empty() => at(files.get(file).map_or(path, PathBuf::as_path), &error),
-            wrong => coded(USAGE, wrong.join("\n")),
+            wrong => usage(wrong.join("\n")),
         }
     })?;
     if set.is_empty() {
@@ -35,7 +35,7 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
             0 => "it holds no .toml file; `muster scenario copy` writes some to begin with",
             _ => "one begins with [scenario.NAME]",
         };
-        return Err(coded(USAGE, format!("{} has no scenario: {what}", path.display())));
+        return Err(usage(format!("{} has no scenario: {what}", path.display())));
     }
     Ok(set)
 }
@@ -81,7 +81,7 @@ pub(crate) fn at(file: &Path, error: &RuleError) -> anyhow::Error {
         0 => format!("{file}: {what}"),
         _ => format!("{file}:{line}: {what}"),
     });
-    coded(USAGE, mistakes.collect::<Vec<_>>().join("\n"))
+    usage(mistakes.collect::<Vec<_>>().join("\n"))
 }
 
 /// TOML files, by name, also those in subfolders. Hidden ones are copies that editors and systems make.

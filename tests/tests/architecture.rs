@@ -149,7 +149,7 @@ const PROJECTOR_LAYERS: &[&str] =
     &["parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
 
 /// The top-level modules of a crate: each may import those before it.
-const MODULES_IN_ORDER: [(&str, &[&str]); 3] = [
+const MODULES_IN_ORDER: [(&str, &[&str]); 5] = [
     ("projector", PROJECTOR_LAYERS),
     (
         "nodes",
@@ -185,6 +185,30 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 3] = [
         ],
     ),
     ("edge-agent", &["machine", "platform", "hooks", "license", "update", "shell", "doctor", "cli"]),
+    (
+        "control",
+        &[
+            "tls",
+            "random",
+            "stop",
+            "unfinished",
+            "exit",
+            "output",
+            "unknown_kinds",
+            "files",
+            "times",
+            "components",
+            "context",
+            "api",
+            "listing",
+            "nats",
+            "offline",
+            "cluster",
+            "views",
+            "top",
+        ],
+    ),
+    ("ops", &["spent", "device_list", "scenarios", "ocsf", "rollouts", "console", "cli"]),
 ];
 
 /// The modules of its own crate that a line names.

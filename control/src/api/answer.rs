@@ -3,14 +3,15 @@
 use crate::exit::{REFUSED, UNREACHABLE, refused};
 use crate::unknown_kinds::AnyRefusal;
 use anyhow::{Result, anyhow};
+use bytes::Bytes;
 use nodes::api::shapes::RefusalCode;
 use reqwest::StatusCode;
 use std::time::Duration;
 
-pub(super) enum Answer<T> {
-    Value(T),
+pub(super) enum Answer {
+    Value(Bytes),
     /// A value or a refusal from a state of this age, which may lack changes.
-    Old(Duration, Box<Answer<T>>),
+    Old(Duration, Box<Answer>),
     /// There was no connection, so the node did not get the request.
     Unreached(String),
     /// This node cannot answer now, but another may.
@@ -21,7 +22,7 @@ pub(super) enum Answer<T> {
     UnknownRefusal(AnyRefusal),
 }
 
-impl<T> Answer<T> {
+impl Answer {
     /// What a node, or a proxy in front of it, answered with another status than 2xx.
     pub(super) fn of_failure(status: StatusCode, bytes: &[u8]) -> Self {
         let refusal = serde_json::from_slice::<AnyRefusal>(bytes);
@@ -43,7 +44,16 @@ impl<T> Answer<T> {
         }
     }
 
-    pub(super) fn into_result(self) -> Result<T> {
+    /// The body of a successful answer.
+    pub(super) fn body(&self) -> Option<&[u8]> {
+        match self {
+            Answer::Value(body) => Some(body),
+            Answer::Old(_, answer) => answer.body(),
+            _ => None,
+        }
+    }
+
+    pub(super) fn into_result(self) -> Result<Bytes> {
         match self {
             Answer::Value(value) => Ok(value),
             Answer::Old(_, answer) => answer.into_result(),

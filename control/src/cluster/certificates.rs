@@ -100,16 +100,7 @@ impl Authority {
             "`{who}` is not a valid name for a certificate: expected 1 to 63 of a to z, 0 to 9 and `-`"
         );
         let name = format!("{role}.{who}.{cluster}.muster");
-        let mut params = CertificateParams::new(vec![name.clone()]).context("naming an operator")?;
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let (year, month, day) = ends;
-        params.not_after = rcgen::date_time_ymd(year, month, day);
-        let key = KeyPair::generate().context("generating an operator's certificate key")?;
-        let signed = params.signed_by(&key, &self.issuer).context("signing an operator's certificate")?;
-        Ok(CertificateWithKey { certificate: signed.pem(), key: Zeroizing::new(key.serialize_pem()) })
+        self.sign(name.clone(), vec![name], vec![ExtendedKeyUsagePurpose::ClientAuth], ends)
     }
 
     /// A certificate for one node, as server and client. `host` is the name under which operators and peers reach it.
@@ -126,18 +117,27 @@ impl Authority {
 
     /// A certificate for a server with these host names, which also uses it as a client of other servers.
     pub fn certify_host(&self, name: String, hosts: Vec<String>) -> Result<CertificateWithKey> {
+        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(name, hosts, usages, (self.last_year, 12, 31))
+    }
+
+    fn sign(
+        &self,
+        name: String,
+        hosts: Vec<String>,
+        usages: Vec<ExtendedKeyUsagePurpose>,
+        (year, month, day): (i32, u8, u8),
+    ) -> Result<CertificateWithKey> {
         let named = hosts.join(", ");
         let mut params = CertificateParams::new(hosts)
             .with_context(|| format!("`{named}`: one of these is not a host name"))?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.not_after = rcgen::date_time_ymd(self.last_year, 12, 31);
-        let key = KeyPair::generate().context("generating a server's certificate key")?;
-        let certificate =
-            params.signed_by(&key, &self.issuer).context("signing a server's certificate")?.pem();
+        params.extended_key_usages = usages;
+        params.not_after = rcgen::date_time_ymd(year, month, day);
+        let key = KeyPair::generate().context("generating a certificate's key")?;
+        let certificate = params.signed_by(&key, &self.issuer).context("signing a certificate")?.pem();
         Ok(CertificateWithKey { certificate, key: Zeroizing::new(key.serialize_pem()) })
     }
 }

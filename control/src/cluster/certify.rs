@@ -2,7 +2,7 @@
 
 use super::certificates::{Authority, CertificateWithKey};
 use crate::context::{ClientCertificate, Context};
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use crate::files::{create_dir, read_pem, read_text, write_public, write_secret};
 use anyhow::{Context as _, Result};
 use events::ids::NodeId;
@@ -23,7 +23,7 @@ pub fn renew_certificate(
     this_year: i32,
 ) -> Result<(PathBuf, PathBuf)> {
     let (context, authority) = authority_in(dir, this_year)?;
-    let certified = authority.certify_node(context.cluster, node, host).map_err(wrong)?;
+    let certified = authority.certify_node(context.cluster, node, host).map_err(usage)?;
     write(&certified, out, "node")
 }
 
@@ -39,10 +39,10 @@ pub fn enrol(
 ) -> Result<PathBuf> {
     let (context, authority) = authority_in(dir, this_year)?;
     let certified =
-        authority.certify_operator(context.cluster, role, who, first_day_after(until)?).map_err(wrong)?;
+        authority.certify_operator(context.cluster, role, who, first_day_after(until)?).map_err(usage)?;
     let (certificate, key) = write(&certified, out, "operator")?;
     for (from, name) in [(&context.ca, "ca.pem"), (&context.public, "cluster.public.json")] {
-        write_public(&out.join(name), read_text(from).map_err(wrong)?.as_bytes())?;
+        write_public(&out.join(name), read_text(from)?.as_bytes())?;
     }
     let own = Context {
         ca: "ca.pem".into(),
@@ -61,19 +61,15 @@ pub fn enrol(
     Ok(file)
 }
 
-fn wrong(error: anyhow::Error) -> anyhow::Error {
-    coded(USAGE, format!("{error:#}"))
-}
-
 fn authority_in(dir: &Path, this_year: i32) -> Result<(Context, Authority)> {
     let context = Context::load(Some(&dir.join("context.json")))?;
     let own = CertificateWithKey {
-        certificate: read_pem(&dir.join("ca.pem")).map_err(wrong)?.to_string(),
-        key: read_pem(&dir.join("ca.key")).map_err(wrong)?,
+        certificate: read_pem(&dir.join("ca.pem"))?.to_string(),
+        key: read_pem(&dir.join("ca.key"))?,
     };
     let authority = Authority::load(context.cluster, own, this_year)
         .with_context(|| format!("the authority in {}", dir.display()))
-        .map_err(wrong)?;
+        .map_err(usage)?;
     Ok((context, authority))
 }
 

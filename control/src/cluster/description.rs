@@ -4,14 +4,14 @@
 use super::certificates::{Authority, CertificateWithKey};
 use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
 use super::regions::{NatsHost, Regions, round_trip};
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use crate::files::{read_text, write_secret};
 use crate::offline::read_keyring;
 use anyhow::Result;
 use events::ids::{NodeId, RegionName};
 use nodes::config::NodeConfig;
 use provisioning::ceremony::KEYRING_FILE;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, value};
 use zeroize::Zeroizing;
@@ -47,7 +47,7 @@ impl ClusterDescription {
         for server in &places.nats_servers {
             if self.regions.nats_regions().any(|known| *known == server.region) {
                 let why = format!("--nats-host: region {} has its nats-servers already", server.region);
-                return Err(coded(USAGE, why));
+                return Err(usage(why));
             }
         }
         self.new_region = places.nats_servers.first().map(|server| server.region.clone());
@@ -96,15 +96,12 @@ impl ClusterDescription {
     /// Updates the nodes in `dir/nodes`: those with too short timers get longer ones, and all learn the new servers.
     pub fn change_others(&self, dir: &Path, but: NodeId) -> Result<Vec<PathBuf>> {
         let mut changed = Vec::new();
-        for entry in std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten() {
-            let config = entry.path().join("node.toml");
-            let id = entry.file_name().to_str().and_then(|name| name.parse::<NodeId>().ok());
-            if id.is_none_or(|id| id == but) || !config.exists() {
+        for (id, config) in node_configs(dir) {
+            if id == but || !config.exists() {
                 continue;
             }
             let old = read_text(&config)?;
-            let region =
-                NodeConfig::parse(&config, &old).map_err(|error| coded(USAGE, error.to_string()))?.region;
+            let region = NodeConfig::parse(&config, &old).map_err(usage)?.region;
             let new = self.apply_to(&old, &region)?;
             if new != old {
                 // The file may hold a login, so exactly those may read it who could before.
@@ -114,7 +111,6 @@ impl ClusterDescription {
                 changed.push(config);
             }
         }
-        changed.sort();
         Ok(changed)
     }
 
@@ -128,7 +124,7 @@ impl ClusterDescription {
         if self.new_region.is_none() {
             return Ok(None);
         }
-        let lacks = |error: anyhow::Error| coded(USAGE, format!("a new region's nats-servers: {error:#}"));
+        let lacks = |error: anyhow::Error| usage(format!("a new region's nats-servers: {error:#}"));
         let read = |file| read_text(&dir.join(file)).map(Zeroizing::new).map_err(lacks);
         let own =
             CertificateWithKey { certificate: read("nats-ca.pem")?.to_string(), key: read("nats-ca.key")? };
@@ -156,4 +152,13 @@ impl ClusterDescription {
     pub fn save(&self, dir: &Path) -> Result<()> {
         self.regions.save(dir)
     }
+}
+
+/// The place of the configuration of each node that has a folder in `dir/nodes`.
+#[must_use]
+pub fn node_configs(dir: &Path) -> BTreeMap<NodeId, PathBuf> {
+    let folders = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();
+    folders
+        .filter_map(|it| Some((it.file_name().to_str()?.parse().ok()?, it.path().join("node.toml"))))
+        .collect()
 }

@@ -1,11 +1,11 @@
 //! `muster cluster extend`: creates the files of another node, like those of an existing one.
 
 use super::certify::renew_certificate;
-use super::description::{ClusterDescription, RegionAdditions};
+use super::description::{ClusterDescription, RegionAdditions, node_configs};
 use super::init::DATA_FOLDER;
 use crate::context::Context;
-use crate::exit::{USAGE, coded};
-use crate::files::{create_dir, read_text, write_public, write_secret};
+use crate::exit::usage;
+use crate::files::{create_dir, read_node_config, read_text, write_public, write_secret};
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::NodeConfig;
@@ -58,7 +58,7 @@ pub struct ExtensionFiles {
 
 /// Writes `DIR/nodes/N` according to the cluster's description, and adds the node's URL to the context.
 pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> Result<ExtensionFiles> {
-    let like = NodeConfig::load(wanted.like).map_err(|error| coded(USAGE, error.to_string()))?;
+    let like = read_node_config(wanted.like)?;
     // Two commands at once would take the same id and the same ports.
     let _lock = provisioning::files::lock_folder(wanted.dir)?;
     let last = last_id(wanted.dir, &like);
@@ -68,7 +68,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
             "nodes up to {last} were laid out before, and no two ever have one id, not even one after the other: leave \
              --node out, or give a higher one"
         );
-        return Err(coded(USAGE, why));
+        return Err(usage(why));
     }
     let nodes = wanted.dir.join("nodes");
     let first = (first_port(&like, like.peers.listen.port()), first_port(&like, like.api.listen.port()));
@@ -97,7 +97,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     write_secret(&begun.join("node.toml"), text.as_bytes())?;
     write_birth_file(like.cluster, node, begun, entropy)?;
     // Checks the configuration as the node does at its start.
-    NodeConfig::load(&begun.join("node.toml")).map_err(|error| coded(USAGE, error.to_string()))?;
+    read_node_config(&begun.join("node.toml"))?;
 
     // This comes first, because an id counts as used once its files exist.
     write_public(&wanted.dir.join(LAST_ID_FILE), format!("{node}\n").as_bytes())?;
@@ -132,16 +132,12 @@ fn free_ports(wanted: &Extension<'_>, like: &NodeConfig, first: (u16, u16)) -> R
     like.members.iter().for_each(|member| take(&member.address));
     let context = Context::load(Some(&wanted.dir.join("context.json")))?;
     context.apis.iter().for_each(|url| take(url.trim_start_matches("https://")));
-    let laid_out = std::fs::read_dir(wanted.dir.join("nodes")).into_iter().flatten().flatten();
-    let laid_out = laid_out.filter_map(|entry| NodeConfig::load(&entry.path().join("node.toml")).ok());
+    let laid_out = node_configs(wanted.dir).into_values().filter_map(|config| NodeConfig::load(&config).ok());
     laid_out.for_each(|config| take(&config.own_member().address));
     let ports = (0..).map_while(|n| Some((first.0.checked_add(n)?, first.1.checked_add(n)?)));
     let free = |(peers, api): &(u16, u16)| !taken.contains(peers) && !taken.contains(api);
     ports.into_iter().find(free).ok_or_else(|| {
-        coded(
-            USAGE,
-            format!("no port is left above {} and {}; give --peers-port and --api-port", first.0, first.1),
-        )
+        usage(format!("no port is left above {} and {}; give --peers-port and --api-port", first.0, first.1))
     })
 }
 
@@ -196,8 +192,7 @@ fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn 
 fn last_id(dir: &Path, like: &NodeConfig) -> NodeId {
     let noted = std::fs::read_to_string(dir.join(LAST_ID_FILE)).ok();
     let noted = noted.and_then(|text| text.trim().parse::<NodeId>().ok());
-    let laid_out = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();
-    let laid_out = laid_out.filter_map(|entry| entry.file_name().to_str()?.parse::<NodeId>().ok());
+    let laid_out = node_configs(dir).into_keys();
     let members = like.members.iter().map(|member| member.id);
     laid_out.chain(members).chain(noted).max().unwrap_or(0)
 }
@@ -245,6 +240,7 @@ mod tests {
     use crate::cluster::init::tests::plan;
     use crate::cluster::regions::tests::three_regions;
     use crate::cluster::regions::{NatsHost, Regions};
+    use crate::exit::{USAGE, code_of};
     use nodes::entropy::OsEntropy;
 
     fn extension<'a>(dir: &'a Path, like: &'a Path, node: Option<NodeId>, host: &'a str) -> Extension<'a> {
@@ -326,7 +322,7 @@ mod tests {
         // Its folder was moved to its machine.
         std::fs::remove_dir_all(config.parent().unwrap()).unwrap();
         let again = extend(&Extension { node: Some(4), region: None, ..wanted }, &OsEntropy, 2026);
-        assert_eq!(crate::exit::code_of(&again.err().unwrap()), USAGE);
+        assert_eq!(code_of(&again.err().unwrap()), USAGE);
         let next = extension(&dir, like, None, "b.example");
         let next = NodeConfig::load(&extend(&next, &OsEntropy, 2026).unwrap().config).unwrap();
         assert_eq!(

@@ -5,12 +5,12 @@ use super::nats_servers::{ServerKeys, lay_out_region};
 use super::node_config::node_config_text;
 use super::regions::Regions;
 use crate::context::Context;
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use crate::files::{create_dir, write_public, write_secret};
 use crate::nats::NODES;
 use crate::offline::read_keyring;
+use crate::random::random_text;
 use anyhow::{Result, bail};
-use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::{HEARTBEAT_MS, TokenDigest, nats_server};
 use nodes::entropy::{Entropy, EntropyRng};
@@ -67,38 +67,27 @@ impl ClusterPlan {
     /// Refuses what the nodes would refuse, before it writes keys and birth files, which are made only once.
     fn check(&self) -> Result<()> {
         for url in self.nats.urls.iter().chain(&self.terminal_nats) {
-            nats_server(url).map_err(|why| coded(USAGE, format!("a NATS server's URL: {why}")))?;
+            nats_server(url).map_err(|why| usage(format!("a NATS server's URL: {why}")))?;
         }
         if !HEARTBEAT_MS.contains(&self.heartbeat_millis) {
-            let (shortest, longest) = (HEARTBEAT_MS.start(), HEARTBEAT_MS.end());
-            let got = self.heartbeat_millis;
-            return Err(coded(
-                USAGE,
-                format!("the heartbeat interval is {shortest} to {longest} ms, got {got}"),
-            ));
+            let (shortest, longest, got) = (HEARTBEAT_MS.start(), HEARTBEAT_MS.end(), self.heartbeat_millis);
+            return Err(usage(format!("the heartbeat interval is {shortest} to {longest} ms, got {got}")));
         }
         if self.nats.login.as_ref().is_some_and(|(user, password)| user.is_empty() || password.is_empty()) {
-            return Err(coded(USAGE, "the nodes' NATS user or password is empty"));
+            return Err(usage("the nodes' NATS user or password is empty"));
         }
-        self.nodes.iter().try_for_each(NodePlan::check)
+        for node @ NodePlan { host, .. } in &self.nodes {
+            let url = reqwest::Url::parse(&node.api_url());
+            if !url.is_ok_and(|url| url.host_str() == Some(&host.to_ascii_lowercase())) {
+                let address = "an IP address such as 10.0.0.7 or [2001:db8::7]";
+                return Err(usage(format!("`{host}` is neither a host name nor {address}")));
+            }
+        }
+        Ok(())
     }
 }
 
 impl NodePlan {
-    fn check(&self) -> Result<()> {
-        let url = reqwest::Url::parse(&self.api_url()).ok();
-        match url.is_some_and(|url| url.host_str() == Some(&self.host.to_ascii_lowercase())) {
-            true => Ok(()),
-            false => Err(coded(
-                USAGE,
-                format!(
-                    "`{}` is neither a host name nor an IP address such as 10.0.0.7 or [2001:db8::7]",
-                    self.host
-                ),
-            )),
-        }
-    }
-
     fn api_url(&self) -> String {
         format!("https://{}:{}", self.host, self.api_port)
     }
@@ -126,21 +115,14 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
     let cluster = ClusterId::from_bytes(id);
 
     create_keyring(dir, cluster, &mut EntropyRng(entropy))?;
-    let laid_out;
-    let mut nats_configs = Vec::new();
-    let plan = match plan.regions.nats_servers.is_empty() {
-        true => plan,
-        false => {
-            let (access, configs) = lay_out_nats(dir, cluster, plan, entropy, this_year)?;
-            nats_configs = configs;
-            laid_out = ClusterPlan { nats: access, ..plan.clone() };
-            &laid_out
-        }
-    };
+    let (mut plan, mut nats_configs) = (plan.clone(), Vec::new());
+    if !plan.regions.nats_servers.is_empty() {
+        (plan.nats, nats_configs) = lay_out_nats(dir, cluster, &plan, entropy, this_year)?;
+    }
     let authority = Authority::generate(cluster, this_year)?;
     write_public(&dir.join("ca.pem"), authority.own().certificate.as_bytes())?;
     write_secret(&dir.join("ca.key"), authority.own().key.as_bytes())?;
-    let token = operator_token(entropy);
+    let token = random_text(entropy, 32);
     write_secret(&dir.join("operator.token"), token.as_bytes())?;
     let digest = TokenDigest::of(&token);
     if let Some((_, password)) = &plan.nats.login {
@@ -160,7 +142,7 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
         write_secret(&own.join("node.key"), certified.key.as_bytes())?;
         let config = own.join("node.toml");
         // A URL of NATS in it may hold a login.
-        write_secret(&config, node_config_text(cluster, plan, node, &digest).as_bytes())?;
+        write_secret(&config, node_config_text(cluster, &plan, node, &digest).as_bytes())?;
         let birth = BirthFile::fresh(cluster, node.id, FIRST_GENERATION, entropy);
         birth.write_to(&OsDisk, &own.join(DATA_FOLDER))?;
         node_configs.push(config);
@@ -169,7 +151,7 @@ pub fn init(dir: &Path, plan: &ClusterPlan, entropy: &dyn Entropy, this_year: i3
     plan.regions.save(dir)?;
     // Written last, so that a directory with a context is a complete cluster.
     let context = dir.join("context.json");
-    context_of(cluster, plan).save(&context)?;
+    context_of(cluster, &plan).save(&context)?;
     Ok(ClusterFiles {
         cluster,
         context,
@@ -233,21 +215,10 @@ fn context_of(cluster: ClusterId, plan: &ClusterPlan) -> Context {
     }
 }
 
-/// 32 random bytes as hexadecimal digits.
-fn operator_token(entropy: &dyn Entropy) -> Zeroizing<String> {
-    random_text(entropy, 32)
-}
-
-/// Random bytes as hexadecimal digits, for passwords and tokens.
-pub fn random_text(entropy: &dyn Entropy, bytes: usize) -> Zeroizing<String> {
-    let mut raw = Zeroizing::new(vec![0; bytes]);
-    entropy.fill(&mut raw);
-    Zeroizing::new(HEXLOWER.encode(&raw))
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::exit::{USAGE, code_of};
     use nodes::entropy::OsEntropy;
 
     pub fn plan() -> ClusterPlan {
@@ -295,7 +266,7 @@ pub(super) mod tests {
             let mut plan = plan();
             change(&mut plan);
             let error = init(&dir, &plan, &OsEntropy, 2026).err().unwrap();
-            assert_eq!(crate::exit::code_of(&error), USAGE);
+            assert_eq!(code_of(&error), USAGE);
             assert!(!dir.exists(), "{error}");
             error.to_string()
         };

@@ -24,7 +24,6 @@ mod node_config;
 pub mod regions;
 
 pub use certify::{enrol, renew_certificate};
-pub use description::RegionAdditions;
+pub use description::{RegionAdditions, node_configs};
 pub use extend::{Extension, ExtensionFiles, extend};
-pub use init::random_text;
 pub use init::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};

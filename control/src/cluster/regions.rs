@@ -1,7 +1,7 @@
 //! A cluster's regions and the round trips between them. `muster cluster init` writes them to `DIR/cluster.toml`, and
 //! later commands use them.
 
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use crate::files::{load_toml, write_public};
 use anyhow::{Context as _, Result};
 use events::ids::RegionName;
@@ -13,7 +13,7 @@ use std::path::Path;
 pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
 
 /// The assumed round trip between two regions, in milliseconds. Most places on earth are nearer.
-pub const ROUND_TRIP_MS_ASSUMED: u64 = 250;
+const ROUND_TRIP_MS_ASSUMED: u64 = 250;
 
 /// A cluster's regions, round trips and NATS servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +130,7 @@ impl Regions {
 
 /// Reads `eu:us=30` or `eu-us=30ms`: two known regions, and milliseconds.
 pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
-    let unfit = |why: String| coded(USAGE, format!("--round-trip {text}: {why}"));
+    let unfit = |why: String| usage(format!("--round-trip {text}: {why}"));
     let (pair, ms) = text
         .split_once('=')
         .ok_or_else(|| unfit("expected REGION:REGION=MS, such as eu:us=30".to_owned()))?;
@@ -157,6 +157,7 @@ pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::exit::{USAGE, code_of};
 
     fn region(name: &str) -> RegionName {
         name.parse().unwrap()
@@ -198,7 +199,7 @@ pub(super) mod tests {
         assert!(round_trip("eu-west-us=80", &known).unwrap_err().to_string().contains("ambiguous"));
         for wrong in ["eu:us", "eu:us=soon", "eu:us=0", "eu:moon=3", "us:us=3", "=3", "eu:us=-1"] {
             let error = round_trip(wrong, &known).unwrap_err();
-            assert_eq!(crate::exit::code_of(&error), USAGE, "{error}");
+            assert_eq!(code_of(&error), USAGE, "{error}");
         }
     }
 

@@ -10,13 +10,14 @@ use nodes::api::shapes::{
 use projector::view::{BanView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView};
 use projector::{CaseView, HeldStep};
 use serde::de::DeserializeOwned;
+use std::time::{Duration, Instant};
 
 /// Items per request.
 const ITEMS: usize = 1_000;
 
 /// One answer of a list.
-pub trait Page: DeserializeOwned {
-    type Item: DeserializeOwned;
+pub trait Page: DeserializeOwned + Send {
+    type Item: DeserializeOwned + Send;
     /// The field that holds the items.
     const ITEMS: &str;
     fn into_parts(self) -> (Vec<Self::Item>, Option<Cursor>);
@@ -88,11 +89,23 @@ pub fn warn(warning: Option<&str>) {
 
 /// Reads a whole list.
 pub async fn all<P: Page>(api: &Api, path: &str, query: Query<'_>) -> Result<Vec<P::Item>> {
-    let mut all = Vec::new();
-    read::<P>(api, path, query, usize::MAX, |items| {
-        all.extend(items);
-        Ok(true)
-    })
-    .await?;
-    Ok(all)
+    first::<P>(api, path, query, usize::MAX, Duration::MAX).await
+}
+
+/// The first items of a list, up to `limit`. A page searches only a part of a long list and may be nearly empty, so no further
+/// page is asked for after the time `within`.
+pub async fn first<P: Page>(
+    api: &Api,
+    path: &str,
+    query: Query<'_>,
+    limit: usize,
+    within: Duration,
+) -> Result<Vec<P::Item>> {
+    let (began, mut found) = (Instant::now(), Vec::new());
+    let take = |items| {
+        found.extend(items);
+        Ok(began.elapsed() < within)
+    };
+    read::<P>(api, path, query, limit, take).await?;
+    Ok(found)
 }

@@ -4,7 +4,6 @@
 use super::config::{INBOXES, NOWHERE, Permissions, User};
 use super::config_string::ConfigString;
 use nodes::gate::{ACCOUNT, CALLOUT, GatePublic, NETWORKS, WHO_IS_CONNECTED};
-use std::fmt::Write as _;
 
 /// The system account, which accepts commands for servers.
 const SYSTEM: &str = "SYS";
@@ -63,25 +62,20 @@ fn line(region: &str, user: &User, gate: bool) -> String {
 }
 
 fn permissions(region: &str, may: &Permissions, gate: bool) -> String {
-    let mut text = String::new();
-    let _ = match may {
-        Permissions::Nodes if gate => write!(
-            text,
+    match may {
+        Permissions::Nodes if gate => format!(
             "publish: {{ allow: [{INBOXES}, \"{WHO_IS_CONNECTED}\"] }}, \
              subscribe: {{ allow: [\"muster.v1.*.up.>\", \"{CALLOUT}\", \"{NETWORKS}\", \"_INBOX_gate.>\"] }}"
         ),
         Permissions::Nodes => {
-            write!(text, "publish: {{ allow: [{INBOXES}] }}, subscribe: {{ allow: [\"muster.v1.*.up.>\"] }}")
+            format!("publish: {{ allow: [{INBOXES}] }}, subscribe: {{ allow: [\"muster.v1.*.up.>\"] }}")
         }
-        Permissions::Source { source, inbox } => write!(
-            text,
+        Permissions::Source { source, inbox } => format!(
             "publish: {{ allow: [\"muster.v1.{region}.up.{source}.>\"] }}, subscribe: {{ allow: [{}] }}",
             ConfigString(inbox)
         ),
-        Permissions::Tap => write!(
-            text,
+        Permissions::Tap => format!(
             "publish: {{ allow: [\"{NOWHERE}\"] }}, subscribe: {{ allow: [\"muster.v1.{region}.up.>\"] }}"
         ),
-    };
-    text
+    }
 }

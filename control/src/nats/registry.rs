@@ -2,9 +2,9 @@
 //! made from it, and a file with each user's password.
 
 use super::config::{Permissions, ServerTls, User, config_text};
-use crate::cluster::random_text;
-use crate::exit::{USAGE, coded};
+use crate::exit::usage;
 use crate::files::{create_dir, read_list, write_secret};
+use crate::random::random_text;
 use anyhow::{Context, Result, bail};
 use data_encoding::HEXLOWER;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
@@ -89,14 +89,6 @@ pub enum Inbox {
 }
 
 impl Inbox {
-    fn subject(&self) -> String {
-        match self {
-            Inbox::Device(device) => SpeaksFor::Device(*device).inbox(),
-            Inbox::Lot(lot) => SpeaksFor::Lot(*lot).inbox(),
-            Inbox::Token(token) => SpeaksFor::Token(token.clone()).inbox(),
-        }
-    }
-
     fn speaks_for(&self) -> SpeaksFor {
         match self {
             Inbox::Device(device) => SpeaksFor::Device(*device),
@@ -156,11 +148,11 @@ impl Registry {
         let file = dir.join(SOURCES_FILE);
         if !file.exists() {
             let why = format!("{} has no {SOURCES_FILE}; `muster source init` makes one", dir.display());
-            return Err(coded(USAGE, why));
+            return Err(usage(why));
         }
         let text = read_list(&file)?;
-        let registry: Registry = json::read(&text)
-            .map_err(|error| coded(USAGE, format!("reading {}: {error}", file.display())))?;
+        let registry: Registry =
+            json::read(&text).map_err(|error| usage(format!("reading {}: {error}", file.display())))?;
         Ok(Registry { dir: dir.to_owned(), ..registry })
     }
 
@@ -221,7 +213,10 @@ impl Registry {
         match self.sources.get(name) {
             Some(known) if known.inbox == inbox => return Ok(file),
             Some(known) => {
-                bail!("source {name} exists with the inbox {:?}; remove it first", known.inbox.subject())
+                bail!(
+                    "source {name} exists with the inbox {:?}; remove it first",
+                    known.inbox.speaks_for().inbox()
+                )
             }
             None => {}
         }
@@ -288,7 +283,7 @@ impl Registry {
         let sources = self.sources.iter().filter(|(_, entry)| !entry.by_gate).map(|(name, entry)| User {
             name: name.to_string(),
             password: entry.password.clone(),
-            may: Permissions::Source { source: name.to_string(), inbox: entry.inbox.subject() },
+            may: Permissions::Source { source: name.to_string(), inbox: entry.inbox.speaks_for().inbox() },
         });
         std::iter::once(nodes).chain(sources).collect()
     }
@@ -299,10 +294,7 @@ fn check_listen(listen: &str) -> Result<()> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':' | '[' | ']');
     let (host, port) = listen.rsplit_once(':').unwrap_or_default();
     if host.is_empty() || !host.chars().all(fits) || !port.parse::<u16>().is_ok_and(|port| port > 0) {
-        return Err(coded(
-            USAGE,
-            format!("--listen: expected host:port such as 0.0.0.0:4222, got `{listen}`"),
-        ));
+        return Err(usage(format!("--listen: expected host:port such as 0.0.0.0:4222, got `{listen}`")));
     }
     Ok(())
 }
@@ -310,6 +302,7 @@ fn check_listen(listen: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exit::{USAGE, code_of};
     use events::ids::ClusterId;
     use nodes::entropy::{EntropyRng, OsEntropy};
 
@@ -365,7 +358,7 @@ mod tests {
             ["4222", "0.0.0.0:", "0.0.0.0:70000", "a\"\nauthorization {}:4222", ":4222", "h ost:4222"]
         {
             let error = create(wrong).err().expect(wrong);
-            assert_eq!(crate::exit::code_of(&error), USAGE, "{error}");
+            assert_eq!(code_of(&error), USAGE, "{error}");
             assert!(!dir.exists());
         }
         create("[::]:4222").unwrap();

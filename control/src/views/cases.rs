@@ -1,16 +1,16 @@
 //! What needs a person's decision: cases, the worst first, and findings without a case.
 
 use crate::api::{Api, Query};
-use crate::exit::{REFUSED, code_of};
-use crate::listing::pages::Page;
+use crate::exit::catch_refusal;
+use crate::listing::pages;
 use anyhow::Result;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::vocabulary::shared::OperationKind;
-use nodes::api::shapes::{CasePage, Cursor, FlagPage, Story};
+use nodes::api::shapes::{CasePage, FlagPage, Story};
 use projector::view::{FlagView, StoryLine};
 use projector::{CaseStanding, CaseView};
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Cases per request, and the most that are read.
 pub const PAGE: usize = 1_000;
@@ -61,12 +61,12 @@ pub async fn waiting(api: &Api, kind: Option<&str>) -> Result<PendingDecisions> 
 pub async fn undecided_items(api: &Api, kind: Option<&str>) -> Result<(Vec<CaseView>, Vec<FlagView>)> {
     let mut query = vec![("open", "true".to_owned())];
     query.extend(kind.map(|kind| ("kind", kind.to_owned())));
-    let flags = pages::<FlagPage>(api, "/v1/flags", &query);
+    let flags = pages::first::<FlagPage>(api, "/v1/flags", &query, PAGE, LOOK_FOR);
     let (cases, flags) = tokio::join!(cases_where(api, &query), flags);
     let mut cases = cases?;
-    let flags = flags.or_else(|error| if code_of(&error) == REFUSED { Ok(Vec::new()) } else { Err(error) });
+    let flags = catch_refusal(flags)?.unwrap_or_default();
     let known: BTreeSet<FlagId> = cases.iter().map(|case| case.flag).collect();
-    let findings: Vec<_> = flags?.into_iter().filter(|flag| !known.contains(&flag.id)).collect();
+    let findings: Vec<_> = flags.into_iter().filter(|flag| !known.contains(&flag.id)).collect();
     cases.retain(needs_decision);
     // Cases that need an approval come first, then those with the largest loss, then the oldest.
     cases.sort_by_key(|case| {
@@ -99,11 +99,8 @@ pub async fn decided(api: &Api, kind: Option<&str>) -> Result<Vec<CaseView>> {
 /// The number of open cases without a decision, at most [`COUNTED_MAX`].
 pub async fn undecided(api: &Api) -> Result<usize> {
     let query = [("open", "true".to_owned()), ("limit", COUNTED_MAX.to_string())];
-    match api.get_where::<CasePage>("/v1/cases", &query).await {
-        Ok(page) => Ok(page.cases.iter().filter(|case| needs_decision(case)).count()),
-        Err(error) if code_of(&error) == REFUSED => Ok(0),
-        Err(error) => Err(error),
-    }
+    let page = catch_refusal(api.get_where::<CasePage>("/v1/cases", &query).await)?;
+    Ok(page.map_or(0, |page| page.cases.iter().filter(|case| needs_decision(case)).count()))
 }
 
 fn needs_decision(case: &CaseView) -> bool {
@@ -112,27 +109,8 @@ fn needs_decision(case: &CaseView) -> bool {
 
 /// None from a node of an earlier version, which has no cases.
 async fn cases_where(api: &Api, query: Query<'_>) -> Result<Vec<CaseView>> {
-    match pages::<CasePage>(api, "/v1/cases", query).await {
-        Err(error) if code_of(&error) == REFUSED => Ok(Vec::new()),
-        cases => cases,
-    }
-}
-
-/// Reads the first items of a list, page by page. A page searches only a part of a long list, and may be nearly
-/// empty.
-async fn pages<P: Page>(api: &Api, path: &str, query: Query<'_>) -> Result<Vec<P::Item>> {
-    let (began, mut found, mut after) = (Instant::now(), Vec::new(), None);
-    loop {
-        let mut query = query.to_vec();
-        query.push(("limit", PAGE.to_string()));
-        query.extend(after.map(|Cursor(after)| ("after", after)));
-        let (some, next) = api.get_where::<P>(path, &query).await?.into_parts();
-        found.extend(some);
-        after = next;
-        if after.is_none() || found.len() >= PAGE || began.elapsed() > LOOK_FOR {
-            return Ok(found);
-        }
-    }
+    let cases = pages::first::<CasePage>(api, "/v1/cases", query, PAGE, LOOK_FOR).await;
+    Ok(catch_refusal(cases)?.unwrap_or_default())
 }
 
 /// The case can be decided without the history.

@@ -6,10 +6,12 @@ use nodes::api::shapes::{MemberStanding, MemberView, Role, Status};
 /// have fewer or more nodes.
 pub fn voters(answered: &[&Status]) -> Option<usize> {
     let furthest = answered.iter().max_by_key(|status| status.applied)?;
-    let votes = |member: &&MemberView| {
-        matches!(member.standing, None | Some(MemberStanding::Voter | MemberStanding::Leaving))
-    };
-    Some(furthest.members.iter().filter(votes).count())
+    Some(furthest.members.iter().filter(|member| votes(member)).count())
+}
+
+#[must_use]
+pub fn votes(member: &MemberView) -> bool {
+    matches!(member.standing, None | Some(MemberStanding::Voter | MemberStanding::Leaving))
 }
 
 /// The leader that a majority of the voters names.

@@ -7,10 +7,11 @@
 //! ```
 
 pub mod cases;
-pub mod counted;
+pub mod holders;
 pub mod leader;
 pub mod overview;
 pub mod report;
 pub mod scenarios;
+pub mod search;
 pub mod series;
 pub mod shared_properties;

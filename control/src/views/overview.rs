@@ -1,12 +1,11 @@
 //! The state of the fleet and its cluster, with problems and what to do about them.
 
 use super::cases;
-use super::counted::counted;
 use super::leader::{agreed_leader, voters};
 use super::series::{DAY_MILLIS, HOUR_MILLIS};
 use crate::api::Api;
 use crate::exit::{UNREACHABLE, refused};
-use crate::output::thousands;
+use crate::output::{counted, thousands};
 use anyhow::Result;
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
@@ -252,14 +251,14 @@ fn troubles(
         BreakerView { open: true, restricted, period, .. } => say(
             format!(
                 "automation stopped after it restricted {} within {period}{}",
-                devices(restricted),
+                counted(restricted, "device"),
                 held(newest)
             ),
             at_the_breaker,
         ),
         BreakerView { .. } if !newest.stopped_parts.is_empty() => {
             let part = |PartView { part, restricted, period, .. }: &PartView| {
-                format!("{part} after it restricted {} there within {period}", devices(*restricted))
+                format!("{part} after it restricted {} there within {period}", counted(*restricted, "device"))
             };
             let parts: Vec<_> = newest.stopped_parts.iter().map(part).collect();
             say(
@@ -287,16 +286,12 @@ fn has_leader(answered: &[Status]) -> bool {
     voters(&answered).is_some_and(|voters| agreed_leader(&answered, voters).is_some())
 }
 
-fn devices(count: u32) -> String {
-    counted(count.into(), "device")
-}
-
 /// How many steps automation would have taken since it stopped.
 fn held(newest: &Status) -> String {
     match newest.held_steps {
         0 => String::new(),
         1 => "; 1 more step waits".to_owned(),
-        steps => format!("; {} more steps wait", thousands(steps.into())),
+        steps => format!("; {} more steps wait", thousands(steps)),
     }
 }
 
@@ -369,10 +364,5 @@ mod tests {
         };
         assert_eq!(unusually_silent(&charts(500)), [("us", 3)].into());
         assert_eq!(unusually_silent(&charts(1_000)), [("eu", 200), ("us", 3)].into());
-    }
-
-    #[test]
-    fn a_rate_is_of_the_time_between_two_readings() {
-        assert!((per_second(30, 1_500) - 20.0).abs() < 1e-9);
     }
 }

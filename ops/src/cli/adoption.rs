@@ -3,12 +3,13 @@
 use anyhow::Result;
 use control::api::Api;
 use control::output::{Table, agrees, say};
+use control::views::scenarios::adopted_at;
 use events::ids::LogIndex;
 use nodes::api::shapes::{Done, Policies, ScenariosInForce};
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Subjects of one step that are shown; --json has more.
 const NAMED: usize = 3;
@@ -32,7 +33,7 @@ impl RulesInForce {
     }
 
     pub(super) fn scenarios_since(&self) -> LogIndex {
-        self.scenarios.adopted.as_ref().map_or(0, |adopted| adopted.index)
+        adopted_at(&self.scenarios)
     }
 
     /// Posts an adoption in place of the rules that are in force `since`. Returns none if somebody adopted others after these
@@ -82,20 +83,13 @@ pub(super) struct RuleChange {
 
 /// Compares two sets of rules by name, and each rule by its fields.
 pub(super) fn changes(was: &BTreeMap<String, Fields>, now: &BTreeMap<String, Fields>) -> Vec<RuleChange> {
-    let mut names: Vec<_> = was.keys().chain(now.keys()).collect();
-    names.sort();
-    names.dedup();
+    let names: BTreeSet<_> = was.keys().chain(now.keys()).collect();
     let change = |name: &String| {
-        let (was, now) = (was.get(name), now.get(name));
-        let change = match (was, now) {
-            (None, _) => "new",
-            (_, None) => "removed",
+        let (change, fields) = match (was.get(name), now.get(name)) {
+            (None, _) => ("new", Vec::new()),
+            (_, None) => ("removed", Vec::new()),
             (Some(was), Some(now)) if was == now => return None,
-            _ => "changed",
-        };
-        let fields = match change {
-            "changed" => field_changes(was?, now?),
-            _ => Vec::new(),
+            (Some(was), Some(now)) => ("changed", field_changes(was, now)),
         };
         Some(RuleChange { name: name.clone(), change, fields })
     };
@@ -153,6 +147,7 @@ pub(super) fn confirmed() -> Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use control::output::joined;
     use events::ids::DeviceId;
     use events::vocabulary::shared::OperationKind;
 
@@ -173,10 +168,7 @@ mod tests {
         now.insert("new".to_owned(), rule(&[("on", "fork")]));
         let said: Vec<_> = changes(&was, &now)
             .iter()
-            .map(|change| {
-                let fields: Vec<_> = change.fields.iter().map(ToString::to_string).collect();
-                (change.name.clone(), change.change, fields.join("; "))
-            })
+            .map(|change| (change.name.clone(), change.change, joined(&change.fields, "; ")))
             .collect();
         let expected = [
             ("a", "changed", "capacity 5 → 9; distinct device → none"),

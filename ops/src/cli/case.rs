@@ -1,16 +1,16 @@
 //! `muster case`: why a device was restricted, and people's decisions about it.
 
-use super::Global;
+use super::lists::{fail_if_refused, send_in_parts};
 use super::replay::moment;
+use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::exit::{REFUSED, USAGE, answered, coded};
-use control::listing::{Column, Listing, pages};
+use control::exit::usage;
+use control::listing::{Listing, pages};
 use control::offline::Moment;
-use control::output::{agrees, thousands};
+use control::output::{Column, agrees, counted, joined, or_dash};
 use control::times::from_now;
-use control::views::counted::counted;
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
@@ -99,12 +99,8 @@ pub(crate) struct DecideArguments {
     /// The reaction was right
     #[arg(long)]
     uphold: bool,
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who decides; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
     /// Do not ask for a confirmation
     #[arg(long)]
     yes: bool,
@@ -115,7 +111,7 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
         CaseCommand::List(arguments) => list(global, &arguments).await,
         CaseCommand::Show { case } => {
             let detail = global.api()?.get(&format!("/v1/cases/{case}")).await?;
-            global.format().show(&detail, |detail| human_detail(detail, super::now()))
+            global.show(&detail, |detail| human_detail(detail, super::now()))
         }
         CaseCommand::Decide(arguments) => decide(global, arguments).await,
     }
@@ -188,53 +184,36 @@ impl FilterArguments {
 }
 
 async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
-    let DecideArguments { mut cases, filter, all, reverse, reason, by, yes, .. } = arguments;
+    let DecideArguments { mut cases, filter, all, reverse, signature: Signature { reason, by }, yes, .. } =
+        arguments;
     if cases.is_empty() && !all && filter.are_none() {
         let why = "which cases? Give their numbers, or --kind, --policy, --lot, --since or --all";
-        return Err(coded(USAGE, why));
+        return Err(usage(why));
     }
     let decision = if reverse { Decision::Reversed } else { Decision::Upheld };
     let api = global.api()?;
     let by_condition = cases.is_empty();
     if by_condition {
         cases = filter.undecided(&api).await?;
-        let count = counted(cases.len() as u64, "case");
+        let count = counted(cases.len(), "case");
         let question = match decision {
             Decision::Reversed => format!("Give back what was taken in {count}?"),
             Decision::Upheld => format!("Say that the reaction was right in {count}?"),
         };
         if !cases.is_empty() && !yes && !agrees(&question)? {
-            return global
-                .format()
-                .print(&DecidedCases { cases: Vec::new() }, |_| "nothing was changed".to_owned());
+            return global.print(&DecidedCases { cases: Vec::new() }, |_| "nothing was changed".to_owned());
         }
     }
-    let wanted = cases.len() as u64;
     let mut decided = DecidedCases { cases: Vec::with_capacity(cases.len()) };
-    for cases in cases.chunks(CASES_AT_ONCE) {
-        let request = DecideCases { cases: cases.to_vec(), decision, by: by.clone(), reason: reason.clone() };
-        let some: Result<DecidedCases> = api.post("/v1/cases/decide", &request).await;
-        let done = decided.cases.len();
-        // A second run goes on where this one ended, since it passes over what is decided.
-        let some = some.map_err(|error| match done {
-            0 => error,
-            _ => error.context(format!(
-                "decided {} of {}; give the command again for the others",
-                thousands(done as u64),
-                counted(wanted, "case")
-            )),
-        })?;
-        decided.cases.extend(some.cases);
-    }
-    global.format().print(&decided, |decided| human_decided(decided, decision, by_condition))?;
+    let send = async |some: &[CaseNumber]| {
+        let request = DecideCases { cases: some.to_vec(), decision, by: by.clone(), reason: reason.clone() };
+        decided.cases.extend(api.post::<_, DecidedCases>("/v1/cases/decide", &request).await?.cases);
+        Ok(())
+    };
+    send_in_parts(global, (cases.len(), "case"), cases.chunks(CASES_AT_ONCE), send).await?;
+    global.print(&decided, |decided| human_decided(decided, decision, by_condition))?;
     let refused = decided.cases.iter().filter(|case| case.done.is_none()).count();
-    match refused {
-        0 => Ok(()),
-        some => {
-            let why = format!("{} of {} refused", thousands(some as u64), counted(wanted, "case"));
-            Err(answered(REFUSED, why))
-        }
-    }
+    fail_if_refused(refused, cases.len(), "case")
 }
 
 /// A line for each case that was named. Of those that conditions chose, only the refused ones have a line.
@@ -253,36 +232,31 @@ fn human_decided(decided: &DecidedCases, decision: Decision, by_condition: bool)
         None => Some("no such case waits for a decision".to_owned()),
         Some(last) => {
             let done = decided.cases.iter().filter(|case| case.done.is_some()).count();
-            Some(format!("{} {decision}, the last at log index {last}", counted(done as u64, "case")))
+            Some(format!("{} {decision}, the last at log index {last}", counted(done, "case")))
         }
     };
     sum.into_iter().chain(said).collect::<Vec<_>>().join("\n")
 }
 
 const COLUMNS: &[Column<CaseView>] = &[
-    Column { head: "case", cell: |case| case.case.to_string() },
-    Column { head: "standing", cell: |case| case.standing.as_str().to_owned() },
-    Column { head: "what", cell: what },
-    Column { head: "until", cell: |case| end(case.until) },
-    Column { head: "why", cell: |case| case.kind.to_string() },
-    Column { head: "label", cell: |case| case.label.clone().unwrap_or_else(|| "-".to_owned()) },
-    Column { head: "about", cell: |case| case.subject.to_string() },
-    Column { head: "opened", cell: |case| case.opened_at.to_string() },
-    Column {
-        head: "decision",
-        cell: |case| {
-            case.decision.as_ref().map_or_else(|| "-".to_owned(), |decided| decided.decision.to_string())
-        },
-    },
+    ("case", |case| case.case.to_string()),
+    ("standing", |case| case.standing.as_str().to_owned()),
+    ("what", what),
+    ("until", |case| end(case.until)),
+    ("why", |case| case.kind.to_string()),
+    ("label", |case| or_dash(case.label.as_ref())),
+    ("about", |case| case.subject.to_string()),
+    ("opened", |case| case.opened_at.to_string()),
+    ("decision", |case| or_dash(case.decision.as_ref().map(|decided| decided.decision))),
 ];
 
 /// The step that was taken, or that people are asked for.
 fn what(case: &CaseView) -> String {
     let asked = case.asks.as_ref().filter(|asks| !asks.settled).map(|asks| format!("{}?", asks.kind));
-    asked.or_else(|| case.step.map(|step| step.to_string())).unwrap_or_else(|| "-".to_owned())
+    asked.unwrap_or_else(|| or_dash(case.step))
 }
 
-fn end(until: Timestamp) -> String {
+pub(super) fn end(until: Timestamp) -> String {
     if until == Timestamp::ZERO { "without end".to_owned() } else { until.to_string() }
 }
 
@@ -316,8 +290,7 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let step = case.step.map_or("nothing yet", |step| step.as_str());
     let policy = case.policy.as_deref().unwrap_or("the built-in one, from before there were policies");
     say("done", &format!("{step}, since {}, by policy {policy}", case.opened_at));
-    let evidence: Vec<_> = case.evidence.iter().map(ToString::to_string).collect();
-    say("finding", &format!("{} {}, log index {}", case.kind, case.flag, evidence.join(", ")));
+    say("finding", &format!("{} {}, log index {}", case.kind, case.flag, joined(&case.evidence, ", ")));
     detail.ladders.iter().for_each(|ladder| text.push_str(&super::policy::human_ladder(ladder)));
     text.trim_end().to_owned()
 }

@@ -6,19 +6,20 @@ mod status;
 mod transfer;
 
 use super::Global;
+use super::answer::fields;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::cluster::regions::{NatsHost, Regions, round_trip};
 use control::cluster::{
-    ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend, init,
-    renew_certificate,
+    ClusterFiles, ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend,
+    init, node_configs, renew_certificate,
 };
-use control::exit::{USAGE, coded};
+use control::exit::usage;
+use control::output::joined;
 use control::times::this_year;
 use events::ids::RegionName;
 use nodes::api::shapes::{DeclareRestore, Done};
 use nodes::entropy::OsEntropy;
-use serde::Serialize;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
@@ -28,9 +29,7 @@ const NATS_PORT: u16 = 4222;
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Create the files of a new cluster: keys, certificates and one configuration file per node
     Init(InitArguments),
-    /// Create the files of another node: for a region, or to replace a lost one
     Extend(ExtendArguments),
     Backup(backup::BackupArguments),
     Restore(backup::RestoreArguments),
@@ -41,10 +40,7 @@ pub(crate) enum ClusterCommand {
     /// themselves; for ten minutes refusals do not count as signs of an attack. Run this once, as soon as there is a
     /// leader again. After `muster cluster restore` it is not needed.
     Restored,
-    /// Create a new certificate and key for a member, signed by the cluster's own authority: before the old one ends,
-    /// or for another host
     Certify(CertifyArguments),
-    /// Give somebody access to the cluster: a certificate with a role, and a context file
     Enrol(super::enrol::EnrolArguments),
     /// Show the state of every node: leader, lag, digests, counts
     ///
@@ -53,15 +49,16 @@ pub(crate) enum ClusterCommand {
     /// an archive is mixed, or a whole region does not answer. A single node that does not answer, webhooks that differ, and
     /// harmful rules are reported and do not change the code.
     Status,
-    /// Make another node the leader: before maintenance of a region
     TransferLeader(transfer::TransferArguments),
 }
 
-/// Create a new certificate and key for a member. The node uses both from its next start; restart one node after the
-/// other.
+/// Create a new certificate and key for a member, signed by the cluster's own authority: before the old one ends,
+/// or for another host
 ///
-/// Needs `ca.key`, which must not be on any node. Peers check the name `node-<n>.<cluster>.muster` in the
-/// certificate, operators the host.
+/// The node uses both from its next start; restart one node after the other.
+///
+/// Needs `ca.key`, which must not be on any node. Peers check the name `node-<n>.<cluster>.muster` in the certificate,
+/// operators the host.
 #[derive(Args)]
 pub(crate) struct CertifyArguments {
     /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
@@ -78,12 +75,12 @@ pub(crate) struct CertifyArguments {
     out: PathBuf,
 }
 
-/// Create the files of another node: its certificate, its birth file, and a configuration like that of an existing
-/// node.
+/// Create the files of another node: for a region, or to replace a lost one
 ///
-/// Needs `ca.key`, which must not be on any node. Copy `nodes/<n>` with the shared files to its machine, start it
-/// there, and add it to the cluster: `muster member add nodes/<n>/node.toml --reason …`. The others need no change
-/// and no restart.
+/// These are its certificate, its birth file, and a configuration like that of an existing node.
+///
+/// Needs `ca.key`, which must not be on any node. Copy `nodes/<n>` with the shared files to its machine, start it there,
+/// and add it to the cluster: `muster member add nodes/<n>/node.toml --reason …`. The others need no change and no restart.
 #[derive(Args)]
 pub(crate) struct ExtendArguments {
     /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
@@ -115,14 +112,15 @@ pub(crate) struct ExtendArguments {
     learner: bool,
 }
 
-/// Create the files of a new cluster: its identity and keyring, a certificate authority, a certificate and a
-/// configuration file per node, the operator's token, and the context file for other commands.
+/// Create the files of a new cluster: keys, certificates and one configuration file per node
 ///
-/// Each node's data directory has a birth file, which the first start deletes, so that a node that lost its data
-/// cannot start again with its old id. This command starts nothing. Copy `nodes/<n>` with `keyring.json`, `ca.pem`
-/// and, if they exist, `nats-ca.pem` and `nats.password` to each machine, keep `operator.token` (nodes know its
-/// digest), `ca.key` and a copy of `keyring.json` off all of them, and start `muster node --config
-/// nodes/<n>/node.toml` there.
+/// These are its identity and keyring, a certificate authority, a certificate and a configuration file per node, the
+/// operator's token, and the context file for other commands.
+///
+/// Each node's data directory has a birth file, which the first start deletes, so that a node that lost its data cannot
+/// start again with its old id. This command starts nothing. Copy `nodes/<n>` with `keyring.json`, `ca.pem` and, if they
+/// exist, `nats-ca.pem` and `nats.password` to each machine, keep `operator.token` (nodes know its digest), `ca.key` and a
+/// copy of `keyring.json` off all of them, and start `muster node --config nodes/<n>/node.toml` there.
 #[derive(Args)]
 pub(crate) struct InitArguments {
     /// Directory for the cluster's files; it must not contain a cluster yet
@@ -181,7 +179,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::Restore(arguments) => backup::run_restore(global, arguments).await,
         ClusterCommand::Restored => {
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
-            global.format().print(&done, |done| format!("a new generation began at log index {}", done.index))
+            global.print(&done, |done| format!("a new generation began at log index {}", done.index))
         }
         ClusterCommand::Certify(arguments) => run_certify(global, &arguments),
         ClusterCommand::Enrol(arguments) => super::enrol::run(global, &arguments),
@@ -190,54 +188,32 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
     }
 }
 
-#[derive(Serialize)]
-struct InitOutput {
-    cluster: events::ids::ClusterId,
-    context: PathBuf,
-    public: PathBuf,
-    keyring: PathBuf,
-    nodes: Vec<PathBuf>,
-    /// Configurations of nats-servers.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    nats_servers: Vec<PathBuf>,
-    /// Assumptions about values that were not given.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-}
-
 fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
     let plan = arguments.plan()?;
-    let files = init(&arguments.dir, &plan, &OsEntropy, this_year())?;
-    let said = InitOutput {
-        nats_servers: files.nats_configs,
-        warnings: assumed(&plan).into_iter().chain(even(plan.nodes.len())).collect(),
-        cluster: files.cluster,
-        context: files.context,
-        public: files.public,
-        keyring: files.keyring,
-        nodes: files.node_configs,
-    };
-    global.format().print(&said, |said| {
-        let starts: Vec<_> =
-            said.nodes.iter().map(|config| format!("  muster node --config {}", config.display())).collect();
-        let folder = |config: &PathBuf| config.parent().map(Path::to_owned).unwrap_or_default();
-        let name = |config: &PathBuf| config.file_name().map(PathBuf::from).unwrap_or_default();
-        let servers: String = said
-            .nats_servers
-            .iter()
-            .map(|config| {
-                format!("\n  cd {} && nats-server --config {}", folder(config).display(), name(config).display())
-            })
-            .collect();
-        let servers = if servers.is_empty() { servers } else { format!("\nStart its NATS servers:{servers}") };
-        let warnings: String = said.warnings.iter().map(|warning| format!("\n{warning}")).collect();
-        format!(
-            "Cluster {}{warnings}{servers}\nStart its nodes:\n{}\nThen look at it:\n  muster cluster status --context {}",
-            said.cluster,
-            starts.join("\n"),
-            said.context.display()
-        )
-    })
+    let ClusterFiles { cluster, context, keyring, public, node_configs: nodes, nats_configs } =
+        init(&arguments.dir, &plan, &OsEntropy, this_year())?;
+    let warnings: Vec<_> = assumed(&plan).into_iter().chain(even(plan.nodes.len())).collect();
+    let mut lines = [vec![format!("Cluster {cluster}")], warnings.clone()].concat();
+    if !nats_configs.is_empty() {
+        lines.push("Start its NATS servers:".to_owned());
+    }
+    for config in &nats_configs {
+        let (folder, name) = (config.parent().unwrap_or(config), config.file_name().unwrap_or_default());
+        lines.push(format!("  cd {} && nats-server --config {}", folder.display(), name.display()));
+    }
+    lines.push("Start its nodes:".to_owned());
+    lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", config.display())));
+    lines.push(format!("Then look at it:\n  muster cluster status --context {}", context.display()));
+    let (nats_servers, warnings) = (if_any(&nats_configs), if_any(&warnings));
+    global.answer(
+        fields! { cluster, context, public, keyring, nodes, nats_servers, warnings },
+        &lines.join("\n"),
+    )
+}
+
+/// An empty list is left out of the answer.
+fn if_any<T>(items: &[T]) -> Option<&[T]> {
+    (!items.is_empty()).then_some(items)
 }
 
 /// The warning about an assumed round trip.
@@ -263,27 +239,17 @@ fn even(nodes: usize) -> Option<String> {
     })
 }
 
-#[derive(Serialize)]
-struct ExtendOutput {
-    config: PathBuf,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    nats_servers: Vec<PathBuf>,
-    /// New configurations of existing nodes, with longer timers.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    changed: Vec<PathBuf>,
-    /// The round trip that the timers assume, because it was not given.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    assumed_round_trip_ms: Option<u64>,
-}
-
 fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     let (host, region) = host_and_region(&arguments.host)?;
-    let like = match &arguments.like {
-        Some(like) => like.clone(),
-        None => first_config(&arguments.dir)?,
-    };
+    let first = || node_configs(&arguments.dir).into_values().find(|config| config.exists());
+    let like = arguments.like.clone().or_else(first).ok_or_else(|| {
+        usage(format!(
+            "there is no node in {}; give --like FILE, a node's node.toml",
+            arguments.dir.display()
+        ))
+    })?;
     let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
-    let home = home.map_err(|error| coded(USAGE, format!("--host: {error}")))?;
+    let home = home.map_err(|error| usage(format!("--host: {error}")))?;
     let nats_servers =
         arguments.nats_host.iter().map(|text| nats_host(text, &home)).collect::<Result<_>>()?;
     let wanted = Extension {
@@ -299,61 +265,29 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     };
     let ExtensionFiles { config, nats_configs, changed, assumed_ms } =
         extend(&wanted, &OsEntropy, this_year())?;
-    let said =
-        ExtendOutput { config, nats_servers: nats_configs, changed, assumed_round_trip_ms: assumed_ms };
-    global.format().print(&said, |said| {
-        let config = said.config.display();
-        let lines = |files: &[PathBuf]| files.iter().map(|file| format!("\n  {}", file.display())).collect::<String>();
-        let changed = match said.changed.as_slice() {
-            [] => String::new(),
-            files => format!("First give these nodes their new configuration, and restart one after the other:{}\n", lines(files)),
-        };
-        let servers = match said.nats_servers.as_slice() {
-            [] => String::new(),
-            files => format!("Start its NATS servers, each in its folder (nats-server --config …):{}\n", lines(files)),
-        };
-        let assumed = said.assumed_round_trip_ms.map_or_else(String::new, |ms| {
-            format!("No --round-trip between some regions was given: the timers assume {ms} ms\n")
-        });
-        let learner = if arguments.learner { " --learner" } else { "" };
-        format!(
-            "{assumed}{changed}{servers}Start it:\n  muster node --config {config}\nAdd it:\n  muster member add {config}{learner} --reason …"
-        )
-    })
+    let step = |what: &str, files: &[PathBuf]| match files {
+        [] => String::new(),
+        _ => format!("{what}:\n  {}\n", joined(files.iter().map(|file| file.display()), "\n  ")),
+    };
+    let assumed = |ms| format!("No --round-trip between some regions was given: the timers assume {ms} ms\n");
+    let (file, learner) = (config.display(), if arguments.learner { " --learner" } else { "" });
+    let text = [
+        assumed_ms.map(assumed).unwrap_or_default(),
+        step("First give these nodes their new configuration, and restart one after the other", &changed),
+        step("Start its NATS servers, each in its folder (nats-server --config …)", &nats_configs),
+        format!("Start it:\n  muster node --config {file}\n"),
+        format!("Add it:\n  muster member add {file}{learner} --reason …"),
+    ];
+    let (nats_servers, changed) = (if_any(&nats_configs), if_any(&changed));
+    global
+        .answer(fields! { config, nats_servers, changed, assumed_round_trip_ms: assumed_ms }, &text.concat())
 }
 
-/// The configuration of the node with the lowest id in this folder.
-fn first_config(dir: &Path) -> Result<PathBuf> {
-    let nodes = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();
-    let configs = nodes.filter_map(|entry| {
-        let id: u64 = entry.file_name().to_str()?.parse().ok()?;
-        let config = entry.path().join("node.toml");
-        config.exists().then_some((id, config))
-    });
-    configs.min().map(|(_, config)| config).ok_or_else(|| {
-        coded(USAGE, format!("there is no node in {}; give --like FILE, a node's node.toml", dir.display()))
-    })
-}
-
-#[derive(Serialize)]
-struct CertifiedAnew {
-    node: u64,
-    certificate: PathBuf,
-    key: PathBuf,
-}
-
-fn run_certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
-    let (certificate, key) =
-        renew_certificate(&arguments.dir, arguments.node, &arguments.host, &arguments.out, this_year())?;
-    let said = CertifiedAnew { node: arguments.node, certificate, key };
-    global.format().print(&said, |said| {
-        format!(
-            "node {}: {} and {}\nGive the node both, and start it again: one node after the other",
-            said.node,
-            said.certificate.display(),
-            said.key.display()
-        )
-    })
+fn run_certify(global: &Global, CertifyArguments { dir, node, host, out }: &CertifyArguments) -> Result<()> {
+    let (certificate, key) = renew_certificate(dir, *node, host, out, this_year())?;
+    let next = "Give the node both, and start it again: one node after the other";
+    let text = format!("node {node}: {} and {}\n{next}", certificate.display(), key.display());
+    global.answer(fields! { node, certificate, key }, &text)
 }
 
 impl InitArguments {
@@ -363,7 +297,7 @@ impl InitArguments {
             named => named.to_vec(),
         };
         if hosts.is_empty() || hosts.len() > 9 {
-            return Err(coded(USAGE, format!("a cluster has 1 to 9 nodes, got {}", hosts.len())));
+            return Err(usage(format!("a cluster has 1 to 9 nodes, got {}", hosts.len())));
         }
         let mut nodes: Vec<NodePlan> = Vec::new();
         for (id, text) in (1..).zip(&hosts) {
@@ -372,9 +306,7 @@ impl InitArguments {
             let same_host =
                 u16::try_from(nodes.iter().filter(|node| node.host == host).count()).unwrap_or(u16::MAX);
             let port = |first: u16| {
-                first
-                    .checked_add(same_host)
-                    .ok_or_else(|| coded(USAGE, format!("no port is left above {first}")))
+                first.checked_add(same_host).ok_or_else(|| usage(format!("no port is left above {first}")))
             };
             let (peers_port, api_port) = (port(self.peers_port)?, port(self.api_port)?);
             nodes.push(NodePlan { id, region, host, peers_port, api_port });
@@ -416,7 +348,7 @@ impl InitArguments {
 
 /// HOST, HOST@REGION or HOST:PORT@REGION.
 fn nats_host(text: &str, region: &RegionName) -> Result<NatsHost> {
-    let unfit = |why: &str| coded(USAGE, format!("--nats-host {text}: {why}"));
+    let unfit = |why: &str| usage(format!("--nats-host {text}: {why}"));
     let (host, named) = host_and_region(text).map_err(|error| unfit(&error.to_string()))?;
     let (host, port) =
         host.rsplit_once(':').map_or((&*host, Ok(NATS_PORT)), |(host, port)| (host, port.parse::<u16>()));
@@ -435,13 +367,13 @@ fn nats_host(text: &str, region: &RegionName) -> Result<NatsHost> {
 fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
     let (host, region) = text.split_once('@').map_or((text, None), |(host, region)| (host, Some(region)));
     let region = region.map(str::parse).transpose();
-    let region = region.map_err(|e| coded(USAGE, format!("--host {text}: {e}")))?;
+    let region = region.map_err(|e| usage(format!("--host {text}: {e}")))?;
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<Ipv6Addr>();
     Ok((address.map_or_else(|_| host.to_owned(), |address| format!("[{address}]")), region))
 }
 
 /// The text of a file with certificate authorities for the nodes.
 fn authority_in(file: &Path) -> Result<String> {
-    nodes::tls::roots(file).map_err(|unfit| coded(USAGE, format!("--nats-ca: {unfit}")))?;
+    nodes::tls::roots(file).map_err(|unfit| usage(format!("--nats-ca: {unfit}")))?;
     Ok(control::files::read_pem(file)?.to_string())
 }

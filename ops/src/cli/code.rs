@@ -3,18 +3,17 @@
 mod unsent;
 
 use super::Global;
+use super::answer::fields;
 use super::interrupt::Interrupt;
 use super::license::state_text;
-use super::lists::{Consent, Sending};
+use super::lists::{Consent, send_in_parts};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use control::api::Api;
 use control::api::uploads::register_codes;
-use control::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
+use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, usage};
 use control::listing::pages;
-use control::output::Table;
+use control::output::{Table, counted};
 use control::times::{self, Unit};
-use events::ids::CodeBatchId;
 use events::license::code::{ActivationCode, CodeError};
 use events::text::trim;
 use events::vocabulary::license::Plan;
@@ -32,7 +31,6 @@ const CODE_BYTES_MAX: u64 = 1_024;
 
 #[derive(Subcommand)]
 pub(crate) enum CodeCommand {
-    /// Issue codes: into a CSV file (mode 0600) and, as keyed digests, into the log
     Issue(IssueArguments),
     /// List issues of codes: how many codes were issued, used and voided
     Show,
@@ -57,8 +55,10 @@ pub(crate) enum CodeCommand {
     },
 }
 
-/// Issue codes. Each has 100 random bits and a check character. The cluster stores only keyed digests, so the codes
-/// are only in the CSV file.
+/// Issue codes: into a CSV file (mode 0600) and, as keyed digests, into the log
+///
+/// Each has 100 random bits and a check character. The cluster stores only keyed digests, so the codes are only in the CSV
+/// file.
 #[derive(Args)]
 pub(crate) struct IssueArguments {
     /// How many, at most 100,000
@@ -136,19 +136,13 @@ fn usual() -> SaleTerms {
     SaleTerms { plan, reseller: "direct".to_owned() }
 }
 
-#[derive(Serialize)]
-struct Issued {
-    batch: CodeBatchId,
-    count: usize,
-    file: PathBuf,
-    index: u64,
-    duplicate: bool,
-}
-
 pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
     match command {
         CodeCommand::Issue(arguments) => issue(global, arguments).await,
-        CodeCommand::Show => global.format().print(&all_issues(&global.api()?).await?, human_list),
+        CodeCommand::Show => {
+            let batches = pages::all::<CodePage>(&global.api()?, "/v1/codes", &[]).await?;
+            global.print(&CodePage { batches, next: None }, human_list)
+        }
         CodeCommand::Find => find(global).await,
         CodeCommand::Void { list, consent } => void(global, &list, consent).await,
         CodeCommand::Reference { list, consent } => {
@@ -160,8 +154,7 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
 async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     for seconds in [arguments.term_days, arguments.lease_hours].into_iter().flatten() {
         let end = super::now().plus_millis(seconds.saturating_mul(1_000));
-        times::plausible(end, super::now(), arguments.far_off)
-            .map_err(|why| coded(USAGE, why.to_string()))?;
+        times::plausible(end, super::now(), arguments.far_off).map_err(usage)?;
     }
     let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
     if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
@@ -173,12 +166,12 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
             let issued = IssuedCodes::issue(arguments.sold(&usual()), count, &mut EntropyRng(&OsEntropy));
-            let codes = issued.map_err(|unfit| coded(USAGE, unfit.to_string()))?;
+            let codes = issued.map_err(usage)?;
             // The codes are on disk before the cluster knows them, so that a valid code is never lost.
             codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
         }
-        _ => return Err(coded(USAGE, "give --count and --out, or --resume")),
+        _ => return Err(usage("give --count and --out, or --resume")),
     };
     let earlier = UnsentNote::read(&file)?.filter(|unsent| unsent.batch == codes.batch);
     let reference = arguments.reference.clone().or(earlier.and_then(|unsent| unsent.reference));
@@ -190,23 +183,10 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let done = interrupt.or_result_of(register_codes(&api, &codes, unsent.reference)).await;
     let done = done.context(unsent.what_to_do)?;
     UnsentNote::remove(&file);
-    let said = Issued {
-        batch: codes.batch,
-        count: codes.codes.len(),
-        file,
-        index: done.index,
-        duplicate: done.duplicate,
-    };
-    global.format().print(&said, |said| {
-        format!(
-            "{} codes of {} in {}; valid since log index {}\n{}",
-            said.count,
-            said.batch,
-            said.file.display(),
-            said.index,
-            term_text(&codes.sold.plan)
-        )
-    })
+    let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);
+    let valid = format!("valid since log index {index}\n{}", term_text(&codes.sold.plan));
+    let text = format!("{count} codes of {batch} in {}; {valid}", file.display());
+    global.answer(fields! { batch, count, file, index, duplicate }, &text)
 }
 
 fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> String {
@@ -219,11 +199,6 @@ fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> Strin
     )
 }
 
-/// All issues, as one page.
-async fn all_issues(api: &Api) -> Result<CodePage> {
-    Ok(CodePage { batches: pages::all::<CodePage>(api, "/v1/codes", &[]).await?, next: None })
-}
-
 /// The codes of an interrupted issue. Their terms are in the file, so a flag with another value is a mistake.
 fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     let codes = IssuedCodes::read_csv(file)?;
@@ -231,18 +206,15 @@ fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
         return Ok(codes);
     }
     let SaleTerms { plan, reseller } = &codes.sold;
-    Err(coded(
-        USAGE,
-        format!(
-            "the codes in {} were sold as plan {}, entitlements [{}], for {} seconds, with a lease of {} seconds, by {reseller}; \
+    Err(usage(format!(
+        "the codes in {} were sold as plan {}, entitlements [{}], for {} seconds, with a lease of {} seconds, by {reseller}; \
              leave out the flags that say otherwise",
-            file.display(),
-            plan.name,
-            plan.entitlements.join(","),
-            plan.term_seconds,
-            plan.lease_seconds,
-        ),
-    ))
+        file.display(),
+        plan.name,
+        plan.entitlements.join(","),
+        plan.term_seconds,
+        plan.lease_seconds,
+    )))
 }
 
 /// The result for one line of a list.
@@ -264,12 +236,12 @@ async fn find(global: &Global) -> Result<()> {
         true => input.read_until(b'\n', &mut text)?,
         false => input.read_to_end(&mut text)?,
     };
-    let text = events::text::decode(&text).map_err(|why| coded(USAGE, why.to_string()))?;
+    let text = events::text::decode(&text).map_err(usage)?;
     let line = text.lines().find(|line| !trim(line).is_empty()).unwrap_or_default();
-    let code: ActivationCode = line.parse().map_err(|why: CodeError| coded(USAGE, why.to_string()))?;
+    let code: ActivationCode = line.parse().map_err(|why: CodeError| usage(why))?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
     let found: CodeFound = global.api()?.look_up("/v1/codes/find", &FindCode { code }).await?;
-    global.format().print(&found, |found| {
+    global.print(&found, |found| {
         let CodeFound { fate, batch, plan, reseller, reference, license } = found;
         let called = reference.as_ref().map(|reference| format!(" as {reference}")).unwrap_or_default();
         let sold = format!("plan {}, sold by {reseller}{called} in {batch}; {}", plan.name, term_text(plan));
@@ -289,50 +261,42 @@ async fn find(global: &Global) -> Result<()> {
 async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let api = global.api()?;
     let orders = read_void_list(list)?;
-    let count = control::views::counted::counted(orders.len() as u64, "code");
+    let count = counted(orders.len(), "code");
     consent.ask(global, &format!("{} lists {count}. Void each, for ever?", list.display()))?;
-    let mut sending = Sending::begin(global, orders.len())?;
-    let (mut said, mut unreachable) = (Vec::with_capacity(orders.len()), None);
-    for VoidOrder { line, code, reason } in &orders {
-        unreachable = unreachable.or_else(|| sending.go_on(said.len()).err());
-        let code = PlainCode(Zeroizing::new(code.to_string()));
-        let request = VoidCode { code, reason: reason.clone() };
-        let (done, refused) = match &unreachable {
-            Some(error) if code_of(error) == control::exit::INTERRUPTED => {
-                (None, Some("not tried: interrupted".to_owned()))
-            }
-            Some(_) => (None, Some("not tried: no node could answer".to_owned())),
-            None => match api.post("/v1/codes/void", &request).await {
-                Ok(done) => (Some(done), None),
-                Err(error) => {
-                    let why = in_words(&error);
-                    unreachable = (code_of(&error) != REFUSED).then_some(error);
-                    (None, Some(why))
-                }
-            },
-        };
-        said.push(VoidResult { line: *line, done, refused });
-    }
-    drop(sending);
-    global.format().print(&said, |said| human_voided(said))?;
-    let left = said.iter().filter(|line| line.refused.is_some()).count();
-    let code = unreachable.as_ref().map_or(REFUSED, code_of);
+    let mut results = Vec::with_capacity(orders.len());
+    let send = async |some: &[VoidOrder]| {
+        for VoidOrder { line, code, reason } in some {
+            let request =
+                VoidCode { code: PlainCode(Zeroizing::new(code.to_string())), reason: reason.clone() };
+            let done: Result<Done> = api.post("/v1/codes/void", &request).await;
+            let refused = done.as_ref().err().map(in_words);
+            results.push(VoidResult { line: *line, done: done.as_ref().ok().cloned(), refused });
+            let _ = catch_refusal(done)?;
+        }
+        Ok(())
+    };
+    let sent = send_in_parts(global, (orders.len(), "code"), orders.chunks(1), send).await;
+    let code = sent.as_ref().err().map_or(REFUSED, code_of);
+    let why = if code == INTERRUPTED { "not tried: interrupted" } else { "not tried: no node could answer" };
+    let left = orders.iter().skip(results.len());
+    results.extend(left.map(|order| VoidResult {
+        line: order.line,
+        done: None,
+        refused: Some(why.to_owned()),
+    }));
+    global.print(&results, |results| human_voided(results))?;
+    let left = results.iter().filter(|line| line.refused.is_some()).count();
+    let what_to_do = "correct refused lines, and run the command again";
     match left {
         0 => Ok(()),
-        _ => Err(answered(
-            code,
-            format!(
-                "{left} of {} codes are not void; correct refused lines, and run the command again",
-                said.len()
-            ),
-        )),
+        _ => Err(answered(code, format!("{left} of {} codes are not void; {what_to_do}", results.len()))),
     }
 }
 
-fn human_voided(said: &[VoidResult]) -> String {
-    let done: Vec<_> = said.iter().filter_map(|line| line.done.as_ref()).collect();
+fn human_voided(results: &[VoidResult]) -> String {
+    let done: Vec<_> = results.iter().filter_map(|line| line.done.as_ref()).collect();
     let before = done.iter().filter(|done| done.duplicate).count();
-    let refused = said.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
+    let refused = results.iter().filter_map(|line| Some((line.line, line.refused.as_deref()?)));
     let mut lines = vec![format!("{} codes are void; {before} of them were void before", done.len())];
     lines.extend(super::lists::by_reason(refused));
     lines.join("\n")

@@ -1,10 +1,11 @@
 //! `muster console`: the fleet in a browser.
 
 use super::Global;
+use super::answer::fields;
 use crate::console::{Console, Guard};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use nodes::entropy::OsEntropy;
 use std::net::Ipv4Addr;
 use tokio::net::TcpListener;
@@ -29,16 +30,15 @@ pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
     let listener = listener.map_err(|error| {
-        coded(USAGE, format!("port {}: {error}; leave --port out to use a free one", arguments.port))
+        usage(format!("port {}: {error}; leave --port out to use a free one", arguments.port))
     })?;
     let port = listener.local_addr()?.port();
     let guard = Guard::new(port, &OsEntropy);
     let address = guard.address();
     let console = Console::new(api, arguments.by, guard);
-    let said = serde_json::json!({ "address": address.as_str() });
-    global.format().print(&said, |_| {
-        format!("Open this address in a browser; it works once:\n  {}\nCtrl-C ends it.", address.as_str())
-    })?;
+    let address = address.as_str();
+    let text = format!("Open this address in a browser; it works once:\n  {address}\nCtrl-C ends it.");
+    global.answer(fields! { address }, &text)?;
     tokio::select! {
         ended = console.serve(listener) => ended,
         () = stop => Ok(()),

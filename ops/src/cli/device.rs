@@ -9,17 +9,18 @@ use super::replay::warn_of;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::listing::{Column, Listing};
+use control::listing::Listing;
 use control::offline::story::tell;
 use control::offline::{Fold, Moment, open_logs, read_keyring};
-use control::output::Table;
-use control::views::counted::counted;
+use control::output::{Column, Table, counted, joined, or_dash};
+use control::views::holders::proof_of;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
 use events::time::Timestamp;
-use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes::api::shapes::{DeviceDetail, DevicePage, Story};
 use orders::{ChallengeArguments, OrderArguments, TimedOrderArguments};
-use projector::view::{DeviceSummary, Explanation, FlagView, HolderView, RefusedView, StoryLine};
+use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, StoryLine};
+use serde::de::DeserializeOwned;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -103,20 +104,18 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
     match command {
         DeviceCommand::List(arguments) => list(global, &arguments).await,
         DeviceCommand::Show { device } => {
-            global.format().show(&global.api()?.get(&format!("/v1/devices/{device}")).await?, human_detail)
+            global.show(&global.api()?.get(&format!("/v1/devices/{device}")).await?, human_detail)
         }
         DeviceCommand::Explain(arguments) if arguments.data.is_empty() => {
-            let story = story_as(&global.api()?, arguments.device, arguments.whole).await?;
-            global.format().show(&story, human_story)
+            let story = ask_story(&global.api()?, arguments.device, arguments.whole).await?;
+            global.show(&story, human_story)
         }
         DeviceCommand::Explain(arguments) => explain_from_files(global, arguments),
         DeviceCommand::Restrict(arguments) => orders::timed(global, OperationKind::Restrict, arguments).await,
         DeviceCommand::Reinstate(arguments) => {
-            orders::timed(global, OperationKind::Reinstate, arguments.into()).await
+            orders::lasting(global, OperationKind::Reinstate, arguments).await
         }
-        DeviceCommand::Revoke(arguments) => {
-            orders::timed(global, OperationKind::Revoke, arguments.into()).await
-        }
+        DeviceCommand::Revoke(arguments) => orders::lasting(global, OperationKind::Revoke, arguments).await,
         DeviceCommand::Rekey(arguments) => orders::timed(global, OperationKind::Rekey, arguments).await,
         DeviceCommand::Notify(arguments) => orders::timed(global, OperationKind::Notify, arguments).await,
         DeviceCommand::Challenge(arguments) => orders::challenge(global, arguments).await,
@@ -124,11 +123,11 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
     }
 }
 
-pub(super) async fn ask_story(api: &Api, device: DeviceId, whole: bool) -> Result<Story> {
-    story_as(api, device, whole).await
-}
-
-async fn story_as<T: serde::de::DeserializeOwned>(api: &Api, device: DeviceId, whole: bool) -> Result<T> {
+pub(super) async fn ask_story<T: DeserializeOwned + Send>(
+    api: &Api,
+    device: DeviceId,
+    whole: bool,
+) -> Result<T> {
     let path = format!("/v1/devices/{device}/story");
     if whole { api.patient().get(&format!("{path}/whole")).await } else { api.get(&path).await }
 }
@@ -142,7 +141,7 @@ fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()
     let story = tell(&mut fold, arguments.device, from, until, |fold| progress.show(fold))?;
     progress.end();
     warn_of(&fold.troubles());
-    global.format().print(&story, super::replay::human_story)
+    global.print(&story, super::replay::human_story)
 }
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
@@ -167,16 +166,13 @@ impl ListArguments {
 }
 
 const COLUMNS: &[Column<DeviceSummary>] = &[
-    Column { head: "device", cell: |device| device.device.to_string() },
-    Column { head: "legitimacy", cell: |device| device.legitimacy.to_string() },
-    Column { head: "epoch", cell: |device| device.epoch.to_string() },
-    Column {
-        head: "source",
-        cell: |device| device.source.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string),
-    },
-    Column { head: "heartbeats", cell: |device| device.heartbeats.to_string() },
-    Column { head: "last heard", cell: |device| when(device.last_heard) },
-    Column { head: "flags", cell: |device| device.flags.len().to_string() },
+    ("device", |device| device.device.to_string()),
+    ("legitimacy", |device| device.legitimacy.to_string()),
+    ("epoch", |device| device.epoch.to_string()),
+    ("source", |device| or_dash(device.source.as_ref())),
+    ("heartbeats", |device| device.heartbeats.to_string()),
+    ("last heard", |device| when(device.last_heard)),
+    ("flags", |device| device.flags.len().to_string()),
 ];
 
 pub(super) fn human_detail(detail: &DeviceDetail) -> String {
@@ -206,7 +202,7 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
             license.state,
             license.plan.name,
             license.reseller,
-            if license.expires == Timestamp::ZERO { "never".to_owned() } else { license.expires.to_string() }
+            when(license.expires)
         )),
         None => text.push_str("license       none\n"),
     }
@@ -282,21 +278,6 @@ pub(super) fn human_explanation(summary: &DeviceSummary, explanation: &Explanati
     text
 }
 
-/// What one of several terminals with an identity was asked to prove, and did.
-pub(crate) fn proof_of(holder: &HolderView) -> Option<String> {
-    let names =
-        |factors: &[Factor]| factors.iter().map(|factor| factor.as_str()).collect::<Vec<_>>().join(", ");
-    let missing: Vec<Factor> =
-        holder.asked.iter().copied().filter(|factor| !holder.proven.contains(factor)).collect();
-    match (holder.answers, holder.proven.is_empty(), missing.is_empty()) {
-        (false, true, _) => Some("its software answers no challenges".to_owned()),
-        (_, true, true) => None,
-        (_, true, false) => Some(format!("is asked to prove {}", names(&missing))),
-        (_, false, true) => Some(format!("has proven {}", names(&holder.proven))),
-        (_, false, false) => Some(format!("has proven {}, not {}", names(&holder.proven), names(&missing))),
-    }
-}
-
 /// The lines of a history.
 pub(super) fn human_lines(lines: &[StoryLine]) -> String {
     let mut table = Table::with_head(&["log index", "when", "what"]);
@@ -308,7 +289,6 @@ pub(super) fn human_lines(lines: &[StoryLine]) -> String {
 
 /// One flag in one line, with its evidence.
 pub(super) fn human_flag(flag: &FlagView) -> String {
-    let evidence: Vec<_> = flag.evidence.iter().map(ToString::to_string).collect();
     let cleared = flag.cleared.as_ref().map_or_else(String::new, |cleared| {
         format!("; cleared by {} at log index {}: {}", cleared.by, cleared.index, cleared.reason)
     });
@@ -320,7 +300,7 @@ pub(super) fn human_flag(flag: &FlagView) -> String {
         flag.raised_at,
         flag.raised,
         counted(flag.count, "time"),
-        evidence.join(", ")
+        joined(&flag.evidence, ", ")
     )
 }
 

@@ -1,20 +1,19 @@
 //! `muster cluster enrol`: creates a certificate for somebody who uses the cluster.
 
 use super::Global;
+use super::answer::fields;
 use anyhow::Result;
 use clap::Args;
 use control::cluster::enrol;
 use control::times::this_year;
-use events::time::Timestamp;
 use nodes::config::AccessRole;
-use serde::Serialize;
 use std::path::PathBuf;
 
-/// Give somebody access to the cluster: a certificate with a role, in a folder with a context file for `--context`.
+/// Give somebody access to the cluster: a certificate with a role, and a context file
 ///
-/// Needs `ca.key`, which must not be on any node. Nodes accept the certificate with `client_authority = "…/ca.pem"`
-/// in `[api]`, and store its name in the log with each change. There is no list of revoked certificates, so choose an
-/// early end.
+/// Needs `ca.key`, which must not be on any node. Nodes accept the certificate with `client_authority = "…/ca.pem"` in
+/// `[api]`, and store its name in the log with each change. There is no list of revoked certificates, so choose an early
+/// end.
 #[derive(Args)]
 pub(crate) struct EnrolArguments {
     /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
@@ -43,29 +42,16 @@ fn parse_role(text: &str) -> Result<AccessRole, String> {
     known.ok_or_else(|| format!("expected one of {}", AccessRole::ALL.map(AccessRole::as_str).join(", ")))
 }
 
-#[derive(Serialize)]
-struct Enrolled {
-    name: String,
-    role: AccessRole,
-    until: Timestamp,
-    context: PathBuf,
-}
-
 pub(super) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     let EnrolArguments { dir, name, role, until, far_off, out } = arguments;
     let until = super::until(until, *far_off)?;
     let context = enrol(dir, *role, name, until, out, this_year())?;
-    let said = Enrolled { name: name.clone(), role: *role, until, context };
-    global.format().print(&said, |said| {
-        format!(
-            "{} may ask as {} until {}, from any node with client_authority = \"…/ca.pem\" in its [api]\n\
-             Give them the folder; there:\n  muster cluster status --context {}",
-            said.name,
-            said.role,
-            said.until,
-            said.context.display()
-        )
-    })
+    let text = format!(
+        "{name} may ask as {role} until {until}, from any node with client_authority = \"…/ca.pem\" in its [api]\n\
+         Give them the folder; there:\n  muster cluster status --context {}",
+        context.display()
+    );
+    global.answer(fields! { name, role, until, context }, &text)
 }
 
 #[cfg(test)]

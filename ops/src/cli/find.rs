@@ -6,10 +6,9 @@ use anyhow::Result;
 use clap::Args;
 use control::api::Api;
 use control::exit::{CHECK_FAILED, answered};
-use control::output::{Format, Table};
-use events::ids::DeviceId;
-use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
-use std::collections::BTreeSet;
+use control::output::{Format, or_dash, table};
+use control::views::search::{found_by, license_text, only_device, search};
+use nodes::api::shapes::{SearchAnswer, SearchResult};
 
 /// Find a device, a license or a source by what a customer reads out.
 ///
@@ -25,14 +24,13 @@ pub(crate) struct FindArguments {
 }
 
 pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()> {
-    let words = arguments.words.join(" ");
     let api = global.api()?;
-    let answer: SearchAnswer = api.get_where("/v1/search", &[("words", words)]).await?;
+    let answer = search(&api, &arguments.words.join(" ")).await?;
     let present = match global.format() {
         Format::Human => present(&api, &answer).await,
         Format::Json => None,
     };
-    global.format().print(&answer, |answer| human(answer) + &present.unwrap_or_default())?;
+    global.print(&answer, |answer| human(answer) + &present.unwrap_or_default())?;
     if !answer.found.is_empty() {
         return Ok(());
     }
@@ -41,66 +39,33 @@ pub(crate) async fn run(global: &Global, arguments: FindArguments) -> Result<()>
 
 /// If all that was found is one device: how it stands, why, and what to do.
 async fn present(api: &Api, answer: &SearchAnswer) -> Option<String> {
-    let device = the_device(answer)?;
+    let device = only_device(answer)?;
     let story = ask_story(api, device, false).await.ok()?;
     Some(format!("\n{}history       `muster device explain {device}`\n", human_present(&story)))
-}
-
-fn the_device(answer: &SearchAnswer) -> Option<DeviceId> {
-    let devices: BTreeSet<_> = answer.found.iter().map(|found| Some(found.device.as_ref()?.device)).collect();
-    let only = devices.first().copied().flatten();
-    only.filter(|_| devices.len() == 1 && !answer.more)
 }
 
 fn human(answer: &SearchAnswer) -> String {
     match (&answer.found[..], &answer.similar[..]) {
         ([], []) => "nothing found".to_owned(),
-        ([], similar) => format!("nothing found, but these are similar:\n{}", table(similar)),
+        ([], similar) => format!("nothing found, but these are similar:\n{}", human_table(similar)),
         (found, _) if answer.more => {
-            format!("{}there are more results; give more of the name\n", table(found))
+            format!("{}there are more results; give more of the name\n", human_table(found))
         }
-        (found, _) => table(found),
+        (found, _) => human_table(found),
     }
 }
 
-fn table(found: &[SearchResult]) -> String {
-    let mut table =
-        Table::with_head(&["found by", "device", "stands", "label", "license", "reference", "source"]);
-    for found in found {
-        let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-        let device = found.device.as_ref();
-        let license = found.license.as_ref();
-        table.row([
-            in_words(found).to_owned(),
-            or_none(device.map(|device| device.device.to_string())),
-            or_none(device.map(|device| device.legitimacy.to_string())),
-            or_none(device.and_then(|device| device.label.clone())),
-            or_none(license.map(sold)),
-            or_none(license.and_then(|license| license.reference.clone())),
-            or_none(found.source.as_ref().map(ToString::to_string)),
-        ]);
-    }
-    table.to_string()
-}
-
-/// How the words matched.
-pub(crate) fn in_words(found: &SearchResult) -> &'static str {
-    match found.by {
-        FoundBy::DeviceId => "id",
-        FoundBy::Label => "label",
-        FoundBy::Code => "code",
-        FoundBy::LicenseId => "license",
-        FoundBy::Reference => "reference",
-        FoundBy::Source => "source",
-        FoundBy::Case => "case",
-    }
-}
-
-pub(crate) fn sold(license: &FoundLicense) -> String {
-    match (&license.license, license.is_void) {
-        (Some(license), false) => license.to_string(),
-        (Some(license), true) => format!("{license}, which has another code now"),
-        (None, true) => "void code".to_owned(),
-        (None, false) => "code not redeemed".to_owned(),
-    }
+fn human_table(found: &[SearchResult]) -> String {
+    table(
+        found,
+        &[
+            ("found by", |found| found_by(found).to_owned()),
+            ("device", |found| or_dash(found.device.as_ref().map(|device| device.device))),
+            ("stands", |found| or_dash(found.device.as_ref().map(|device| device.legitimacy))),
+            ("label", |found| or_dash(found.device.as_ref().and_then(|device| device.label.as_ref()))),
+            ("license", |found| or_dash(found.license.as_ref().map(license_text))),
+            ("reference", |found| or_dash(found.license.as_ref().and_then(|it| it.reference.as_ref()))),
+            ("source", |found| or_dash(found.source.as_ref())),
+        ],
+    )
 }

@@ -4,21 +4,21 @@ mod clear;
 mod export;
 mod report;
 
-use super::Global;
 use super::device::{human_flag, when};
+use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
 use control::listing::pages::{self, Page};
 use control::listing::with_unknown::PageWithUnknown;
-use control::output::Table;
+use control::output::{Table, counted, joined};
 use control::unknown_kinds::MaybeKnown;
-use control::views::counted::counted;
 use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{ClearFlag, Done, FlagDetail, FlagPage};
 use projector::CaseStanding;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
+use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(crate) enum FlagCommand {
@@ -46,15 +46,11 @@ pub(crate) struct JudgeArguments {
     /// Take an earlier confirmation back
     #[arg(long)]
     withdraw: bool,
-    /// The reason; stored in the log
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who says so; stored in the log
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
 }
 
-#[derive(Args, Default)]
+#[derive(Args)]
 pub(crate) struct ListArguments {
     /// Also cleared flags
     #[arg(long)]
@@ -63,7 +59,7 @@ pub(crate) struct ListArguments {
     filter: FilterArguments,
 }
 
-#[derive(Args, Default)]
+#[derive(Args)]
 struct FilterArguments {
     /// Only of this kind, such as clone
     #[arg(long, value_name = "KIND")]
@@ -93,14 +89,14 @@ pub(crate) async fn run(global: &Global, command: FlagCommand) -> Result<()> {
     match command {
         FlagCommand::List(TableArguments { filter, limit }) => {
             let flags = flags::<PageWithUnknown<FlagPage>>(&api, &filter, limit).await?;
-            global.format().print(&flags, |flags| human_list(flags))
+            global.print(&flags, |flags| human_list(flags))
         }
         FlagCommand::Export(arguments) => export::run(global, &api, arguments).await,
         FlagCommand::Report(arguments) => report::run(global, &api, &arguments).await,
         FlagCommand::Show { flag } => {
-            global.format().show(&api.get(&format!("/v1/flags/{flag}")).await?, human_detail)
+            global.show(&api.get(&format!("/v1/flags/{flag}")).await?, human_detail)
         }
-        FlagCommand::Confirm(JudgeArguments { flag, withdraw, reason, by }) => {
+        FlagCommand::Confirm(JudgeArguments { flag, withdraw, signature: Signature { reason, by } }) => {
             let how = if withdraw { WITHDRAW } else { CONFIRM };
             judge(global, &api, flag, ClearFlag { by, reason }, how).await
         }
@@ -123,7 +119,7 @@ async fn judge(
 ) -> Result<()> {
     let said: Done = api.post(&format!("/v1/flags/{flag}/{how}"), &said).await?;
     let goes_on = if how == "clear" { goes_on(api, flag).await } else { None };
-    global.format().print(&said, |said| {
+    global.print(&said, |said| {
         let what = match said.duplicate {
             true => format!("{flag} {before}, so nothing changed"),
             false => format!("{flag} is {done} since log index {}", said.index),
@@ -163,12 +159,7 @@ impl FilterArguments {
 
 /// The latest flags, up to `limit`, in the order in which they were raised.
 async fn flags<P: Page>(api: &Api, filter: &ListArguments, limit: usize) -> Result<Vec<P::Item>> {
-    let mut flags = Vec::new();
-    pages::read::<P>(api, "/v1/flags", &filter.query(), limit, |some| {
-        flags.extend(some);
-        Ok(true)
-    })
-    .await?;
+    let mut flags = pages::first::<P>(api, "/v1/flags", &filter.query(), limit, Duration::MAX).await?;
     flags.reverse();
     Ok(flags)
 }
@@ -224,8 +215,7 @@ fn human_detail(detail: &FlagDetail) -> String {
     if flag.last_seen > flag.raised_at {
         line("last seen", flag.last_seen.to_string());
     }
-    let evidence: Vec<_> = flag.evidence.iter().map(ToString::to_string).collect();
-    line("evidence", format!("log index {}", evidence.join(", ")));
+    line("evidence", format!("log index {}", joined(&flag.evidence, ", ")));
     match &flag.found {
         None => line("by", "the protocol, which proves it".to_owned()),
         Some(found) => {

@@ -3,8 +3,9 @@
 mod rotation;
 
 use super::Global;
+use super::answer::fields;
 use super::now;
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Subcommand;
 use control::offline::read_keyring;
 use data_encoding::HEXLOWER;
@@ -13,7 +14,6 @@ use provisioning::ceremony::{
     CLUSTER_PUBLIC_FILE, FACTORY_KEY_FILE, FACTORY_PUBLIC_FILE, UPDATE_KEY_FILE, UPDATE_PUBLIC_FILE,
     cluster_public_text, create_factory_key, create_update_key, load_factory_public,
 };
-use serde::Serialize;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -43,7 +43,6 @@ pub(crate) enum KeysCommand {
     Stage(rotation::RotateArguments),
     /// Step 2: encrypt new data with the staged key
     Promote(rotation::RotateArguments),
-    /// Step 3: remove an old key from the keyring
     Retire(rotation::RetireArguments),
     /// Show the keys in the keyring, and how many secrets the cluster still encrypts with each
     Status(rotation::StatusArguments),
@@ -58,55 +57,37 @@ pub(crate) enum KeysCommand {
     },
 }
 
-#[derive(Serialize)]
-struct FactoryKeys {
-    public_key: String,
-    public_file: PathBuf,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    secret_file: Option<PathBuf>,
-}
-
 pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
     match command {
         KeysCommand::Create { dir } => {
             let key = create_factory_key(&dir, &mut EntropyRng(&OsEntropy))?;
-            let said = FactoryKeys {
-                public_key: HEXLOWER.encode(key.public().as_bytes()),
-                public_file: dir.join(FACTORY_PUBLIC_FILE),
-                secret_file: Some(dir.join(FACTORY_KEY_FILE)),
-            };
-            global.format().print(&said, |said| {
-                format!(
-                    "The factory's key is in {}: keep it there, and a copy in a safe; whoever has it can certify \
-                     stations.\nNext: muster lot create --factory {} --sku …",
-                    dir.join(FACTORY_KEY_FILE).display(),
-                    said.public_file.parent().unwrap_or(&dir).display()
-                )
-            })
+            let public_key = HEXLOWER.encode(key.public().as_bytes());
+            let (public_file, secret_file) = (dir.join(FACTORY_PUBLIC_FILE), dir.join(FACTORY_KEY_FILE));
+            let text = format!(
+                "The factory's key is in {}: keep it there, and a copy in a safe; whoever has it can certify \
+                 stations.\nNext: muster lot create --factory {} --sku …",
+                secret_file.display(),
+                public_file.parent().unwrap_or(&dir).display()
+            );
+            global.answer(fields! { public_key, public_file, secret_file }, &text)
         }
         KeysCommand::Update { dir } => {
             let key = create_update_key(&dir, &mut EntropyRng(&OsEntropy))?;
-            let said = FactoryKeys {
-                public_key: HEXLOWER.encode(key.public().as_bytes()),
-                public_file: dir.join(UPDATE_PUBLIC_FILE),
-                secret_file: Some(dir.join(UPDATE_KEY_FILE)),
-            };
-            global.format().print(&said, |said| {
-                format!(
-                    "The update key is in {}: keep it offline, and a copy in a safe; whoever has it can install \
-                     anything on every terminal that pins it.\nPin it in the terminals' agent.toml:\n\n[update]\n\
-                     keys = [\"{}\"]",
-                    dir.join(UPDATE_KEY_FILE).display(),
-                    said.public_key
-                )
-            })
+            let public_key = HEXLOWER.encode(key.public().as_bytes());
+            let (public_file, secret_file) = (dir.join(UPDATE_PUBLIC_FILE), dir.join(UPDATE_KEY_FILE));
+            let text = format!(
+                "The update key is in {}: keep it offline, and a copy in a safe; whoever has it can install \
+                 anything on every terminal that pins it.\nPin it in the terminals' agent.toml:\n\n[update]\n\
+                 keys = [\"{public_key}\"]",
+                secret_file.display()
+            );
+            global.answer(fields! { public_key, public_file, secret_file }, &text)
         }
         KeysCommand::Show { dir } => {
             let public_file = dir.join(FACTORY_PUBLIC_FILE);
             let public_key = HEXLOWER.encode(load_factory_public(&public_file)?.as_bytes());
-            global.format().print(&FactoryKeys { public_key, public_file, secret_file: None }, |said| {
-                format!("factory {} ({})", said.public_key, said.public_file.display())
-            })
+            let text = format!("factory {public_key} ({})", public_file.display());
+            global.answer(fields! { public_key, public_file }, &text)
         }
         KeysCommand::Stage(arguments) => rotation::stage(global, &arguments),
         KeysCommand::Promote(arguments) => rotation::promote(global, &arguments),
@@ -114,9 +95,8 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
         KeysCommand::Status(arguments) => rotation::status(global, &arguments).await,
         KeysCommand::Public { keyring, out } => {
             let public = read_keyring(&keyring)?.public();
-            control::files::write_public(&out, cluster_public_text(&public).as_bytes())
-                .with_context(|| format!("writing {}", out.display()))?;
-            global.format().print(&public, |public| {
+            control::files::write_public(&out, cluster_public_text(&public).as_bytes())?;
+            global.print(&public, |public| {
                 format!("public keys of {} written to {} at {}", public.cluster, out.display(), now())
             })
         }

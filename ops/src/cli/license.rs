@@ -1,16 +1,16 @@
 //! `muster license`: licenses after they were redeemed.
 
-use super::Global;
 use super::device::when;
 use super::interrupt::Interrupt;
 use super::naming::LicenseReferenceArguments;
+use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::exit::{REFUSED, USAGE, code_of, coded};
-use control::listing::{Column, Listing};
+use control::exit::{REFUSED, code_of, coded, usage};
+use control::listing::Listing;
+use control::output::{Column, counted};
 use control::times::{self, Unit};
-use control::views::counted::counted;
 use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
@@ -38,7 +38,6 @@ pub(crate) enum LicenseCommand {
         #[arg(long, value_name = "DEVICE", conflicts_with = "license")]
         device: Option<DeviceId>,
     },
-    /// Move a license to another device, after an exchange of hardware
     Transfer(TransferArguments),
     /// Set another end date; an expired license becomes active again
     Renew(RenewArguments),
@@ -46,7 +45,6 @@ pub(crate) enum LicenseCommand {
     Suspend(SwitchArguments),
     /// End a suspension
     Resume(SwitchArguments),
-    /// Create another code for a license, if the device lost its state and the owner lost the code
     Reissue(ReissueArguments),
     Reference(LicenseReferenceArguments),
 }
@@ -73,20 +71,10 @@ pub(crate) struct ListArguments {
     limit: usize,
 }
 
-/// Who does it, and why. The log stores both.
-#[derive(Args)]
-pub(crate) struct Signature {
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who does it; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
-}
-
-/// Move a license to another device. The new device activates with the same code. The old one loses the license,
-/// keeps its identity, and does not count as an attacker if it uses the code again. Its license token stays valid
-/// offline until the lease ends.
+/// Move a license to another device, after an exchange of hardware
+///
+/// The new device activates with the same code. The old one loses the license, keeps its identity, and does not count as an
+/// attacker if it uses the code again. Its license token stays valid offline until the lease ends.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
     /// The license's id (lic_…)
@@ -137,9 +125,11 @@ pub(crate) struct SwitchArguments {
     signature: Signature,
 }
 
-/// Create another code for a license. The device that has the license activates with it, and the earlier code becomes
-/// invalid. The code is only in the file, because the cluster stores a keyed digest. If the file exists, its code is
-/// sent again, so that an interrupted reissue can be repeated.
+/// Create another code for a license, if the device lost its state and the owner lost the code
+///
+/// The device that has the license activates with it, and the earlier code becomes invalid. The code is only in the file,
+/// because the cluster stores a keyed digest. If the file exists, its code is sent again, so that an interrupted reissue
+/// can be repeated.
 #[derive(Args)]
 pub(crate) struct ReissueArguments {
     /// The license's id (lic_…)
@@ -159,9 +149,9 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
             let id = match (license, device) {
                 (Some(id), _) => id,
                 (None, Some(device)) => license_of(&api, device).await?,
-                (None, None) => return Err(coded(USAGE, "give a license or --device")),
+                (None, None) => return Err(usage("give a license or --device")),
             };
-            global.format().show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
+            global.show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
         }
         LicenseCommand::Transfer(arguments) => transfer(global, &api, arguments).await,
         LicenseCommand::Renew(arguments) => renew(global, &api, arguments).await,
@@ -218,7 +208,7 @@ async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> R
     let Signature { reason, by } = signature;
     let request = TransferLicense { from, to, by: Some(by), reason };
     let done = change(api, license, "transfer", &request).await?;
-    global.format().print(&done, |done| {
+    global.print(&done, |done| {
         let how = "it activates with the same code, or without one when its agent starts again";
         human_done(done, &format!("{license} goes from {from} to {to}; {how}"))
     })
@@ -244,7 +234,7 @@ async fn renew(global: &Global, api: &Api, arguments: RenewArguments) -> Result<
             let now = super::now();
             let checked = |end: Timestamp| {
                 times::plausible(end, now, far_off).map_err(|why| {
-                    coded(USAGE, format!("--days: {why}; a day such as 2027-12-31 goes with --until"))
+                    usage(format!("--days: {why}; a day such as 2027-12-31 goes with --until"))
                 })
             };
             let millis = seconds.saturating_mul(1_000);
@@ -255,8 +245,8 @@ async fn renew(global: &Global, api: &Api, arguments: RenewArguments) -> Result<
         (None, Some(text)) => change(api, license, "renew", &request(super::until(text, far_off)?)).await?,
         (None, None) => change(api, license, "renew", &request(Timestamp::ZERO)).await?,
     };
-    let ends = end_text(done.license.expires);
-    global.format().print(&done, |done| human_done(done, &format!("{license} ends {ends}")))
+    let ends = when(done.license.expires);
+    global.print(&done, |done| human_done(done, &format!("{license} ends {ends}")))
 }
 
 /// Adds time to a license. If somebody else changes it meanwhile, the time is added to what that left.
@@ -322,9 +312,7 @@ async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArgumen
     let SwitchArguments { license, signature: Signature { reason, by } } = arguments;
     let request = SwitchLicense { by: Some(by), reason };
     let done = change(api, license, verb, &request).await?;
-    global
-        .format()
-        .print(&done, |done| human_done(done, &format!("{license} is {}", state_text(done.license.state))))
+    global.print(&done, |done| human_done(done, &format!("{license} is {}", state_text(done.license.state))))
 }
 
 /// The output of a reissue. The code itself is only in the file.
@@ -348,13 +336,8 @@ async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Res
             out.display()
         ))
     })?;
-    let said = ReissueOutput { done, file: out };
-    global.format().print(&said, |said| {
-        human_done(
-            &said.done,
-            &format!("the code in {} activates {license} from now on", said.file.display()),
-        )
-    })
+    let what = format!("the code in {} activates {license} from now on", out.display());
+    global.print(&ReissueOutput { done, file: out }, |output| human_done(&output.done, &what))
 }
 
 /// The code is on disk before the cluster knows it, so that a valid code is never lost.
@@ -366,7 +349,7 @@ fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
         issued.write_csv(file)?;
         issued.codes
     };
-    codes.into_iter().next().ok_or_else(|| coded(USAGE, format!("{} holds no code", file.display())))
+    codes.into_iter().next().ok_or_else(|| usage(format!("{} holds no code", file.display())))
 }
 
 fn parse_state(text: &str) -> Result<LicenseState, String> {
@@ -381,10 +364,6 @@ pub(super) fn state_text(state: LicenseState) -> &'static str {
         LicenseState::Suspended => "suspended",
         LicenseState::Expired => "expired",
     }
-}
-
-fn end_text(expires: Timestamp) -> String {
-    if expires == Timestamp::ZERO { "never".to_owned() } else { expires.to_string() }
 }
 
 fn human_done(done: &LicenseDone, what: &str) -> String {
@@ -404,12 +383,12 @@ fn human_done(done: &LicenseDone, what: &str) -> String {
 }
 
 const COLUMNS: &[Column<LicenseView>] = &[
-    Column { head: "license", cell: |license| license.license.to_string() },
-    Column { head: "state", cell: |license| state_text(license.state).to_owned() },
-    Column { head: "plan", cell: |license| license.plan.name.clone() },
-    Column { head: "device", cell: |license| license.device.to_string() },
-    Column { head: "ends", cell: |license| end_text(license.expires) },
-    Column { head: "reseller", cell: |license| license.reseller.clone() },
+    ("license", |license| license.license.to_string()),
+    ("state", |license| state_text(license.state).to_owned()),
+    ("plan", |license| license.plan.name.clone()),
+    ("device", |license| license.device.to_string()),
+    ("ends", |license| when(license.expires)),
+    ("reseller", |license| license.reseller.clone()),
 ];
 
 fn human_license(license: &LicenseView) -> String {
@@ -427,13 +406,13 @@ fn human_license(license: &LicenseView) -> String {
         license.device,
         when(license.created_at),
         license.created,
-        counted(u64::from(license.leases), "lease"),
-        end_text(license.expires),
+        counted(license.leases, "lease"),
+        when(license.expires),
     );
     for done in &license.moves {
         let what = match done.what {
             LicenseMove::Transferred { from, to } => format!("transferred from {from} to {to}"),
-            LicenseMove::Renewed { expires } => format!("renewed, ends {}", end_text(expires)),
+            LicenseMove::Renewed { expires } => format!("renewed, ends {}", when(expires)),
             LicenseMove::Suspended => "suspended".to_owned(),
             LicenseMove::Resumed => "resumed".to_owned(),
             LicenseMove::Reissued { .. } => "reissued".to_owned(),

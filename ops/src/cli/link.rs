@@ -3,10 +3,11 @@
 use super::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -35,13 +36,15 @@ fn round_trip(text: &str) -> Result<u64, String> {
 
 pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()> {
     let stop = control::stop::asked()?;
+    // The first process of a container ignores each signal for which it has no handler.
+    let mut terminate = signal(SignalKind::terminate())?;
     let delay = Duration::from_micros(arguments.round_trip * 500);
     let mut listening = tokio::task::JoinSet::new();
     for way in &arguments.ways {
         let parsed =
             way.split_once('=').and_then(|(port, to)| Some((port.parse::<u16>().ok()?, to.to_owned())));
         let (port, to) = parsed.filter(|(_, to)| nodes::config::is_address(to)).ok_or_else(|| {
-            coded(USAGE, format!("expected PORT=HOST:PORT, such as 7400=node-2:7400, got `{way}`"))
+            usage(format!("expected PORT=HOST:PORT, such as 7400=node-2:7400, got `{way}`"))
         })?;
         let listener =
             TcpListener::bind(("0.0.0.0", port)).await.with_context(|| format!("listening on {port}"))?;
@@ -53,6 +56,7 @@ pub(crate) async fn run(_global: &Global, arguments: LinkArguments) -> Result<()
     }
     tokio::select! {
         () = stop => Ok(()),
+        _ = terminate.recv() => Ok(()),
         _ = listening.join_next() => anyhow::bail!("a port accepts no connections any more"),
     }
 }

@@ -3,15 +3,20 @@
 use super::Global;
 use super::interrupt::Interrupt;
 use super::progress::Progress;
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{FAILED, coded};
-use control::output::{agrees, lines_in_words, thousands};
+use control::exit::{FAILED, REFUSED, answered, code_of, coded};
+use control::output::{agrees, counted, joined, lines_in_words, thousands};
+use events::ids::FlagId;
+use nodes::api::shapes::RefusedStep;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
 /// A list with more rows is large.
 pub(super) const ROWS_UNASKED_MAX: usize = 100;
+/// Requests that are under way at one time. A node accepts 16 of one caller, unless it is configured otherwise.
+pub(super) const REQUESTS_AT_ONCE: usize = 8;
 /// With so many rows the progress is shown also without a terminal.
 const LONG_ROWS: usize = 1_000;
 
@@ -33,37 +38,58 @@ impl Consent {
     }
 }
 
-/// A list that is being sent.
-pub(super) struct Sending {
-    progress: Progress,
-    interrupt: Interrupt,
-    rows: usize,
+/// Sends a list of `rows` of the kind `noun`, one part after the other, and shows the progress. It ends at the first error, or
+/// at a signal. `send` must do nothing twice, so that the person can give the command again.
+pub(super) async fn send_in_parts<'a, T: 'a>(
+    global: &Global,
+    (rows, noun): (usize, &str),
+    parts: impl Iterator<Item = &'a [T]>,
+    mut send: impl AsyncFnMut(&'a [T]) -> Result<()>,
+) -> Result<()> {
+    let interrupt = Interrupt::watch("a part of the list may be done, and is not done twice")?;
+    let mut progress = Progress::counting(global, !global.json && rows >= LONG_ROWS, rows as u64);
+    let mut done = 0;
+    let sent = async {
+        for part in parts {
+            progress.at(done as u64, || format!("done, {} of {} rows", thousands(done), thousands(rows)));
+            interrupt.check()?;
+            send(part).await?;
+            done += part.len();
+        }
+        Ok(())
+    };
+    let sent = sent.await;
+    progress.end();
+    let again = "give the same command again: nothing is done twice";
+    match sent {
+        Err(error) if done == 0 && code_of(&error) == REFUSED => Err(error),
+        sent => sent.with_context(|| format!("{} of {} done; {again}", thousands(done), counted(rows, noun))),
+    }
 }
 
-impl Sending {
-    pub(super) fn begin(global: &Global, rows: usize) -> Result<Self> {
-        let interrupt = Interrupt::watch("a part of the list may be done, and is not done twice")?;
-        let progress = Progress::counting(global, !global.json && rows >= LONG_ROWS, rows as u64);
-        Ok(Sending { progress, interrupt, rows })
-    }
-
-    /// Call it before each request, with the rows that are done. It is an error after a signal.
-    pub(super) fn go_on(&mut self, done: usize) -> Result<()> {
-        let rows = self.rows as u64;
-        self.progress
-            .at(done as u64, || format!("done, {} of {} rows", thousands(done as u64), thousands(rows)));
-        self.interrupt.check()
-    }
-
-    /// The rows in parts of this size, with [`Sending::go_on`] before each.
-    pub(super) fn of_parts<T>(mut self, rows: &[T], size: usize) -> impl Iterator<Item = Result<&[T]>> {
-        rows.chunks(size).enumerate().map(move |(number, part)| self.go_on(number * size).map(|()| part))
+/// The end of a command that has printed which rows of its list were refused.
+pub(super) fn fail_if_refused(refused: usize, rows: usize, noun: &str) -> Result<()> {
+    match refused {
+        0 => Ok(()),
+        _ => Err(answered(REFUSED, format!("{} of {} refused", thousands(refused), counted(rows, noun)))),
     }
 }
 
-impl Drop for Sending {
-    fn drop(&mut self) {
-        self.progress.end();
+/// The flags for which a command did its work, and those that were refused, with the reason.
+#[derive(Default, Serialize)]
+pub(super) struct FlagResults {
+    pub done: Vec<FlagId>,
+    pub refused: Vec<RefusedStep>,
+}
+
+impl FlagResults {
+    /// Prints the line `summary` and one for each refusal, or `nothing` if there were no flags.
+    pub(super) fn finish(&self, global: &Global, noun: &str, summary: String, nothing: &str) -> Result<()> {
+        let rows = self.done.len() + self.refused.len();
+        let refused = self.refused.iter().map(|RefusedStep { flag, why }| format!("\n{flag} refused: {why}"));
+        global
+            .print(self, |_| if rows == 0 { nothing.to_owned() } else { summary + &joined(refused, "") })?;
+        fail_if_refused(self.refused.len(), rows, noun)
     }
 }
 

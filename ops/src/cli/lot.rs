@@ -1,11 +1,12 @@
 //! `muster lot`: production batches of devices.
 
+use super::answer::fields;
 use super::interrupt::Interrupt;
 use super::{Global, factory_dir};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::output::Table;
+use control::output::{Table, joined};
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;
@@ -15,7 +16,6 @@ use nodes::entropy::{EntropyRng, OsEntropy};
 use projector::view::StationView;
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_factory_key};
 use provisioning::lot::{FIRMWARE_FILE, Lot};
-use serde::Serialize;
 use std::path::PathBuf;
 
 /// The folder of lots within the factory's directory.
@@ -25,7 +25,6 @@ const PAGE: usize = 500;
 
 #[derive(Subcommand)]
 pub(crate) enum LotCommand {
-    /// Create a lot at the factory, with an id, a secret, and the required hardware of its terminals
     Create(CreateArguments),
     /// Register a lot in the cluster before its first manifest
     Register {
@@ -37,8 +36,9 @@ pub(crate) enum LotCommand {
     List,
 }
 
-/// Create a lot at the factory, with a new id and secret, in its own folder. Its `lot.firmware.json` is secret and
-/// belongs into the lot's firmware and to its stations.
+/// Create a lot at the factory, with an id, a secret, and the required hardware of its terminals
+///
+/// The lot gets its own folder. Its `lot.firmware.json` is secret and belongs into the lot's firmware and to its stations.
 ///
 /// A record only opens if all required components match, and `--threshold` of the optional ones.
 #[derive(Args)]
@@ -63,25 +63,17 @@ pub(crate) struct CreateArguments {
     register: bool,
 }
 
-#[derive(Serialize)]
-struct Created {
-    lot: LotId,
-    firmware: PathBuf,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    registered: Option<Done>,
-}
-
 pub(crate) async fn run(global: &Global, command: LotCommand) -> Result<()> {
     match command {
         LotCommand::Create(arguments) => create(global, arguments).await,
         LotCommand::Register { lot } => {
             let lot = Lot::open(&lot)?;
             let done = register(&global.api()?, lot.firmware()).await?;
-            global.format().print(&done, |done| registered(lot.firmware().lot, done))
+            global.print(&done, |done| registered(lot.firmware().lot, done))
         }
         LotCommand::List => {
             let list = all(&global.api()?).await?;
-            global.format().print(&list, human_list)
+            global.print(&list, human_list)
         }
     }
 }
@@ -115,17 +107,16 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         false => None,
     };
     let firmware = lot.folder().join(FIRMWARE_FILE);
-    let said = Created { lot: lot.firmware().lot, firmware, registered: registered_at };
-    global.format().print(&said, |said| {
-        let told = said.registered.as_ref().map_or_else(
-            || {
-                let lot = lot.folder().display();
-                format!("Next, for each station: muster station certify --lot {lot} --station station.pub --quota … --until …")
-            },
-            |done| registered(said.lot, done),
-        );
-        format!("lot {}; secret firmware file {}\n{told}", said.lot, said.firmware.display())
-    })
+    let id = lot.firmware().lot;
+    let next = match &registered_at {
+        Some(done) => registered(id, done),
+        None => format!(
+            "Next, for each station: muster station certify --lot {} --station station.pub --quota … --until …",
+            lot.folder().display()
+        ),
+    };
+    let text = format!("lot {id}; secret firmware file {}\n{next}", firmware.display());
+    global.answer(fields! { lot: id, firmware, registered: registered_at }, &text)
 }
 
 /// Registers a lot in the cluster. The lot secret stays at the factory; the cluster only gets the key for tamper
@@ -148,17 +139,15 @@ fn registered(lot: LotId, done: &Done) -> String {
 
 fn human_list(list: &LotPage) -> String {
     let mut lots = Table::with_head(&["lot", "sku", "devices", "required", "optional"]);
-    let names =
-        |kinds: &[ComponentKind]| kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>().join(",");
     for lot in &list.lots {
         lots.row([
             lot.lot.to_string(),
             lot.sku.clone(),
             lot.devices.to_string(),
-            names(&lot.required),
+            joined(&lot.required, ","),
             match lot.optional.as_slice() {
                 [] => "-".to_owned(),
-                optional => format!("{} of {}", lot.threshold, names(optional)),
+                optional => format!("{} of {}", lot.threshold, joined(optional, ",")),
             },
         ]);
     }

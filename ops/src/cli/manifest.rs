@@ -5,7 +5,7 @@ use anyhow::{Context as _, Error, Result};
 use clap::Subcommand;
 use control::api::uploads::import_manifest;
 use control::exit::{REFUSED, answered};
-use control::views::counted::counted;
+use control::output::counted;
 use events::identity::key::PublicKey;
 use events::identity::lot::DeclarationError;
 use events::identity::manifest::{Manifest, ManifestError};
@@ -45,15 +45,15 @@ pub(crate) async fn run(global: &Global, command: ManifestCommand) -> Result<()>
         });
     }
     match reports.as_slice() {
-        [report] => global.format().print(report, human)?,
-        several => global.format().print(&several, |several| {
+        [report] => global.print(report, human)?,
+        several => global.print(&several, |several| {
             several.iter().map(|report| human(report).trim_end().to_owned()).collect::<Vec<_>>().join("\n")
         })?,
     }
     match reports.iter().map(|report| report.refused.len()).sum::<usize>() {
         0 => Ok(()),
         refused => {
-            let refused = counted(refused as u64, "unit");
+            let refused = counted(refused, "unit");
             Err(answered(REFUSED, format!("refused: {refused}; the others are imported")))
         }
     }
@@ -79,7 +79,7 @@ fn human(report: &ImportReport) -> String {
         .collect();
     format!(
         "{} of {} burned at {} imported, {} known already, {} refused\n{}",
-        counted(report.imported.into(), "unit"),
+        counted(report.imported, "unit"),
         report.lot,
         report.station,
         report.duplicate,

@@ -1,11 +1,11 @@
 //! `muster manual`: generates man pages and shell completions from the `--help` texts.
 
 use super::Global;
+use super::answer::fields;
 use anyhow::{Context, Result};
 use clap::{Args, Command};
 use clap_complete::Shell;
 use control::files::{create_dir, write_public};
-use serde::Serialize;
 use std::path::{Path, PathBuf};
 
 /// Write man pages and shell completions of `muster` and `muster-agent` into a folder: `man1/*.1`, and one file per
@@ -17,31 +17,19 @@ pub(crate) struct ManualArguments {
     dir: PathBuf,
 }
 
-#[derive(Serialize)]
-struct Written {
-    man_pages: usize,
-    completions: usize,
-}
-
 pub(crate) fn run(global: &Global, arguments: &ManualArguments, muster: Command) -> Result<()> {
     let (man, completions) = (arguments.dir.join("man1"), arguments.dir.join("completions"));
     create_dir(&man)?;
     create_dir(&completions)?;
-    let mut written = Written { man_pages: 0, completions: 0 };
+    let (mut man_pages, mut shells) = (0, 0);
     for program in [muster, edge_agent::cli::command()] {
-        written.completions += complete(program.clone(), &completions)?;
-        written.man_pages += pages(program, &man)?;
+        shells += complete(program.clone(), &completions)?;
+        man_pages += pages(program, &man)?;
     }
-    global.format().print(&written, |written| {
-        format!(
-            "{} man pages in {}, {} completions in {}\nTry: man --local-file {}",
-            written.man_pages,
-            man.display(),
-            written.completions,
-            completions.display(),
-            man.join("muster.1").display()
-        )
-    })
+    let (first, man, completions) = (man.join("muster.1"), man.display(), completions.display());
+    let written = format!("{man_pages} man pages in {man}, {shells} completions in {completions}");
+    let text = format!("{written}\nTry: man --local-file {}", first.display());
+    global.answer(fields! { man_pages, completions: shells }, &text)
 }
 
 /// One page for the program and one for each of its commands, `muster-device-explain.1` for `muster device explain`.

@@ -3,11 +3,10 @@
 use super::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::exit::{USAGE, coded};
-use control::output::Table;
+use control::files::read_node_config;
+use control::output::{Table, or_dash};
 use events::ids::NodeId;
 use nodes::api::shapes::{AddMember, Done, MemberStanding, MemberView, RemoveMember, Status};
-use nodes::config::NodeConfig;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -57,7 +56,7 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
         MemberCommand::Remove(RemoveArguments { node, reason }) => {
             let remove = RemoveMember { by: None, reason };
             let done: Done = global.api()?.post(&format!("/v1/members/{node}/remove"), &remove).await?;
-            global.format().print(&done, |done| match done.duplicate {
+            global.print(&done, |done| match done.duplicate {
                 true => format!("node {node} was removed before, at log index {}", done.index),
                 false => format!(
                     "node {node} leaves as soon as the others are a majority without it; see `muster member list`"
@@ -69,14 +68,12 @@ pub(crate) async fn run(global: &Global, command: MemberCommand) -> Result<()> {
 
 async fn add(global: &Global, arguments: AddArguments) -> Result<()> {
     let AddArguments { config, learner, reason } = arguments;
-    let config = NodeConfig::load(&config).map_err(|error| coded(USAGE, error.to_string()))?;
+    let config = read_node_config(&config)?;
     let own = config.own_member().clone();
     let (id, name, region, address) = (own.id, own.name, own.region, own.address);
     let add = AddMember { id, name, region, address, votes: !learner, by: None, reason };
     let done: Done = global.api()?.post("/v1/members", &add).await?;
-    global
-        .format()
-        .print(&done, |_| format!("node {id} gets the log as soon as it runs; see `muster member list`"))
+    global.print(&done, |_| format!("node {id} gets the log as soon as it runs; see `muster member list`"))
 }
 
 async fn list(global: &Global) -> Result<()> {
@@ -90,7 +87,7 @@ async fn list(global: &Global) -> Result<()> {
         // No node answered. Asking them one after the other gives an error with the reasons.
         None => api.get::<Status>("/v1/status").await?.members,
     };
-    global.format().print(&members, |members| {
+    global.print(&members, |members| {
         let mut table =
             Table::with_head(&["id", "name", "region", "standing", "applied", "address", "answers"]);
         for member in members {
@@ -118,7 +115,7 @@ fn row(member: &MemberView) -> [String; 7] {
         member.name.clone(),
         member.region.clone(),
         standing.to_owned(),
-        member.applied.map_or_else(|| "-".to_owned(), |index| index.to_string()),
+        or_dash(member.applied),
         member.address.clone(),
         answers,
     ]

@@ -1,17 +1,18 @@
 //! The command line: a noun, then a verb, with one file per noun. Every command accepts `--json`.
 
 mod adoption;
+mod answer;
 mod back_test;
 mod case;
 mod cluster;
-pub(crate) mod code;
+mod code;
 mod console;
 mod dev;
-pub(crate) mod device;
+mod device;
 mod enrol;
 mod evidence;
-pub(crate) mod find;
-pub(crate) mod flag;
+mod find;
+mod flag;
 mod fleet;
 mod interrupt;
 mod keys;
@@ -20,7 +21,7 @@ mod link;
 mod lists;
 mod log;
 mod lot;
-pub(crate) mod manifest;
+mod manifest;
 mod manual;
 mod member;
 mod naming;
@@ -36,21 +37,25 @@ mod short_ids;
 mod simulate;
 mod source;
 mod station;
-pub(crate) mod terminal;
+mod terminal;
 mod top;
-pub(crate) mod update;
+mod update;
 mod value_parsers;
 mod webhook;
 
+use answer::fields;
 use anyhow::Result;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use control::api::Api;
 use control::context::Context;
 use control::exit;
-use control::output::{Format, say};
+use control::exit::usage;
+use control::output::{Format, name_of, say};
 use control::times;
 use control::times::now;
+use control::unknown_kinds::AnyRefusal;
 use events::time::Timestamp;
+use provisioning::ceremony::FACTORY_PUBLIC_FILE;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -94,6 +99,17 @@ pub(crate) struct Global {
     context: Option<PathBuf>,
 }
 
+/// Who does it, and why.
+#[derive(Args, Clone)]
+pub(crate) struct Signature {
+    /// Why; the log keeps it
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Who does it; the log keeps it
+    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
+    by: String,
+}
+
 impl Global {
     pub(crate) fn format(&self) -> Format {
         if self.json { Format::Json } else { Format::Human }
@@ -122,42 +138,27 @@ impl Global {
 
 /// The file with the factory's public key: the given one, or that of the context's factory.
 fn factory_public(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    let of_context = || -> Result<PathBuf> {
-        let factory = global.context()?.factory.ok_or_else(|| {
-            let why = "the context has no factory; give --factory-key with its `factory.pub`";
-            exit::coded(exit::USAGE, why)
-        })?;
-        Ok(factory.join(provisioning::ceremony::FACTORY_PUBLIC_FILE))
-    };
+    let missing = "the context has no factory; give --factory-key with its `factory.pub`";
+    let of_context =
+        || Ok(global.context()?.factory.ok_or_else(|| usage(missing))?.join(FACTORY_PUBLIC_FILE));
     named.map_or_else(of_context, Ok)
 }
 
 /// The factory's directory: the given one, or the one in the context.
 fn factory_dir(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    match named {
-        Some(dir) => Ok(dir),
-        None => global.context()?.factory.ok_or_else(|| {
-            exit::coded(
-                exit::USAGE,
-                "the context has no factory; give --factory DIR (`muster keys create` makes one)",
-            )
-        }),
-    }
+    let missing = "the context has no factory; give --factory DIR (`muster keys create` makes one)";
+    named.map_or_else(|| global.context()?.factory.ok_or_else(|| usage(missing)), Ok)
 }
 
 /// The cluster's keyring: the given one, or the one in the context.
 fn keyring_path(global: &Global, named: Option<PathBuf>) -> Result<PathBuf> {
-    match named {
-        Some(path) => Ok(path),
-        None => global.context()?.keyring.ok_or_else(|| {
-            exit::coded(exit::USAGE, "the context has no keyring; give --keyring FILE (the nodes have it)")
-        }),
-    }
+    let missing = "the context has no keyring; give --keyring FILE (the nodes have it)";
+    named.map_or_else(|| global.context()?.keyring.ok_or_else(|| usage(missing)), Ok)
 }
 
 /// The end from `--until`.
 fn until(text: &str, far_off: bool) -> Result<Timestamp> {
-    times::end(text, now(), far_off).map_err(|why| exit::coded(exit::USAGE, format!("--until: {why}")))
+    times::end(text, now(), far_off).map_err(|why| usage(format!("--until: {why}")))
 }
 
 /// Reads a number in `unit`, or a span with its own unit, as seconds.
@@ -255,17 +256,6 @@ pub use node::HEALTH_WITHIN;
 /// The longest time that the end of the program waits for unfinished tasks, such as a node that still reads its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
 
-/// An error with `--json`.
-#[derive(serde::Serialize)]
-struct Failure {
-    ok: bool,
-    error: String,
-    exit_code: i32,
-    /// The API's error code, if a node refused.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<String>,
-}
-
 /// All commands with their flags.
 #[must_use]
 pub fn command() -> clap::Command {
@@ -275,7 +265,7 @@ pub fn command() -> clap::Command {
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
     let cli: Cli = parsing::parse(std::env::args_os());
-    let json = cli.global.json;
+    let global = cli.global.clone();
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -290,18 +280,13 @@ pub fn run() -> ExitCode {
     }
     let Err(error) = done else { return ExitCode::SUCCESS };
     let code = exit::code_of(&error);
-    if !json {
+    if !global.json {
         say(&format!("muster: {}", exit::in_words(&error)));
     } else if !exit::is_answered(&error) {
-        let document = Failure {
-            ok: false,
-            error: exit::in_words(&error),
-            exit_code: code,
-            code: exit::refusal_of(&error)
-                .map(|known| control::output::name_of(&known))
-                .or_else(|| Some(error.downcast_ref::<control::unknown_kinds::AnyRefusal>()?.code.clone())),
-        };
-        let _ = Format::Json.print(&document, |_| String::new());
+        let refusal = exit::refusal_of(&error).map(|known| name_of(&known));
+        let refusal = refusal.or_else(|| Some(error.downcast_ref::<AnyRefusal>()?.code.clone()));
+        let _ = global
+            .answer(fields! { ok: false, error: exit::in_words(&error), exit_code: code, code: refusal }, "");
     }
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }

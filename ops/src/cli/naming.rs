@@ -1,11 +1,11 @@
 //! Sets labels and references of units, codes and licenses, from the command line or a list.
 
 use super::Global;
-use super::lists::{Consent, ROWS_UNASKED_MAX, Sending, by_reason};
-use anyhow::{Context as _, Result};
+use super::lists::{Consent, ROWS_UNASKED_MAX, by_reason, send_in_parts};
+use anyhow::Result;
 use clap::Args;
-use control::exit::{REFUSED, USAGE, answered, code_of, coded, in_words};
-use control::views::counted::counted;
+use control::exit::{REFUSED, answered, code_of, in_words, usage};
+use control::output::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
@@ -80,12 +80,10 @@ impl NamingTotals {
     async fn send<T: Clone>(
         &mut self,
         (lines, unknown): (&[(usize, T)], Decline),
-        sending: &mut Sending,
         send: impl AsyncFn(Vec<T>) -> Result<PartialNaming>,
     ) -> Result<()> {
         let mut parts = vec![lines];
         while let Some(part) = parts.pop() {
-            sending.go_on(self.named + self.refused.len())?;
             match (send(part.iter().map(|(_, name)| name.clone()).collect()).await, part) {
                 (Ok(done), _) => {
                     let lines = done.unknown.iter().filter_map(|place| part.get(*place));
@@ -118,11 +116,12 @@ impl NamingTotals {
     }
 
     /// Says what was done, line by line where it was not.
-    fn tell(mut self, global: &Global, unit: &str) -> Result<()> {
+    fn finish(mut self, global: &Global, unit: &str) -> Result<()> {
         self.refused.sort_by_key(|refused| refused.line);
-        global.format().print(&self, |said| {
-            let done = format!("{} named, at log index {}", counted(said.named as u64, unit), said.index);
-            let refused = by_reason(said.refused.iter().map(|refused| (refused.line, refused.why.as_str())));
+        global.print(&self, |totals| {
+            let done = format!("{} named, at log index {}", counted(totals.named, unit), totals.index);
+            let refused =
+                by_reason(totals.refused.iter().map(|refused| (refused.line, refused.why.as_str())));
             [vec![done], refused].concat().join("\n")
         })?;
         match self.refused.len() {
@@ -137,38 +136,34 @@ impl NamingTotals {
 
 pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<()> {
     let Some(list) = &arguments.list else {
-        let device =
-            arguments.device.ok_or_else(|| coded(USAGE, "give a device and its label, or --list"))?;
+        let device = arguments.device.ok_or_else(|| usage("give a device and its label, or --list"))?;
         let body = LabelUnits { labels: vec![DeviceLabel { device, label: arguments.label }], by: None };
         let done: Done = global.api()?.post("/v1/labels", &body).await?;
-        return NamingTotals { named: 1, index: done.index, ..NamingTotals::default() }.tell(global, "unit");
+        return NamingTotals { named: 1, index: done.index, ..NamingTotals::default() }
+            .finish(global, "unit");
     };
     let (mut labels, api) = (read_labels(list)?, global.api()?);
     let erased = labels.iter().filter(|(_, unit)| unit.label.is_none()).count();
     if erased > ROWS_UNASKED_MAX {
-        arguments.consent.ask(global, &format!("Erase the labels of {}?", counted(erased as u64, "unit")))?;
+        arguments.consent.ask(global, &format!("Erase the labels of {}?", counted(erased, "unit")))?;
     }
-    let (mut said, rows) = (NamingTotals::default(), labels.len());
-    labels.retain(|(line, unit)| said.takes(*line, unit.label.as_deref().unwrap_or_default()));
+    let (mut totals, rows) = (NamingTotals::default(), labels.len());
+    labels.retain(|(line, unit)| totals.takes(*line, unit.label.as_deref().unwrap_or_default()));
     let send =
         async |labels| api.post("/v1/labels?skip_unknown=true", &LabelUnits { labels, by: None }).await;
-    let mut sending = Sending::begin(global, rows)?;
-    for some in labels.chunks(LABELS_PER_EVENT_MAX) {
-        let done = said.send((some, Decline::UnknownDevice), &mut sending, &send).await;
-        done.with_context(|| format!("{} of {rows} units are labelled", said.named))?;
-    }
-    drop(sending);
-    said.tell(global, "unit")
+    let send = async |some: &[(usize, DeviceLabel)]| totals.send((some, Decline::UnknownDevice), &send).await;
+    send_in_parts(global, (rows, "unit"), labels.chunks(LABELS_PER_EVENT_MAX), send).await?;
+    totals.finish(global, "unit")
 }
 
 fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
     let rows = table::read(&control::files::read_list(list)?, columns);
-    rows.map_err(|error| coded(USAGE, format!("{}: {error}", list.display())))
+    rows.map_err(|error| usage(format!("{}: {error}", list.display())))
 }
 
 /// Labels with their lines.
 fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
-    let wrong = |line: usize, why: String| coded(USAGE, format!("{}, line {line}: {why}", list.display()));
+    let wrong = |line: usize, why: String| usage(format!("{}, line {line}: {why}", list.display()));
     let rows = read_rows(list, &["device", "label"])?;
     let mut seen = BTreeSet::new();
     let labels = rows.iter().map(|row| {
@@ -184,7 +179,7 @@ fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
     });
     let labels: Vec<_> = labels.collect::<Result<_>>()?;
     match labels.is_empty() {
-        true => Err(coded(USAGE, format!("{} lists no unit", list.display()))),
+        true => Err(usage(format!("{} lists no unit", list.display()))),
         false => Ok(labels),
     }
 }
@@ -193,7 +188,7 @@ pub(crate) async fn refer_to_license(global: &Global, arguments: LicenseReferenc
     let path = format!("/v1/licenses/{}/reference", arguments.license);
     let body = ReferToLicense { reference: arguments.reference, by: None };
     let done: Done = global.api()?.post(&path, &body).await?;
-    global.format().print(&done, |done| match (&body.reference, done.duplicate) {
+    global.print(&done, |done| match (&body.reference, done.duplicate) {
         (_, true) => "this was already so, and nothing changed".to_owned(),
         (Some(reference), false) => format!("reference {reference} set at log index {}", done.index),
         (None, false) => format!("erased at log index {}", done.index),
@@ -207,19 +202,17 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
     let mut seen = UniqueCodeReader::default();
     for row in &rows {
         let read = seen.read(row.cell(0));
-        read.map_err(|why| coded(USAGE, format!("{}, line {}: {why}", list.display(), row.line)))?;
+        read.map_err(|why| usage(format!("{}, line {}: {why}", list.display(), row.line)))?;
     }
     rows.sort_by(|one, other| one.cell(1).cmp(other.cell(1)));
     let api = global.api()?;
     let erased = rows.iter().filter(|row| row.cell(1).is_empty()).count();
     if erased > ROWS_UNASKED_MAX {
-        consent.ask(global, &format!("Erase the references of {}?", counted(erased as u64, "code")))?;
+        consent.ask(global, &format!("Erase the references of {}?", counted(erased, "code")))?;
     }
-    let (mut said, count) = (NamingTotals::default(), rows.len());
-    rows.retain(|row| said.takes(row.line, row.cell(1)));
-    let mut sending = Sending::begin(global, count)?;
-    let alike = rows.chunk_by(|one, other| one.cell(1) == other.cell(1));
-    for some in alike.flat_map(|same| same.chunks(CODES_AT_ONCE)) {
+    let (mut totals, count) = (NamingTotals::default(), rows.len());
+    rows.retain(|row| totals.takes(row.line, row.cell(1)));
+    let send = async |some: &[Row]| {
         let line = |row: &Row| (row.line, PlainCode(Zeroizing::new(row.cell(0).to_owned())));
         let lines: Vec<_> = some.iter().map(line).collect();
         let reference = some.first().map(|row| row.one_line(1)).filter(|text| !text.is_empty());
@@ -227,9 +220,9 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
             let body = ReferToCodes { codes, reference: reference.clone(), by: None };
             api.post("/v1/codes/reference?skip_unknown=true", &body).await
         };
-        let done = said.send((&lines, Decline::UnknownCode), &mut sending, send).await;
-        done.with_context(|| format!("{} of {count} codes are done", said.named))?;
-    }
-    drop(sending);
-    said.tell(global, "code")
+        totals.send((&lines, Decline::UnknownCode), send).await
+    };
+    let alike = rows.chunk_by(|one, other| one.cell(1) == other.cell(1));
+    send_in_parts(global, (count, "code"), alike.flat_map(|same| same.chunks(CODES_AT_ONCE)), send).await?;
+    totals.finish(global, "code")
 }

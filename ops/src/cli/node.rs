@@ -1,16 +1,19 @@
 //! `muster node`: runs one member of the control plane in the foreground, or checks one on the same machine.
 
 use super::Global;
+use super::answer::fields;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use control::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
+use control::files::read_node_config;
+use control::output::joined;
+use control::random::random_text;
 use nodes::api::shapes::Readiness;
 use nodes::config::{NodeConfig, TokenDigest};
-use nodes::entropy::{Entropy, OsEntropy};
+use nodes::entropy::OsEntropy;
 use nodes::node::NodeError;
 use nodes::storage::error::StorageError;
 use reqwest::tls::TlsInfo;
-use serde::Serialize;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -67,12 +70,12 @@ pub(crate) enum NodeCommand {
 pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()> {
     match (arguments.ask, arguments.run) {
         (Some(NodeCommand::Health { config, live, api }), _) => {
-            let asked = match (live, api) {
-                (true, _) => HealthCheck::Live,
-                (false, true) => HealthCheck::Api,
-                (false, false) => HealthCheck::Ready,
+            let check = match (live, api) {
+                (true, _) => ("live", "alive"),
+                (false, true) => ("api", "ready for operators"),
+                (false, false) => ("ready", "ready"),
             };
-            health(global, &load(&config)?, asked).await
+            health(global, &read_node_config(&config)?, check).await
         }
         (Some(NodeCommand::Openapi), _) => {
             let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
@@ -81,15 +84,17 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
         (Some(NodeCommand::Token), _) => token(global),
         (None, Some(RunArguments { config: path, check })) => {
             control::tls::install_provider();
-            let config = load(&path)?;
+            let config = read_node_config(&path)?;
             if check {
-                let warnings =
-                    nodes::node::check(&config).map_err(|error| coded(USAGE, error.to_string()))?;
-                return global.format().print(&Sound { ok: true, config: path, warnings }, human_sound);
+                let warnings = nodes::node::check(&config).map_err(usage)?;
+                // With these problems the node still starts.
+                let but: String = warnings.iter().map(|warning| format!("\nbut {warning}")).collect();
+                let text = format!("{} is valid, and so are the files that it names{but}", path.display());
+                return global.answer(fields! { ok: true, config: path, warnings }, &text);
             }
             nodes::node::run(config).await.map_err(with_code)
         }
-        (None, None) => Err(coded(USAGE, "give --config FILE, or a verb: health, openapi, token")),
+        (None, None) => Err(usage("give --config FILE, or a verb: health, openapi, token")),
     }
 }
 
@@ -108,60 +113,16 @@ fn with_code(error: NodeError) -> anyhow::Error {
     }
 }
 
-fn load(path: &std::path::Path) -> Result<NodeConfig> {
-    NodeConfig::load(path).map_err(|error| coded(USAGE, error.to_string()))
-}
-
-/// The output of a successful check.
-#[derive(Serialize)]
-struct Sound {
-    ok: bool,
-    config: PathBuf,
-    /// Problems with which the node still starts.
-    warnings: Vec<String>,
-}
-
-fn human_sound(said: &Sound) -> String {
-    let warnings: String = said.warnings.iter().map(|warning| format!("\nbut {warning}")).collect();
-    format!("{} is valid, and so are the files that it names{warnings}", said.config.display())
-}
-
-#[derive(Serialize)]
-struct Health {
-    healthy: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ready: Option<Readiness>,
-}
-
-/// The kinds of health checks.
-#[derive(Clone, Copy)]
-enum HealthCheck {
-    Live,
-    Api,
-    Ready,
-}
-
-/// Uses the node's own TLS port.
-async fn health(global: &Global, config: &NodeConfig, asked: HealthCheck) -> Result<()> {
-    let (path, is) = match asked {
-        HealthCheck::Live => ("live", "alive"),
-        HealthCheck::Api => ("api", "ready for operators"),
-        HealthCheck::Ready => ("ready", "ready"),
-    };
-    let tells_why = !matches!(asked, HealthCheck::Live);
-    let asked = ask(config, path).await;
-    let (healthy, body) = asked.map_err(|error| {
+/// Asks `/health/{path}` at the node's own TLS port. `is` names what a healthy node is then.
+async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) -> Result<()> {
+    let (healthy, body) = ask(config, path).await.map_err(|error| {
         coded(UNREACHABLE, format!("the node at {} does not answer: {error:#}", config.api.listen))
     })?;
-    let ready: Option<Readiness> = if tells_why { serde_json::from_slice(&body).ok() } else { None };
+    let ready = serde_json::from_slice::<Readiness>(&body).ok().filter(|_| path != "live");
+    let why = joined(ready.iter().flat_map(|ready| &ready.why_not).map(why_not), "\n");
+    let text = if healthy { format!("the node is {is}") } else { format!("the node is not {is}\n{why}") };
     // A supervisor asks for the exit code, which counts also if the words cannot be written.
-    let _ = global.format().print(&Health { healthy, ready }, |said| {
-        let why: Vec<String> = said.ready.iter().flat_map(|ready| &ready.why_not).map(why_not).collect();
-        match said.healthy {
-            true => format!("the node is {is}"),
-            false => format!("the node is not {is}\n{}", why.join("\n")),
-        }
-    });
+    let _ = global.answer(fields! { healthy, ready }, &text);
     if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
 }
 
@@ -201,23 +162,14 @@ fn reachable(listen: SocketAddr) -> SocketAddr {
     }
 }
 
-#[derive(Serialize)]
-struct Token {
-    token: String,
-    sha256: String,
-}
-
 fn token(global: &Global) -> Result<()> {
-    let mut bytes = zeroize::Zeroizing::new([0_u8; 32]);
-    OsEntropy.fill(&mut bytes[..]);
-    let token: String = data_encoding::HEXLOWER.encode(&bytes[..]);
-    let said = Token { sha256: TokenDigest::of(&token).to_string(), token };
-    global.format().print(&said, |said| {
-        format!(
-            "token   {}\nGive it to the client; the node's configuration gets only the digest:\n\n[[api.tokens]]\nname = \"…\"\nrole = \"viewer\"\nsha256 = \"{}\"",
-            said.token, said.sha256
-        )
-    })
+    let token = random_text(&OsEntropy, 32);
+    let (token, sha256) = (token.as_str(), TokenDigest::of(&token).to_string());
+    let text = format!(
+        "token   {token}\nGive it to the client; the node's configuration gets only the digest:\n\n\
+         [[api.tokens]]\nname = \"…\"\nrole = \"viewer\"\nsha256 = \"{sha256}\""
+    );
+    global.answer(fields! { token, sha256 }, &text)
 }
 
 #[cfg(test)]

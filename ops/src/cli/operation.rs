@@ -2,15 +2,16 @@
 
 mod held;
 
-use super::Global;
+use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::{Column, Listing};
+use control::listing::Listing;
+use control::output::Column;
 use events::case_number::CaseNumber;
 use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
-use held::{AnswerHeldArguments, HeldArguments};
+use held::{AnswerHeldArguments, Decision, HeldArguments};
 use nodes::api::shapes::{CaseDetail, Done, OperationPage, SetBreaker, StepDecision};
 use projector::view::OperationView;
 
@@ -23,12 +24,12 @@ pub(crate) enum OperationCommand {
     /// If policies restrict more devices within an hour, a day or a week than allowed, the breaker stops them (`muster
     /// cluster status` shows it). Check the flags first: is it an attack, one bad lot, or a wrong rule? This command
     /// resets all counts of the breaker, and the policies go on, up to the same limits.
-    ResetBreaker(SayArguments),
+    ResetBreaker(Signature),
     /// Stop automation until somebody resets the breaker
     ///
     /// Use it if you doubt that the restrictions are right. Flags are still raised, and people's orders are still
     /// carried out. `muster operation reset-breaker` resumes automation, with all pending steps.
-    TripBreaker(SayArguments),
+    TripBreaker(Signature),
     /// List the steps that the breaker holds: for whom, why, and who has a license
     Held(HeldArguments),
     /// Let automation take steps that the breaker holds, without a reset
@@ -52,17 +53,7 @@ pub(crate) struct AnswerArguments {
     /// The case's number, such as 100-073
     case: CaseNumber,
     #[command(flatten)]
-    said: SayArguments,
-}
-
-#[derive(Args)]
-pub(crate) struct SayArguments {
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who says so; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    signature: Signature,
 }
 
 #[derive(Args)]
@@ -84,33 +75,33 @@ pub(crate) struct ListArguments {
 pub(crate) async fn run(global: &Global, command: OperationCommand) -> Result<()> {
     match command {
         OperationCommand::List(arguments) => list(global, &arguments).await,
-        OperationCommand::ResetBreaker(said) => {
-            set_breaker(global, "reset", said, "automation goes on").await
+        OperationCommand::ResetBreaker(signature) => {
+            set_breaker(global, "reset", signature, "automation goes on").await
         }
-        OperationCommand::TripBreaker(said) => {
+        OperationCommand::TripBreaker(signature) => {
             let tells = "automation is stopped until `muster operation reset-breaker`";
-            set_breaker(global, "trip", said, tells).await
+            set_breaker(global, "trip", signature, tells).await
         }
         OperationCommand::Held(arguments) => held::list(global, &arguments).await,
-        OperationCommand::Release(arguments) => held::release(global, arguments).await,
-        OperationCommand::Drop(arguments) => held::drop_steps(global, arguments).await,
+        OperationCommand::Release(arguments) => held::answer(global, Decision::Release, &arguments).await,
+        OperationCommand::Drop(arguments) => held::answer(global, Decision::Drop, &arguments).await,
         OperationCommand::Approve(answer) => answer_ask(global, "approve", answer).await,
         OperationCommand::Reject(answer) => answer_ask(global, "reject", answer).await,
     }
 }
 
-async fn set_breaker(global: &Global, how: &str, said: SayArguments, tells: &str) -> Result<()> {
-    let SayArguments { by, reason } = said;
+async fn set_breaker(global: &Global, how: &str, signature: Signature, tells: &str) -> Result<()> {
+    let Signature { by, reason } = signature;
     let done: Done = global.api()?.post(&format!("/v1/breaker/{how}"), &SetBreaker { by, reason }).await?;
-    global.format().print(&done, |done| format!("{tells}, at log index {}", done.index))
+    global.print(&done, |done| format!("{tells}, at log index {}", done.index))
 }
 
 async fn answer_ask(global: &Global, how: &str, answer: AnswerArguments) -> Result<()> {
-    let AnswerArguments { case, said: SayArguments { by, reason } } = answer;
+    let AnswerArguments { case, signature: Signature { by, reason } } = answer;
     let api = global.api()?;
     let done: Done = api.post(&format!("/v1/cases/{case}/{how}"), &StepDecision { by, reason }).await?;
     let CaseDetail { case: now, .. } = api.get(&format!("/v1/cases/{case}")).await?;
-    global.format().print(&done, |done| {
+    global.print(&done, |done| {
         let when = match done.duplicate {
             true => "you said this before".to_owned(),
             false => format!("at log index {}", done.index),
@@ -131,21 +122,15 @@ async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
 }
 
 const COLUMNS: &[Column<OperationView>] = &[
-    Column { head: "log index", cell: |operation| operation.directive.id.index.to_string() },
-    Column { head: "ordered", cell: |operation| operation.ordered_at.to_string() },
-    Column { head: "operation", cell: |operation| operation.directive.kind.to_string() },
-    Column { head: "device", cell: |operation| operation.device.to_string() },
-    Column {
-        head: "settled",
-        cell: |operation| {
-            operation.settled.map_or_else(|| "not yet".to_owned(), |settled| settled.settlement.to_string())
-        },
-    },
-    Column {
-        head: "cause",
-        cell: |operation| match &operation.cause {
-            Cause::Flag(flag) => format!("policy, for {flag}"),
-            Cause::Operator { name, reason } => format!("{name}: {reason}"),
-        },
-    },
+    ("log index", |operation| operation.directive.id.index.to_string()),
+    ("ordered", |operation| operation.ordered_at.to_string()),
+    ("operation", |operation| operation.directive.kind.to_string()),
+    ("device", |operation| operation.device.to_string()),
+    ("settled", |operation| {
+        operation.settled.map_or_else(|| "not yet".to_owned(), |settled| settled.settlement.to_string())
+    }),
+    ("cause", |operation| match &operation.cause {
+        Cause::Flag(flag) => format!("policy, for {flag}"),
+        Cause::Operator { name, reason } => format!("{name}: {reason}"),
+    }),
 ];

@@ -5,21 +5,22 @@ mod adopt;
 pub(super) use adopt::{refuse_idle_among, refuse_idle_in};
 
 use super::Global;
+use super::answer::fields;
 use super::back_test::human_report;
 use super::replay::Files;
 use super::replay::what_if::{Kept, back_test};
 use adopt::AdoptArguments;
 use anyhow::Result;
 use clap::Subcommand;
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, answered, coded, usage};
 use control::files::read_toml;
 use control::offline::Moment;
+use control::output::joined;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Policies, PolicyText};
 use projector::policy::{self, Policy};
-use projector::scenario::{BackTestReport, TrialRules};
+use projector::scenario::TrialRules;
 use projector::{LadderView, PartView};
-use serde::Serialize;
 use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
@@ -58,7 +59,7 @@ pub(crate) enum PolicyCommand {
 
 pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<()> {
     match command {
-        PolicyCommand::List => global.format().show(&global.api()?.get("/v1/policies").await?, human_list),
+        PolicyCommand::List => global.show(&global.api()?.get("/v1/policies").await?, human_list),
         PolicyCommand::Show { name, shipped } => show(global, name.as_deref(), shipped).await,
         PolicyCommand::Check { file, data, keyring, .. } if !data.is_empty() => {
             try_out(global, &file, &Files::of(data, keyring))
@@ -78,14 +79,13 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
         policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };
     let Some(name) = name else {
-        return global.format().print(&PolicyText { text }, |policies| policies.text.trim_end().to_owned());
+        return global.print(&PolicyText { text }, |policies| policies.text.trim_end().to_owned());
     };
-    let policies = policy::read(&text).map_err(|error| coded(USAGE, error.to_string()))?;
+    let policies = policy::read(&text).map_err(usage)?;
     let names = policies.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>().join(", ");
     let found = policies.iter().find(|policy| policy.name == name);
-    let found =
-        found.ok_or_else(|| coded(USAGE, format!("there is no policy `{name}`; there are {names}")))?;
-    global.format().print(found, human_policy)
+    let found = found.ok_or_else(|| usage(format!("there is no policy `{name}`; there are {names}")))?;
+    global.print(found, human_policy)
 }
 
 /// Reads a file and reports every error that a node would refuse, with name and line.
@@ -93,15 +93,9 @@ pub(super) fn read(file: &Path) -> Result<(String, Vec<Policy>)> {
     let text = read_toml(file)?;
     let policies = policy::read(&text).map_err(|error| crate::scenarios::at(file, &error))?;
     match policies.is_empty() {
-        true => Err(coded(USAGE, format!("{} has no policy ([policy.NAME])", file.display()))),
+        true => Err(usage(format!("{} has no policy ([policy.NAME])", file.display()))),
         false => Ok((text.to_string(), policies)),
     }
-}
-
-#[derive(Serialize)]
-struct Tried {
-    policies: Vec<Policy>,
-    back_test: BackTestReport,
 }
 
 /// Shows what the policies would have done in a log, with the findings in it.
@@ -111,9 +105,8 @@ fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
     let back_test = back_test(global, files, &Kept::default(), instead, Moment::END)?;
     refuse_idle_in(&back_test, file, &text)?;
     let held = back_test.reactions.held_most > 0;
-    global.format().print(&Tried { policies, back_test }, |tried| {
-        format!("{}\n\n{}", human_policies(&tried.policies), human_report(&tried.back_test))
-    })?;
+    let text = format!("{}\n\n{}", human_policies(&policies), human_report(&back_test));
+    global.answer(fields! { policies, back_test }, &text)?;
     match held {
         true => Err(answered(CHECK_FAILED, "these policies would do more at once than the breaker allows")),
         false => Ok(()),
@@ -172,14 +165,13 @@ fn human_policy(policy: &Policy) -> String {
 fn human_when(policy: &Policy) -> String {
     let mut text = match policy.flags.len() == FlagKind::ALL.len() {
         true => "anything".to_owned(),
-        false => policy.flags.iter().map(|flag| flag.as_str()).collect::<Vec<_>>().join(", "),
+        false => joined(&policy.flags, ", "),
     };
     if let Some(scenarios) = &policy.scenarios {
         text.push_str(&format!(" was found by {}", scenarios.join(", ")));
     }
     if let Some(lots) = &policy.lots {
-        let lots: Vec<_> = lots.iter().map(ToString::to_string).collect();
-        text.push_str(&format!(" in {}", lots.join(", ")));
+        text.push_str(&format!(" in {}", joined(lots, ", ")));
     }
     text
 }

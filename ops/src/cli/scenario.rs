@@ -2,14 +2,14 @@
 
 mod adopt;
 
-use super::Global;
+use super::{Global, Signature};
 use crate::scenarios;
 use adopt::AdoptionArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, answered, usage};
 use control::files::{create_dir, write_public};
-use control::output::Table;
+use control::output::{Table, or_dash};
 use control::times;
 use nodes::api::shapes::{AllowSubject, Done, ScenarioStanding, ScenariosInForce};
 use projector::scenario::CaseResult;
@@ -113,21 +113,17 @@ pub(crate) struct AllowArguments {
     /// End the exemption now
     #[arg(long, conflicts_with = "lasts")]
     end: bool,
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who says so; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
 }
 
 pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()> {
     match command {
-        ScenarioCommand::List => global.format().print(&in_force(global).await?, human_list),
+        ScenarioCommand::List => global.print(&in_force(global).await?, human_list),
         ScenarioCommand::Show { name, from } => show(global, name.as_deref(), &from).await,
         ScenarioCommand::Check { path } => {
             let set = scenarios::read(&path)?;
-            global.format().print(&set, |set| match set.len() {
+            global.print(&set, |set| match set.len() {
                 1 => "1 scenario, and it is valid".to_owned(),
                 some => format!("{some} scenarios, all valid"),
             })
@@ -143,7 +139,7 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
             // Read again, since the limits are those of the whole set.
             let add = |set: ScenarioSet| {
                 ScenarioSet::read_adopted(&set.with(&more).text())
-                    .map_err(|error| coded(USAGE, format!("together with those in force: {}", error.what)))
+                    .map_err(|error| usage(format!("together with those in force: {}", error.what)))
             };
             adopt::adopt(global, &how, add).await
         }
@@ -170,7 +166,7 @@ pub(super) fn set_of(known: &ScenariosInForce) -> Result<ScenarioSet> {
 
 fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
     let known: Vec<_> = known.iter().map(|scenario| scenario.name.as_str()).collect();
-    coded(USAGE, format!("there is no scenario `{name}`; there are {}", known.join(", ")))
+    usage(format!("there is no scenario `{name}`; there are {}", known.join(", ")))
 }
 
 async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
@@ -183,7 +179,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
     if let Some(name) = name.filter(|_| wanted.is_empty()) {
         return Err(unknown(name, &set));
     }
-    global.format().print(&wanted, |wanted| {
+    global.print(&wanted, |wanted| {
         if wanted.is_empty() {
             return "no scenarios are adopted; `muster scenario adopt --shipped` adopts those of this version".into();
         }
@@ -215,7 +211,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
     let mut tested = TestReport { ok: true, cases: Vec::new(), not_shown: Vec::new() };
     for (file, cases) in files {
         for case in cases {
-            let wrong = |why| coded(USAGE, format!("{}: case `{}`: {why}", file.display(), case.name));
+            let wrong = |why| usage(format!("{}: case `{}`: {why}", file.display(), case.name));
             let tried = case.run(&set).map_err(wrong)?;
             tested.ok &= tried.passed;
             tested.cases.push(Case { file: file.clone(), tried });
@@ -225,7 +221,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
     let silent = set.iter().map(|scenario| &scenario.name).filter(|name| !raised.contains(name.as_str()));
     let not_shown = silent.cloned().collect();
     tested.not_shown = not_shown;
-    global.format().print(&tested, |tested| {
+    global.print(&tested, |tested| {
         let line = |case: &Case| {
             let CaseResult { name, passed, why, .. } = &case.tried;
             let (mark, why) =
@@ -260,16 +256,16 @@ fn copy(global: &Global, dir: &Path) -> Result<()> {
             }
         }
     }
-    global.format().print(&written, |written| format!("{} files written to {}", written.len(), dir.display()))
+    global.print(&written, |written| format!("{} files written to {}", written.len(), dir.display()))
 }
 
 async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
-    let AllowArguments { subject, lasts, reason, by, .. } = arguments;
+    let AllowArguments { subject, lasts, signature: Signature { reason, by }, .. } = arguments;
     let millis = lasts.map(|lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX / 2));
     let until = millis.map(|millis| super::now().plus_millis(millis));
     let asked = AllowSubject { subject: subject.to_string(), until, by, reason };
     let done: Done = global.api()?.post("/v1/allowances", &asked).await?;
-    global.format().print(&done, |done| match until {
+    global.print(&done, |done| match until {
         Some(until) => {
             format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)
         }
@@ -345,7 +341,7 @@ fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> 
         standing.raises.to_string(),
         standing.raised.to_string(),
         format!("{:.1}", standing.raised_per_day),
-        standing.last.map_or_else(|| "-".to_owned(), |last| last.to_string()),
+        or_dash(standing.last),
         standing.open.to_string(),
         devices,
         standing.confirmed.to_string(),

@@ -14,6 +14,7 @@ use control::context::Context;
 use control::exit::in_words;
 use control::listing::pages;
 use control::output::say;
+use control::views::search::search;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
 use nodes::api::shapes::{CodePage, FlagPage, FoundBy, LotPage, SearchAnswer, SearchResult, UpdateList};
 use std::collections::BTreeSet;
@@ -83,7 +84,7 @@ impl ShortIds {
         let api = Api::of(&Context::load(self.context.as_deref())?)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         if has_names(prefix) {
-            return runtime.block_on(search(&api, prefix, beginning, name));
+            return runtime.block_on(candidates(&api, prefix, beginning, name));
         }
         let all = runtime.block_on(all_ids(&api, prefix))?.into_iter();
         let by_id = all.filter(|id| beginning.is_some_and(|beginning| id.starts_with(beginning))).collect();
@@ -115,21 +116,24 @@ fn has_names(prefix: &str) -> bool {
     [DeviceId::PREFIX, LicenseId::PREFIX].contains(&prefix)
 }
 
-async fn search(api: &Api, prefix: &str, beginning: Option<&str>, name: Option<&str>) -> Result<Candidates> {
+async fn candidates(
+    api: &Api,
+    prefix: &str,
+    beginning: Option<&str>,
+    name: Option<&str>,
+) -> Result<Candidates> {
     let id_of = |found: &SearchResult| match prefix {
         DeviceId::PREFIX => Some(found.device.as_ref()?.device.to_string()),
         _ => Some(found.license.as_ref()?.license?.to_string()),
     };
-    let ask =
-        async |words: &str| api.get_where::<SearchAnswer>("/v1/search", &[("words", words.to_owned())]).await;
     let mut candidates = Candidates::default();
     if let Some(beginning) = beginning {
-        let SearchAnswer { found, more, .. } = ask(beginning).await?;
+        let SearchAnswer { found, more, .. } = search(api, beginning).await?;
         let by_id = found.iter().filter(|found| matches!(found.by, FoundBy::DeviceId | FoundBy::LicenseId));
         (candidates.by_id, candidates.more) = (by_id.filter_map(id_of).collect(), more);
     }
     if let Some(name) = name {
-        let found = ask(name).await?.found;
+        let found = search(api, name).await?.found;
         candidates.by_name = found.iter().filter(|found| found.whole).filter_map(id_of).collect();
     }
     Ok(candidates)
@@ -150,14 +154,9 @@ async fn all_ids(api: &Api, prefix: &str) -> Result<Vec<String>> {
             list.updates.iter().map(|update| update.rollout.to_string()).collect()
         }
         LotId::PREFIX | StationId::PREFIX => {
-            let (mut ids, mut query) = (Vec::new(), Vec::new());
-            loop {
-                let page: LotPage = api.get_where("/v1/lots", &query).await?;
-                ids.extend(page.lots.iter().map(|lot| lot.lot.to_string()));
-                ids.extend(page.stations.iter().map(|station| station.station.to_string()));
-                let Some(next) = page.next else { break ids };
-                query = vec![("after", next.0)];
-            }
+            let LotPage { lots, stations, .. } = super::lot::all(api).await?;
+            let stations = stations.iter().map(|station| station.station.to_string());
+            lots.iter().map(|lot| lot.lot.to_string()).chain(stations).collect()
         }
         _ => Vec::new(),
     })

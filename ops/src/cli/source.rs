@@ -6,7 +6,7 @@ mod gate;
 use super::Global;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use control::files::read_pem;
 use control::nats::{Inbox, NODES, Registry, ServerTls};
 use control::output::Table;
@@ -17,13 +17,9 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum SourceCommand {
-    /// Create a region's list of sources, with the nodes' user and a nats.conf for the server
     Init(InitArguments),
-    /// Give the server its first or another certificate; from then on it accepts only encrypted connections
     Certify(CertifyArguments),
-    /// Let terminals log in with the key that the factory burned, and add new sources without a reload of the server
     Gate(gate::GateArguments),
-    /// Add a source
     Add(AddArguments),
     /// Remove a source
     Remove {
@@ -34,9 +30,7 @@ pub(crate) enum SourceCommand {
     },
     /// List the sources
     List(FolderArgument),
-    /// Refuse a source everywhere, and cut its connections
     Ban(bans::BanArguments),
-    /// Let a banned source in again
     Unban(bans::UnbanArguments),
     /// List the banned sources
     Bans,
@@ -49,8 +43,10 @@ pub(crate) struct FolderArgument {
     dir: PathBuf,
 }
 
-/// Create a region's list of sources. Start the server with `nats-server --config DIR/nats.conf`; the nodes log in as
-/// `nodes` with the password in DIR/nodes.password (`muster cluster init --nats-user nodes --nats-password-file …`).
+/// Create a region's list of sources, with the nodes' user and a nats.conf for the server
+///
+/// Start the server with `nats-server --config DIR/nats.conf`; the nodes log in as `nodes` with the password in
+/// DIR/nodes.password (`muster cluster init --nats-user nodes --nats-password-file …`).
 #[derive(Args)]
 pub(crate) struct InitArguments {
     #[command(flatten)]
@@ -77,8 +73,10 @@ struct Tls {
     tls_key: Option<PathBuf>,
 }
 
-/// Give the server its first or another certificate. The server uses it after a reload. Before the first one, give
-/// nodes (`nats.ca_file`) and agents (`[nats] ca_file`) the authority that signed it.
+/// Give the server its first or another certificate; from then on it accepts only encrypted connections
+///
+/// The server uses it after a reload. Before the first one, give nodes (`nats.ca_file`) and agents (`[nats] ca_file`) the
+/// authority that signed it.
 #[derive(Args)]
 pub(crate) struct CertifyArguments {
     #[command(flatten)]
@@ -87,10 +85,12 @@ pub(crate) struct CertifyArguments {
     tls: Tls,
 }
 
-/// Add a source. NATS confines its connection to the subjects of this source, so anybody with the password can send
-/// only as this source. With a gate (`muster source gate`) only shops and gateways for many terminals need a source,
-/// and the server needs no reload. Without a gate, give each terminal its own source; the server uses it after a
-/// reload (`nats-server --signal reload`, or SIGHUP).
+/// Add a source
+///
+/// NATS confines its connection to the subjects of this source, so anybody with the password can send only as this source.
+/// With a gate (`muster source gate`) only shops and gateways for many terminals need a source, and the server needs no
+/// reload. Without a gate, give each terminal its own source; the server uses it after a reload (`nats-server --signal
+/// reload`, or SIGHUP).
 #[derive(Args)]
 pub(crate) struct AddArguments {
     /// Name of the source
@@ -156,21 +156,21 @@ fn init(global: &Global, arguments: InitArguments) -> Result<()> {
     let dir = &arguments.place.dir;
     let tls = server_tls(&arguments.tls)?;
     let registry = Registry::create(dir, arguments.region, &arguments.listen, tls, &OsEntropy)?;
-    let said = said(NODES.to_owned(), dir.join(format!("{NODES}.password")), &registry, false);
-    global.format().print(&said, |said| {
-        let clear = match said.encrypted {
+    let output = output(NODES.to_owned(), dir.join(format!("{NODES}.password")), &registry, false);
+    global.print(&output, |output| {
+        let clear = match output.encrypted {
             true => "",
             false => "\nNothing is encrypted, so anybody on the network can read every password. Give --tls-cert and --tls-key",
         };
         format!(
             "Start the server:\n  nats-server --config {}\nThe nodes are user `{NODES}`, with the password in {}{clear}",
-            said.config.display(),
-            said.password_file.display()
+            output.config.display(),
+            output.password_file.display()
         )
     })
 }
 
-fn said(source: String, password_file: PathBuf, registry: &Registry, reload: bool) -> SourceOutput {
+fn output(source: String, password_file: PathBuf, registry: &Registry, reload: bool) -> SourceOutput {
     SourceOutput {
         source,
         password_file,
@@ -185,7 +185,7 @@ fn server_tls(given: &Tls) -> Result<Option<ServerTls>> {
     let tls =
         ServerTls { certificate: for_server("--tls-cert", certificate)?, key: for_server("--tls-key", key)? };
     if tls.certificate.exists() && tls.key.exists() {
-        check_pair(&tls).map_err(|error| coded(USAGE, format!("{error:#}")))?;
+        check_pair(&tls).map_err(usage)?;
     }
     Ok(Some(tls))
 }
@@ -197,12 +197,10 @@ fn for_server(flag: &str, path: &Path) -> Result<PathBuf> {
     let text =
         absolute.to_str().filter(|text| !text.contains(['"', '\\']) && !text.contains(char::is_control));
     match text {
-        None => {
-            Err(coded(USAGE, format!("{flag}: expected a path without quotes, `\\` and control characters")))
-        }
+        None => Err(usage(format!("{flag}: expected a path without quotes, `\\` and control characters"))),
         Some(_) if !absolute.is_absolute() => {
             let why = "does not exist; expected a file of this machine, or an absolute path on the server";
-            Err(coded(USAGE, format!("{flag}: {} {why}", path.display())))
+            Err(usage(format!("{flag}: {} {why}", path.display())))
         }
         Some(_) => Ok(absolute),
     }
@@ -238,13 +236,13 @@ fn check_plain(file: &Path) -> Result<()> {
 
 fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let tls = server_tls(&arguments.tls)?;
-    let tls = tls.ok_or_else(|| coded(USAGE, "give the certificate: --tls-cert and --tls-key"))?;
+    let tls = tls.ok_or_else(|| usage("give the certificate: --tls-cert and --tls-key"))?;
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     registry.certify(tls)?;
-    let said = serde_json::json!({ "config": registry.config_file(), "encrypted": true });
-    global
-        .format()
-        .print(&said, |_| "Reload the server: from then on it accepts only encrypted connections".to_owned())
+    let output = serde_json::json!({ "config": registry.config_file(), "encrypted": true });
+    global.print(&output, |_| {
+        "Reload the server: from then on it accepts only encrypted connections".to_owned()
+    })
 }
 
 fn add(global: &Global, arguments: AddArguments) -> Result<()> {
@@ -252,7 +250,7 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
         InboxArguments { device: Some(device), .. } => Inbox::Device(device),
         InboxArguments { lot: Some(lot), .. } => Inbox::Lot(lot),
         InboxArguments { token: Some(token), .. } => Inbox::Token(checked(token)?),
-        _ => return Err(coded(USAGE, "give the terminals of the source: --device, --lot or --token")),
+        _ => return Err(usage("give the terminals of the source: --device, --lot or --token")),
     };
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     let reload = arguments.is_static || !registry.has_gate();
@@ -261,11 +259,11 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
         true => registry.add_static(&arguments.source, inbox, &OsEntropy)?,
         false => registry.add(&arguments.source, inbox, &OsEntropy)?,
     };
-    let said = said(arguments.source.to_string(), password_file, &registry, reload);
-    global.format().print(&said, |said| {
+    let output = output(arguments.source.to_string(), password_file, &registry, reload);
+    global.print(&output, |output| {
         let ca =
-            if said.encrypted { "\n  ca_file = \"…\"  # the authority of the server's certificate" } else { "" };
-        let first = match (said.reload, is_terminal && registry.has_gate()) {
+            if output.encrypted { "\n  ca_file = \"…\"  # the authority of the server's certificate" } else { "" };
+        let first = match (output.reload, is_terminal && registry.has_gate()) {
             (true, _) => "Reload the server, then the agent connects with",
             (false, true) => {
                 "A terminal needs no source here: without `source` and `user` its agent logs in by what the factory burned. \
@@ -276,8 +274,8 @@ fn add(global: &Global, arguments: AddArguments) -> Result<()> {
         format!(
             "{first}\n  source = \"{source}\"\n  [nats]\n  user = \
              \"{source}\"\n  password_file = \"{}\"{ca}",
-            said.password_file.display(),
-            source = said.source,
+            output.password_file.display(),
+            source = output.source,
         )
     })
 }
@@ -289,7 +287,7 @@ fn checked(token: String) -> Result<String> {
     if (3..=32).contains(&token.len()) && token.chars().all(good) {
         Ok(token)
     } else {
-        Err(coded(USAGE, "--token: expected 3 to 32 letters, digits, `-` or `_`"))
+        Err(usage("--token: expected 3 to 32 letters, digits, `-` or `_`"))
     }
 }
 
@@ -297,7 +295,7 @@ fn remove(global: &Global, source: &SourceName, dir: &Path) -> Result<()> {
     let (_lock, mut registry) = Registry::load_to_change(dir)?;
     let by_gate = registry.sources().any(|(name, entry)| name == source && entry.by_gate);
     let removed = registry.remove(source)?;
-    global.format().print(&serde_json::json!({ "source": source, "removed": removed }), |_| {
+    global.print(&serde_json::json!({ "source": source, "removed": removed }), |_| {
         if by_gate {
             let region = registry.region();
             format!(
@@ -318,7 +316,7 @@ fn list(global: &Global, dir: &Path) -> Result<()> {
         .sources()
         .map(|(source, entry)| SourceRow { source, hears: &entry.inbox, by_gate: entry.by_gate })
         .collect();
-    global.format().print(&listed, |listed| {
+    global.print(&listed, |listed| {
         let mut table = Table::with_head(&["source", "speaks for", "let in by"]);
         for source in listed {
             let hears = match source.hears {

@@ -1,25 +1,24 @@
 //! `muster station`: a provisioning station on a factory line. Everything but `register` and `revoke` works offline.
 
+use super::answer::fields;
 use super::interrupt::Interrupt;
 use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
-use control::views::counted::counted;
+use control::exit::{CHECK_FAILED, answered, usage};
+use control::output::{counted, joined};
 use events::identity::certificate::CertifiedStation;
 use events::identity::key::PublicKey;
 use events::identity::otp::SealError;
-use events::ids::{DeviceId, LotId, RecordDigest, StationId};
-use events::time::Timestamp;
+use events::ids::StationId;
 use events::vocabulary::shared::ComponentKind;
 use nodes::api::shapes::{Base64, CertifyStation, Done, Reason, StationAnswer};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_cluster_public, load_factory_key, load_factory_public};
 use provisioning::lot::{FIRMWARE_FILE, Lot, load_certificate, load_firmware};
-use provisioning::station::{BurnConsent, BurnError, OpenError, Station, setup};
-use serde::Serialize;
+use provisioning::station::{BurnConsent, BurnError, OpenError, Station, VerifiedUnit, setup};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -140,7 +139,7 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::GiveUp { dir } => give_up(global, &dir),
         StationCommand::List => {
             let stations = super::lot::all(&global.api()?).await?.stations;
-            global.format().print(&stations, |stations| super::lot::human_stations(stations))
+            global.print(&stations, |stations| super::lot::human_stations(stations))
         }
         StationCommand::Register { certificate, factory_key } => {
             register_certificate(global, &certificate, factory_key).await
@@ -148,39 +147,17 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::Revoke { station, reason } => {
             let path = format!("/v1/stations/{station}/revoke");
             let done: Done = global.api()?.post(&path, &Reason { reason }).await?;
-            global
-                .format()
-                .print(&done, |done| format!("{station} is revoked since log index {}", done.index))
+            global.print(&done, |done| format!("{station} is revoked since log index {}", done.index))
         }
     }
 }
 
-#[derive(Serialize)]
-struct Created {
-    station: StationId,
-    public_file: PathBuf,
-}
-
 fn create(global: &Global, dir: &Path) -> Result<()> {
-    let public = setup::create(dir, &mut EntropyRng(&OsEntropy))?;
-    let said = Created { station: public.station_id(), public_file: dir.join(setup::PUBLIC_FILE) };
-    global.format().print(&said, |said| {
-        let public = said.public_file.display();
-        format!(
-            "{}\nNext, at the factory: muster station certify --station {public} --lot … --quota … --until …",
-            said.station
-        )
-    })
-}
-
-#[derive(Serialize)]
-struct CertifiedFor {
-    station: StationId,
-    lot: LotId,
-    quota: u32,
-    until: Timestamp,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    registered: Option<StationAnswer>,
+    let station = setup::create(dir, &mut EntropyRng(&OsEntropy))?.station_id();
+    let public_file = dir.join(setup::PUBLIC_FILE);
+    let next =
+        format!("muster station certify --station {} --lot … --quota … --until …", public_file.display());
+    global.answer(fields! { station, public_file }, &format!("{station}\nNext, at the factory: {next}"))
 }
 
 async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
@@ -198,28 +175,19 @@ async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
         }
         false => None,
     };
-    let said = CertifiedFor {
-        station: certified.station(),
-        lot: certified.lot(),
-        quota: certified.quota(),
-        until: certified.until(),
-        registered,
+    let (station, lot, quota, until) =
+        (certified.station(), certified.lot(), certified.quota(), certified.until());
+    let known = match registered {
+        None => "the cluster learns about it from its first manifest".to_owned(),
+        Some(registered) => format!("the cluster knows it since log index {}", registered.index),
     };
-    global.format().print(&said, |said| {
-        let told = said.registered.map_or_else(
-            || "the cluster learns about it from its first manifest".to_owned(),
-            |registered| format!("the cluster knows it since log index {}", registered.index),
-        );
-        format!(
-            "{} may burn {} of {} until {}; {told}\nNext, at the station: muster station equip --dir … --firmware {} --cluster \
-             cluster.public.json",
-            said.station,
-            counted(said.quota.into(), "unit"),
-            said.lot,
-            said.until,
-            arguments.lot.join(FIRMWARE_FILE).display()
-        )
-    })
+    let text = format!(
+        "{station} may burn {} of {lot} until {until}; {known}\n\
+         Next, at the station: muster station equip --dir … --firmware {} --cluster cluster.public.json",
+        counted(quota, "unit"),
+        arguments.lot.join(FIRMWARE_FILE).display()
+    );
+    global.answer(fields! { station, lot, quota, until, registered }, &text)
 }
 
 async fn register_certificate(
@@ -230,9 +198,9 @@ async fn register_certificate(
     let factory = load_factory_public(&factory_public(global, factory_key)?)?;
     let station = load_certificate(certificate)?
         .verify(&factory)
-        .map_err(|error| coded(USAGE, format!("{}: {error}", certificate.display())))?;
+        .map_err(|error| usage(format!("{}: {error}", certificate.display())))?;
     let registered = register(&global.api()?, &station, &factory).await?;
-    global.format().print(&registered, |registered| {
+    global.print(&registered, |registered| {
         format!("the cluster knows {} since log index {}", registered.station, registered.index)
     })
 }
@@ -250,26 +218,11 @@ pub(crate) async fn register(
     api.post("/v1/stations", &request).await
 }
 
-#[derive(Serialize)]
-struct Equipped {
-    lot: LotId,
-    cluster: events::ids::ClusterId,
-}
-
 fn equip(global: &Global, dir: &Path, firmware: &Path, cluster: &Path) -> Result<()> {
     let (firmware, cluster) = (load_firmware(firmware)?, load_cluster_public(cluster)?);
     setup::equip(dir, &firmware, &cluster)?;
-    let said = Equipped { lot: firmware.lot, cluster: cluster.cluster };
-    global.format().print(&said, |said| format!("ready to burn {} for {}", said.lot, said.cluster))
-}
-
-#[derive(Serialize)]
-struct Burned {
-    unit: u32,
-    device: DeviceId,
-    record: RecordDigest,
-    at: Timestamp,
-    resumed: bool,
+    let (lot, cluster) = (firmware.lot, cluster.cluster);
+    global.answer(fields! { lot, cluster }, &format!("ready to burn {lot} for {cluster}"))
 }
 
 fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
@@ -281,108 +234,49 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
         let burned = station.burn_unit(terminal, consent, &mut EntropyRng(&OsEntropy), now());
         burned.map_err(|error| match &error {
             BurnError::Seal(SealError::ComponentMissing(kind)) => {
-                coded(USAGE, format!("{error}: give --component {kind}=FILE"))
+                usage(format!("{error}: give --component {kind}=FILE"))
             }
             _ => error.into(),
         })
     })?;
-    let said = Burned {
-        unit: unit.unit,
-        device: unit.device,
-        record: unit.record,
-        at: unit.at,
-        resumed: unit.resumed,
-    };
-    global.format().print(&said, |said| {
-        let resumed = if said.resumed { " (before the interruption)" } else { "" };
-        format!(
-            "unit {} is {}, burned at {}{resumed}, read back and in the journal",
-            said.unit, said.device, said.at
-        )
-    })
-}
-
-#[derive(Serialize)]
-struct Verified {
-    unit: u32,
-    device: DeviceId,
-    record: RecordDigest,
-    station: StationId,
-    passes: bool,
-    mismatched: Vec<ComponentKind>,
+    let (unit, device, record, at, resumed) = (unit.unit, unit.device, unit.record, unit.at, unit.resumed);
+    let before = if resumed { " (before the interruption)" } else { "" };
+    let text = format!("unit {unit} is {device}, burned at {at}{before}, read back and in the journal");
+    global.answer(fields! { unit, device, record, at, resumed }, &text)
 }
 
 fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {
-    let unit = arguments.verify()?;
-    let said = Verified {
-        unit: unit.unit,
-        device: unit.device,
-        record: unit.record,
-        station: unit.station,
-        passes: unit.passes,
-        mismatched: unit.mismatched,
+    let VerifiedUnit { unit, device, record, station, passes, mismatched, .. } = arguments.verify()?;
+    let result = if passes { "its boot check will be full" } else { "its boot check will be RESTRICTED" };
+    let (given, missing): (Vec<_>, Vec<_>) =
+        mismatched.iter().copied().partition(|kind| arguments.names(*kind));
+    let list = |kinds: &[ComponentKind], what: &str| match kinds {
+        [] => String::new(),
+        _ => format!("; {} {what}", joined(kinds, ", ")),
     };
-    global.format().print(&said, |said| {
-        let result =
-            if said.passes { "its boot check will be full" } else { "its boot check will be RESTRICTED" };
-        let (given, missing): (Vec<_>, Vec<_>) =
-            said.mismatched.iter().copied().partition(|kind| arguments.names(*kind));
-        let list = |kinds: &[ComponentKind], what: &str| match kinds {
-            [] => String::new(),
-            _ => {
-                format!("; {} {what}", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>().join(", "))
-            }
-        };
-        let why = list(&given, "differ") + &list(&missing, "not given (--component)");
-        format!("unit {} of {} is {}: {result}{why}", said.unit, said.station, said.device)
-    })?;
-    if said.passes {
-        Ok(())
-    } else {
-        Err(answered(CHECK_FAILED, "the terminal's boot check will be restricted"))
-    }
-}
-
-#[derive(Serialize)]
-struct Exported {
-    manifest: u32,
-    units: usize,
-    left: usize,
-    /// It was exported before, with the same units.
-    again: bool,
-    file: PathBuf,
+    let why = list(&given, "differ") + &list(&missing, "not given (--component)");
+    let text = format!("unit {unit} of {station} is {device}: {result}{why}");
+    global.answer(fields! { unit, device, record, station, passes, mismatched }, &text)?;
+    if passes { Ok(()) } else { Err(answered(CHECK_FAILED, "the terminal's boot check will be restricted")) }
 }
 
 fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result<()> {
     let (mut station, at) = (open(dir)?, now());
     let exported = station.export_into(out, again, &mut EntropyRng(&OsEntropy), at)?;
-    let said = Exported {
-        manifest: exported.number,
-        units: exported.units.len(),
-        left: exported.left,
-        again: exported.at < at,
-        file: out.to_owned(),
-    };
-    global.format().print(&said, |said| {
-        let more = if said.left > 0 {
-            format!("; {} did not fit, export once more", said.left)
-        } else {
-            String::new()
-        };
-        let is_last = again.is_none() && said.again;
-        let same = if is_last { "no unit was burned since the last export, so this is the same again: " } else { "" };
-        format!(
-            "{same}manifest {} with {} in {file}{more}\nNext: muster manifest import {file} --factory-key factory.pub",
-            said.manifest,
-            counted(said.units as u64, "unit"),
-            file = said.file.display()
-        )
-    })
+    let (manifest, units, left) = (exported.number, exported.units.len(), exported.left);
+    let (file, was_exported) = (out.display(), exported.at < at);
+    let more = if left > 0 { format!("; {left} did not fit, export once more") } else { String::new() };
+    let is_last = again.is_none() && was_exported;
+    let same =
+        if is_last { "no unit was burned since the last export, so this is the same again: " } else { "" };
+    let next = format!("Next: muster manifest import {file} --factory-key factory.pub");
+    let text = format!("{same}manifest {manifest} with {} in {file}{more}\n{next}", counted(units, "unit"));
+    global.answer(fields! { manifest, units, left, again: was_exported, file: out }, &text)
 }
 
 fn give_up(global: &Global, dir: &Path) -> Result<()> {
     let unit = open(dir)?.give_up(now())?;
-    global.format().print(&unit, |unit| match unit {
+    global.print(&unit, |unit| match unit {
         Some(unit) => format!("unit {unit} is voided; scrap its terminal if it is found later"),
         None => "no unit is unfinished".to_owned(),
     })

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use control::components::{SLOT_BYTES, Value, fingerprint_of, read_values};
-use control::exit::{USAGE, check_failed, coded};
+use control::exit::{check_failed, usage};
 use control::output::say;
 use events::identity::otp::{FuseSecret, RECORD_BYTES};
 use events::vocabulary::shared::ComponentKind;
@@ -56,7 +56,7 @@ impl TerminalArguments {
             if !spellings.may_have(value.kind, why) {
                 let what_to_do = "The terminal compares with what it reads itself, and what is burned stays: put the bare value \
                     there, as the running terminal shows it, or say --raw-components if it reads just this";
-                return Err(coded(USAGE, format!("{doubt}. {what_to_do}")));
+                return Err(usage(format!("{doubt}. {what_to_do}")));
             }
             say(&format!(
                 "muster: warning: {doubt}. An earlier version may have burned such values at this station, so it goes on with \
@@ -114,7 +114,7 @@ impl TerminalArguments {
                 let least = if self.record.is_some() { FuseSecret::BYTES } else { RECORD_BYTES };
                 Ok(Box::new(NvmemOtp::open_up_to(folder, self.offset, least, size, self.blank)?))
             }
-            _ => Err(coded(USAGE, "give --otp FILE or --nvmem DIR")),
+            _ => Err(usage("give --otp FILE or --nvmem DIR")),
         }
     }
 }

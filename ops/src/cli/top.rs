@@ -23,5 +23,5 @@ pub(crate) async fn run(global: &Global, _: TopArguments) -> Result<()> {
     }
     reader.read().await?;
     tokio::time::sleep(BETWEEN_READINGS).await;
-    global.format().print(&reader.read().await?, |_| String::new())
+    global.print(&reader.read().await?, |_| String::new())
 }

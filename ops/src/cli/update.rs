@@ -1,14 +1,17 @@
 //! `muster update`: signs offers, and starts, shows and stops their rollouts.
 
-use super::Global;
+use super::answer::fields;
 use super::device::when;
 use super::now;
+use super::{Global, Signature};
+use crate::rollouts::phases::percent;
+use crate::rollouts::windows::windows_text;
+use crate::rollouts::{failures, pending, standing, windows};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::exit::{USAGE, coded};
-use control::output::Table;
+use control::exit::usage;
+use control::output::{Column, counted, joined, table};
 use control::times::{self, Unit, in_words};
-use control::views::counted::counted;
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
 use events::update::{Offer, UpdateScope};
@@ -16,10 +19,9 @@ use events::vocabulary::rollout::UpdateWindow;
 use events::vocabulary::update::RolloutPhase;
 use nodes::api::shapes::{SwitchUpdate, UpdateDone, UpdateList};
 use nodes::entropy::{Entropy as _, OsEntropy};
-use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
+use projector::view::{RolloutStanding, RolloutView};
 use provisioning::armor::{self, Kind};
 use provisioning::ceremony::load_update_key;
-use serde::Serialize;
 use sha2::{Digest, Sha384};
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
@@ -27,12 +29,6 @@ use std::path::{Path, PathBuf};
 mod create;
 mod plan;
 mod steering;
-mod windows;
-
-pub(crate) use create::{SignedFiles, start, usual_rules};
-pub(crate) use plan::parse_time;
-pub(crate) use steering::last_words;
-pub(crate) use windows::{read_windows, windows_text};
 
 /// The longest validity of an offer, in seconds.
 const VALID_SECONDS_MAX: u64 = 3_650 * 86_400;
@@ -118,25 +114,14 @@ pub(crate) struct SwitchArguments {
     signature: Signature,
 }
 
-/// Who does it, and why; the log keeps both.
-#[derive(Args)]
-struct Signature {
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who does it; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
-}
-
 pub(crate) async fn run(global: &Global, command: UpdateCommand) -> Result<()> {
     match command {
         UpdateCommand::Sign(arguments) => sign(global, arguments),
         UpdateCommand::Create(arguments) => create::run(global, arguments).await,
         UpdateCommand::Status { rollout } => status(global, rollout).await,
         UpdateCommand::Devices(arguments) => steering::devices(global, arguments).await,
-        UpdateCommand::Retry(arguments) => steering::retry(global, arguments).await,
-        UpdateCommand::Push(arguments) => steering::push(global, arguments).await,
+        UpdateCommand::Retry(arguments) => switch(global, arguments, "retry").await,
+        UpdateCommand::Push(arguments) => switch(global, arguments, "push").await,
         UpdateCommand::Group(arguments) => steering::group(global, arguments).await,
         UpdateCommand::Pause(arguments) => switch(global, arguments, "pause").await,
         UpdateCommand::Resume(arguments) => switch(global, arguments, "resume").await,
@@ -151,15 +136,6 @@ fn valid_for(text: &str) -> Result<u64, String> {
         1..=VALID_SECONDS_MAX => Ok(seconds),
         _ => Err("expected 1 to 3650 days".to_owned()),
     }
-}
-
-#[derive(Serialize)]
-struct Signed {
-    rollout: RolloutId,
-    firmware: u32,
-    size: u64,
-    sha384: String,
-    file: PathBuf,
 }
 
 fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
@@ -184,30 +160,23 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
     };
     let note = format!("firmware {} for {}. Public.", offer.firmware, offer.scope);
     let (rollout, firmware, not_after) = (offer.rollout, offer.firmware, offer.not_after);
-    let signed = offer.sign(&key).map_err(|error| coded(USAGE, error.to_string()))?;
+    let signed = offer.sign(&key).map_err(usage)?;
     let text = armor::encode_bytes(Kind::UpdateOffer, &note, &signed.encode());
-    control::files::write_public(&arguments.out, text.as_bytes())
-        .with_context(|| format!("writing {}", arguments.out.display()))?;
+    control::files::write_public(&arguments.out, text.as_bytes())?;
     let sha384 = data_encoding::HEXLOWER.encode(&digest);
-    let said = Signed { rollout, firmware, size, sha384, file: arguments.out };
-    global.format().print(&said, |said| {
-        format!(
-            "{} offers firmware {} ({} bytes, SHA-384 {}…) for {}, until {not_after}\nNext: muster update create {} \
-             --public-key update.pub --reason …",
-            said.rollout,
-            said.firmware,
-            said.size,
-            &said.sha384[..16],
-            in_words(arguments.days),
-            said.file.display()
-        )
-    })
+    let text = format!(
+        "{rollout} offers firmware {firmware} ({size} bytes, SHA-384 {sha384:.16}…) for {}, until {not_after}\n\
+         Next: muster update create {} --public-key update.pub --reason …",
+        in_words(arguments.days),
+        arguments.out.display()
+    );
+    global.answer(fields! { rollout, firmware, size, sha384, file: arguments.out }, &text)
 }
 
 /// Size and SHA-384, without holding all of it.
 fn measure(artifact: &Path) -> Result<(u64, [u8; 48])> {
     let reading = || format!("reading {}", artifact.display());
-    let unread = |error: std::io::Error| coded(USAGE, format!("{}: {error}", reading()));
+    let unread = |error: std::io::Error| usage(format!("{}: {error}", reading()));
     let mut file = std::fs::File::open(artifact).map_err(unread)?;
     if file.metadata().map_err(unread)?.is_dir() {
         return Err(unread(ErrorKind::IsADirectory.into()));
@@ -228,7 +197,7 @@ async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Resu
     let SwitchArguments { rollout, signature } = arguments;
     let body = SwitchUpdate { by: Some(signature.by), reason: signature.reason };
     let done: UpdateDone = global.api()?.post(&format!("/v1/updates/{rollout}/{verb}"), &body).await?;
-    global.format().print(&done, |done| {
+    global.print(&done, |done| {
         let standing = done.update.as_ref().map_or("unknown here", |update| standing(update.standing));
         let before = if done.duplicate { " (it was so before)" } else { "" };
         format!("{rollout} is {standing}{before}, log index {}", done.index)
@@ -238,8 +207,8 @@ async fn switch(global: &Global, arguments: SwitchArguments, verb: &str) -> Resu
 async fn status(global: &Global, rollout: Option<RolloutId>) -> Result<()> {
     let api = global.api()?;
     match rollout {
-        Some(rollout) => global.format().show(&api.get(&format!("/v1/updates/{rollout}")).await?, human),
-        None => global.format().show(&api.get("/v1/updates").await?, human_list),
+        Some(rollout) => global.show(&api.get(&format!("/v1/updates/{rollout}")).await?, human),
+        None => global.show(&api.get("/v1/updates").await?, human_list),
     }
 }
 
@@ -247,25 +216,20 @@ fn human_list(list: &UpdateList) -> String {
     if list.updates.is_empty() {
         return "no updates; sign one: muster update sign --help".to_owned();
     }
-    let mut table =
-        Table::with_head(&["rollout", "firmware", "for", "standing", "phase", "told", "installed", "failed"]);
-    for view in &list.updates {
-        table.row([
-            view.rollout.to_string(),
-            view.firmware.to_string(),
-            view.scope.to_string(),
-            standing(view.standing).to_owned(),
-            format!(
-                "{}/{}{}",
-                view.phase,
-                view.rules.phases.len(),
-                if view.stalled.is_some() { " stalled" } else { "" }
-            ),
-            view.offered.to_string(),
-            view.installed.to_string(),
-            failures(view).to_string(),
-        ]);
-    }
+    let columns: &[Column<RolloutView>] = &[
+        ("rollout", |view| view.rollout.to_string()),
+        ("firmware", |view| view.firmware.to_string()),
+        ("for", |view| view.scope.to_string()),
+        ("standing", |view| standing(view.standing).to_owned()),
+        ("phase", |view| {
+            let stalled = if view.stalled.is_some() { " stalled" } else { "" };
+            format!("{}/{}{stalled}", view.phase, view.rules.phases.len())
+        }),
+        ("told", |view| view.offered.to_string()),
+        ("installed", |view| view.installed.to_string()),
+        ("failed", |view| failures(view).to_string()),
+    ];
+    let table = table(&list.updates, columns);
     let left_out =
         if list.left_out > 0 { format!("{} older ones left out\n", list.left_out) } else { String::new() };
     let faults = list.updates.iter().filter_map(|view| {
@@ -273,7 +237,7 @@ fn human_list(list: &UpdateList) -> String {
         Some(format!(
             "{}: {} cannot download {}\n",
             view.rollout,
-            counted(fault.devices.into(), "device"),
+            counted(fault.devices, "device"),
             fault.reason
         ))
     });
@@ -281,7 +245,6 @@ fn human_list(list: &UpdateList) -> String {
 }
 
 fn human(view: &RolloutView) -> String {
-    let pending = view.offered.saturating_sub(view.installed + failures(view));
     let mut lines = vec![
         format!("{}  firmware {} for {}", view.rollout, view.firmware, view.scope),
         format!("standing   {}{}", standing(view.standing), waiting(view)),
@@ -301,7 +264,7 @@ fn human(view: &RolloutView) -> String {
     lines.extend(planned(view));
     lines.push(format!("told       {}", view.offered));
     lines.push(format!("installed  {}", view.installed));
-    lines.push(format!("pending    {pending}"));
+    lines.push(format!("pending    {}", pending(view)));
     for fault in &view.cannot_download {
         lines.push(format!("           {} cannot download {}", fault.devices, fault.reason));
     }
@@ -317,7 +280,7 @@ fn human(view: &RolloutView) -> String {
 fn phase_lines(phases: &[RolloutPhase], present: u8) -> impl Iterator<Item = String> {
     phases.iter().zip(1_usize..).map(move |(phase, number)| {
         let mark = if number == usize::from(present) { "->" } else { "  " };
-        let (part, lasts) = (percent(phase.permille), in_words(phase.seconds.into()));
+        let (part, lasts) = (percent(phase.permille) + "%", in_words(phase.seconds.into()));
         format!("phase   {mark} {number}: {part} of the terminals for {lasts}")
     })
 }
@@ -342,16 +305,8 @@ fn first_phase(view: &RolloutView) -> Option<String> {
     let first = view.plan.as_ref()?.first.as_ref()?;
     let mark = if view.phase == 0 { "->" } else { "  " };
     let group = first.group.as_ref().map_or_else(String::new, |group| format!(" of group {group}"));
-    let devices = counted(first.devices.len() as u64, "chosen device");
+    let devices = counted(first.devices.len(), "chosen device");
     Some(format!("first   {mark} {devices}{group} for {}", in_words(first.seconds.into())))
-}
-
-/// `2.5%` for 25 permille, as `--phase` takes it.
-fn percent(permille: u16) -> String {
-    match permille % 10 {
-        0 => format!("{}%", permille / 10),
-        tenth => format!("{}.{tenth}%", permille / 10),
-    }
 }
 
 fn planned(view: &RolloutView) -> Vec<String> {
@@ -361,8 +316,7 @@ fn planned(view: &RolloutView) -> Vec<String> {
         lines.push(format!("attempt    {}", view.attempt));
     }
     if !view.without.is_empty() {
-        let lots: Vec<_> = view.without.iter().map(ToString::to_string).collect();
-        lines.push(format!("without    {}, which another rollout has", lots.join(", ")));
+        lines.push(format!("without    {}, which another rollout has", joined(&view.without, ", ")));
     }
     lines
 }
@@ -372,29 +326,5 @@ fn waiting(view: &RolloutView) -> &'static str {
         ": the phase's time is over, but too few terminals run the new version yet"
     } else {
         ""
-    }
-}
-
-fn failures(view: &RolloutView) -> u32 {
-    view.failed.values().sum()
-}
-
-const fn standing(standing: RolloutStanding) -> &'static str {
-    match standing {
-        RolloutStanding::Running => "running",
-        RolloutStanding::Paused => "paused",
-        RolloutStanding::Ended(RolloutEnding::Aborted) => "aborted",
-        RolloutStanding::Ended(RolloutEnding::Replaced) => "replaced",
-        RolloutStanding::Ended(RolloutEnding::Expired) => "expired",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_phase_is_shown_in_percent() {
-        assert_eq!([10, 25, 1000].map(percent), ["1%", "2.5%", "100%"]);
     }
 }

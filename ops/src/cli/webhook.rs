@@ -1,12 +1,14 @@
 //! `muster webhook`: creates secrets, and tests receivers.
 
 use super::Global;
+use super::answer::fields;
 use anyhow::Result;
 use clap::Subcommand;
-use control::exit::{CHECK_FAILED, USAGE, answered, coded};
+use control::exit::{CHECK_FAILED, answered, usage};
+use control::files::read_node_config;
 use control::output::Table;
 use nodes::clock::{Clock, SystemClock};
-use nodes::config::{NodeConfig, WebhookConfig};
+use nodes::config::WebhookConfig;
 use nodes::entropy::{Entropy, OsEntropy};
 use nodes::webhooks::event::CloudEvent;
 use nodes::webhooks::{Answer, Receiver, SigningSecret};
@@ -41,37 +43,17 @@ pub(crate) async fn run(global: &Global, command: WebhookCommand) -> Result<()> 
     }
 }
 
-#[derive(Serialize)]
-struct Secret {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    secret: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<PathBuf>,
-}
-
 fn secret(global: &Global, out: Option<PathBuf>) -> Result<()> {
     let mut bytes = zeroize::Zeroizing::new([0_u8; 32]);
     OsEntropy.fill(&mut bytes[..]);
     let text = SigningSecret::text(&bytes);
-    let said = match out {
-        Some(file) if file.exists() => {
-            let why = format!("{} exists already; a receiver may use it", file.display());
-            return Err(coded(USAGE, why));
-        }
-        Some(file) => {
-            control::files::write_secret(&file, text.as_bytes())?;
-            Secret { secret: None, file: Some(file) }
-        }
-        None => Secret { secret: Some(text.to_string()), file: None },
-    };
-    global.format().print(&said, |said| match (&said.secret, &said.file) {
-        (Some(secret), _) => secret.clone(),
-        (None, Some(file)) => format!(
-            "wrote {}\nGive the same secret to the receiver; for nodes it is the `secret_file` of a [[webhooks]].",
-            file.display()
-        ),
-        (None, None) => String::new(),
-    })
+    let Some(file) = out else { return global.answer(fields! { secret: text.as_str() }, &text) };
+    if file.exists() {
+        return Err(usage(format!("{} exists already; a receiver may use it", file.display())));
+    }
+    control::files::write_secret(&file, text.as_bytes())?;
+    let next = "Give the same secret to the receiver; for nodes it is the `secret_file` of a [[webhooks]].";
+    global.answer(fields! { file }, &format!("wrote {}\n{next}", file.display()))
 }
 
 #[derive(Serialize)]
@@ -82,7 +64,7 @@ struct DeliveryResult {
 }
 
 async fn test(global: &Global, config: &std::path::Path, name: Option<&str>) -> Result<()> {
-    let config = NodeConfig::load(config).map_err(|error| coded(USAGE, error.to_string()))?;
+    let config = read_node_config(config)?;
     let named = |hook: &&WebhookConfig| name.is_none_or(|name| hook.name == name);
     let hooks: Vec<_> = config.webhooks.iter().filter(named).collect();
     if hooks.is_empty() {
@@ -91,11 +73,11 @@ async fn test(global: &Global, config: &std::path::Path, name: Option<&str>) -> 
             [] => "the configuration has no [[webhooks]]".to_owned(),
             _ => format!("no webhook has this name; there are: {}", known.join(", ")),
         };
-        return Err(coded(USAGE, why));
+        return Err(usage(why));
     }
     let tested = futures::future::join_all(hooks.into_iter().map(|hook| attempt(config.cluster, hook))).await;
     let held = tested.iter().all(|tested| tested.taken);
-    global.format().print(&tested, |tested| {
+    global.print(&tested, |tested| {
         let mut table = Table::with_head(&["webhook", "taken", "answer"]);
         for one in tested {
             let taken = if one.taken { "yes" } else { "no" };

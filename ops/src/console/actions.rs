@@ -3,7 +3,7 @@
 
 use super::form::Form;
 use super::pages::cases::SHOWN;
-use super::pages::find::{only_device, search};
+use super::pages::parts::address;
 use super::{Console, Shared};
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
@@ -12,7 +12,8 @@ use axum::response::Redirect;
 use control::exit::{REFUSED, code_of};
 use control::times;
 use control::views::cases::undecided_items;
-use control::views::scenarios::in_force;
+use control::views::scenarios::{adopted_at, in_force};
+use control::views::search::{only_device, search};
 use events::ids::{DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use nodes::api::shapes::{
     DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, LicenseDone, OrderAnswer, ReferToLicense,
@@ -62,10 +63,7 @@ fn back(what: &str, form: &Form) -> String {
             Err(_) => "/rollouts".to_owned(),
         },
         ("scenarios", _) => "/scenarios".to_owned(),
-        ("source", _) => {
-            let mut query = form_urlencoded::Serializer::new(String::new());
-            format!("/device?{}", query.append_pair("source", form.get("source")).finish())
-        }
+        ("source", _) => address("/device", [("source", form.get("source"))]),
         (_, Ok(device)) => format!("/device/{device}"),
         (_, Err(_)) => "/".to_owned(),
     }
@@ -99,7 +97,7 @@ async fn label(console: &Console, form: &Form) -> Result<String> {
 
 async fn license(console: &Console, form: &Form, what: &str) -> Result<String> {
     let license: LicenseId = form.get("license").parse()?;
-    let mut body = json!({ "by": console.by, "reason": form.get("reason") });
+    let mut body = signature(console, form);
     match what {
         "transfer" => {
             body["from"] = json!(device(form)?);
@@ -126,7 +124,7 @@ async fn meant(console: &Console, words: &str) -> Result<DeviceId> {
     if let Ok(device) = words.parse() {
         return Ok(device);
     }
-    let mut found = search(console, words).await?.found;
+    let mut found = search(&console.api, words).await?.found;
     found.retain(|found| found.whole);
     let count = found.len();
     only_device(&SearchAnswer { found, ..SearchAnswer::default() }).with_context(|| match count {
@@ -144,8 +142,7 @@ async fn reference(console: &Console, form: &Form) -> Result<String> {
 }
 
 async fn decide(console: &Console, form: &Form) -> Result<String> {
-    let (decision, reason) = (form.get("decision"), form.get("reason"));
-    let body = json!({ "by": console.by, "reason": reason });
+    let (decision, reason, body) = (form.get("decision"), form.get("reason"), signature(console, form));
     let is_number = |case: &&str| case.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
     let mut cases: Vec<String> = form.all("case").filter(is_number).map(ToOwned::to_owned).collect();
     let mut flags = form.all("flag").map(str::parse).collect::<Result<Vec<FlagId>, _>>()?;
@@ -281,7 +278,7 @@ async fn update(console: &Console, form: &Form) -> Result<String> {
             now.phase
         );
     }
-    let body = json!({ "by": console.by, "reason": form.get("reason") });
+    let body = signature(console, form);
     let _: UpdateDone = console.api.post(&format!("/v1/updates/{rollout}/{what}"), &body).await?;
     Ok(done.to_owned())
 }
@@ -293,14 +290,14 @@ async fn automation(console: &Console, form: &Form) -> Result<String> {
         "reset" => ("reset", "Automation goes on."),
         _ => bail!("choose one of the buttons"),
     };
-    let body = json!({ "by": console.by, "reason": form.get("reason") });
+    let body = signature(console, form);
     let _: Done = console.api.post(&format!("/v1/breaker/{what}"), &body).await?;
     Ok(said.to_owned())
 }
 
 async fn source(console: &Console, form: &Form) -> Result<String> {
     let source: SourceId = form.get("source").parse().context("the form names no source")?;
-    let mut body = json!({ "by": console.by, "reason": form.get("reason") });
+    let mut body = signature(console, form);
     let (what, said) = match form.get("do") {
         "ban" => ("ban", format!("The source {source} is banned. Its devices cannot connect any more.")),
         "unban" => ("unban", format!("The source {source} may connect again.")),
@@ -318,8 +315,7 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
 async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
     let body = json!({ "text": form.get("text"), "by": console.by, "reason": form.get("reason") });
     let since: LogIndex = form.get("since").parse().context("the form names no log index")?;
-    let is_changed =
-        || async { Ok(in_force(&console.api).await?.is_some_and(|known| known.since() > since)) };
+    let is_changed = || async { Ok(adopted_at(&in_force(&console.api).await?) > since) };
     let done: Option<Done> =
         console.api.post_unless_changed("/v1/scenarios", &body, since, is_changed).await?;
     Ok(done.map(|done| format!("The scenarios are active from log index {}.", done.index)))
@@ -327,4 +323,9 @@ async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
 
 fn device(form: &Form) -> Result<DeviceId> {
     form.get("device").parse().context("the form names no device")
+}
+
+/// Who does it, and why: the body of a request, or its beginning.
+fn signature(console: &Console, form: &Form) -> Value {
+    json!({ "by": console.by, "reason": form.get("reason") })
 }

@@ -19,6 +19,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use control::random::random_text;
 use nodes::entropy::Entropy;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -48,11 +49,7 @@ impl Guard {
     /// For a console on this port of the loopback.
     #[must_use]
     pub fn new(port: u16, entropy: &dyn Entropy) -> Self {
-        let secret = || {
-            let mut bytes = Zeroizing::new([0_u8; 32]);
-            entropy.fill(&mut *bytes);
-            Zeroizing::new(data_encoding::HEXLOWER.encode(&*bytes))
-        };
+        let secret = || random_text(entropy, 32);
         Guard { port, token: Mutex::new(Some(secret())), session: secret() }
     }
 

@@ -1,7 +1,8 @@
 //! Starts a rollout from the files that a person chose in the browser: a signed offer and the key of its signature.
 
 use super::{Console, Shared};
-use crate::cli::update::{SignedFiles, parse_time, read_windows, start, usual_rules};
+use crate::rollouts::windows::read_windows;
+use crate::rollouts::{SignedFiles, parse_time, start, usual_rules};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::body::Bytes;
 use axum::extract::{Multipart, State};

@@ -28,9 +28,9 @@ fn retire(author: &Author) -> PathBuf {
     let dirs = (author.data().join("log"), archive.clone());
     let keys = author.keyring.segment_keys().unwrap();
     let retention = Retention::new(Arc::new(OsDisk), dirs, (author.keyring.cluster, 1), keys);
-    let shelved = retention.archive().unwrap().shelved;
-    assert!(shelved.len() >= 2, "several segments go: {shelved:?}");
-    retention.retire(shelved.last().unwrap().segment).unwrap();
+    let removable = retention.archive().unwrap().removable;
+    assert!(removable.len() >= 2, "several segments go: {removable:?}");
+    retention.retire(removable.last().unwrap().segment).unwrap();
     assert!(archive.join(MANIFEST_FILE).exists() && author.data().join("log/retired.json").exists());
     assert!(!author.segment(1).exists());
     archive

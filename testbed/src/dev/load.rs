@@ -1,5 +1,6 @@
 //! Whether so much runs on this machine that the development cluster gets too little of it.
 
+use control::output::counted;
 use std::num::NonZero;
 use std::thread::available_parallelism;
 
@@ -20,7 +21,7 @@ fn of(load: f64, cores: usize) -> Option<String> {
         format!(
             "\nThis machine is busy: its load is {load:.0} on {}. Try again when less runs here, or with fewer terminals \
              (--devices)",
-            control::views::counted::counted(cores as u64, "core")
+            counted(cores, "core")
         )
     })
 }

@@ -6,7 +6,7 @@ use super::load;
 use super::stage::Stage;
 use crate::fleet::Counters;
 use anyhow::{Context as _, Result, bail};
-use control::views::counted::counted;
+use control::output::counted;
 use events::vocabulary::shared::Legitimacy;
 use nodes::api::shapes::Status;
 use std::time::{Duration, Instant};

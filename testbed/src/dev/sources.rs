@@ -1,7 +1,7 @@
 //! The NATS users of the development cluster.
 
 use super::nats::{Permissions, User};
-use control::cluster::random_text;
+use control::random::random_text;
 use events::ids::{DeviceId, GATE, RegionName, SourceName};
 use nodes::entropy::OsEntropy;
 use nodes::gate::{SourcePasswords, SpeaksFor};

@@ -2,6 +2,7 @@
 
 use crate::support::{muster, muster_json};
 use std::path::Path;
+use std::time::Duration;
 
 const NOUNS: [&str; 29] = [
     "node",
@@ -262,4 +263,20 @@ fn every_command_has_a_man_page_and_every_shell_its_completions() {
     for file in ["muster.bash", "_muster", "muster.fish", "muster-agent.bash"] {
         assert!(dir.path().join("manual/completions").join(file).exists(), "{file}");
     }
+}
+
+/// The first process of a container ignores a signal for which it has no handler. Without one, the signal would kill it here.
+#[tokio::test]
+async fn a_link_ends_by_itself_at_sigterm() {
+    let dir = tempfile::tempdir().unwrap();
+    let far = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let near = testbed::dev::ports::free(1).unwrap()[0];
+    let mut command = std::process::Command::new(tests::muster());
+    command.arg("link").arg(format!("{}={}", near.port(), far.local_addr().unwrap()));
+    let mut link = testbed::dev::children::spawn("link", command, &dir.path().join("log")).unwrap();
+    while tokio::net::TcpStream::connect(near).await.is_err() {
+        link.still_running().unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(link.stop(Duration::from_secs(30)).await.unwrap().code(), Some(0));
 }

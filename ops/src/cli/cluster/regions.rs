@@ -1,7 +1,8 @@
 //! The cluster by region: nodes, terminals, round trips, and the effect of losing the region now.
 
 use control::output::Table;
-use nodes::api::shapes::{MemberStanding, MemberView, Status};
+use control::views::leader;
+use nodes::api::shapes::{MemberView, Status};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,9 +35,7 @@ pub(super) fn by_region(answered: &[&Status], leader: Option<u64>) -> Vec<Region
     let members = &told_by.members;
     let reached: BTreeMap<u64, &Status> = answered.iter().map(|status| (status.node, *status)).collect();
     let is_well = |member: &&MemberView| reached.contains_key(&member.id) || member.reachable;
-    let votes = |member: &&MemberView| {
-        matches!(member.standing, None | Some(MemberStanding::Voter | MemberStanding::Leaving))
-    };
+    let votes = |member: &&MemberView| leader::votes(member);
     let voters = members.iter().filter(votes).count();
     let mut regions: BTreeSet<&str> = members.iter().map(|member| member.region.as_str()).collect();
     // A region may have terminals and no node. The first logs have a region without a name.

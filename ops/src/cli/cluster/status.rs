@@ -4,7 +4,7 @@ use super::regions::{RegionStatus, by_region, human_regions, misfits};
 use crate::cli::Global;
 use anyhow::{Context, Result};
 use control::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, answered, code_of, in_words};
-use control::output::Table;
+use control::output::{Table, or_dash};
 use control::views::leader::{agreed_leader, voters};
 use events::time::Timestamp;
 use nodes::api::shapes::{ArchiveView, ClockView, DigestAt, KeyUse, Status};
@@ -53,23 +53,34 @@ pub(super) async fn status(global: &Global) -> Result<()> {
     let (leader, digests_equal) =
         (agreed_leader(&reached, voters(&reached).unwrap_or(nodes.len())), digests_agree(&reached));
     let regions = by_region(&reached, leader);
-    let verdict = Verdict {
-        anybody: !reached.is_empty(),
-        leader: leader.is_some(),
-        differ: digests_differ(&reached),
-        runs: reached.iter().all(|status| runs(status)),
-        has_keys: reached.iter().all(|status| status.lacking_keys.is_empty()),
-        dark: regions.iter().any(|region| region.dark),
-        mixed_archive: reached
-            .iter()
-            .any(|status| status.archive.as_ref().is_some_and(|it| it.mixed.is_some())),
-    };
+    let problem = worst_problem(&reached, leader, &regions).map(|(code, why)| {
+        // With a wrong token the nodes are there all the same. The exit code stays the one that scripts know.
+        answered(code, refused.filter(|_| reached.is_empty()).unwrap_or_else(|| why.to_owned()))
+    });
     let webhooks_equal = have_same_receivers(reached.iter().copied().filter_map(receivers_of));
-    let said = ClusterStatus { leader, digests_equal, webhooks_equal, regions, nodes };
-    global.format().print(&said, human_status).context("printing the status")?;
-    let Some((code, why)) = verdict.trouble() else { return Ok(()) };
-    // With a wrong token the nodes are there all the same. The exit code stays the one that scripts know.
-    Err(answered(code, refused.filter(|_| !verdict.anybody).unwrap_or_else(|| why.to_owned())))
+    let cluster = ClusterStatus { leader, digests_equal, webhooks_equal, regions, nodes };
+    global.print(&cluster, human_status).context("printing the status")?;
+    problem.map_or(Ok(()), Err)
+}
+
+/// Its exit code, and a message.
+fn worst_problem(
+    reached: &[&Status],
+    leader: Option<u64>,
+    regions: &[RegionStatus],
+) -> Option<(i32, &'static str)> {
+    let any = |is_so: fn(&Status) -> bool| reached.iter().any(|status| is_so(status));
+    let is_mixed = |status: &Status| status.archive.as_ref().is_some_and(|it| it.mixed.is_some());
+    let problems = [
+        (reached.is_empty(), UNREACHABLE, "no node answered; are they started (`muster node --config …`)?"),
+        (leader.is_none(), UNREACHABLE, "there is no agreed leader: the cluster accepts no changes now"),
+        (digests_differ(reached), CHECK_FAILED, "state digests differ"),
+        (any(|it| !it.lacking_keys.is_empty()), CHECK_FAILED, "a node lacks keys, and rejects terminals"),
+        (any(|it| !runs(it)), CHECK_FAILED, "automation stopped"),
+        (regions.iter().any(|region| region.dark), CHECK_FAILED, "a region is dark"),
+        (any(is_mixed), CHECK_FAILED, "an archive is mixed"),
+    ];
+    problems.into_iter().find_map(|(exists, code, why)| exists.then_some((code, why)))
 }
 
 /// Whether nothing stops automation, not even for one lot or region.
@@ -77,63 +88,13 @@ fn runs(status: &Status) -> bool {
     status.automation.running && !status.breaker.open && status.stopped_parts.is_empty()
 }
 
-/// The facts that determine the exit code.
-#[derive(Clone, Copy)]
-struct Verdict {
-    anybody: bool,
-    leader: bool,
-    differ: bool,
-    /// Automation runs at all nodes that answered.
-    runs: bool,
-    /// All nodes that answered have the keys of all the cluster's secrets.
-    has_keys: bool,
-    /// A region of which no node answers.
-    dark: bool,
-    /// A node's archive has segments of two histories.
-    mixed_archive: bool,
-}
-
-impl Verdict {
-    /// The exit code of the worst problem, and a message.
-    fn trouble(self) -> Option<(i32, &'static str)> {
-        match self {
-            Verdict { anybody: false, .. } => {
-                Some((UNREACHABLE, "no node answered; are they started (`muster node --config …`)?"))
-            }
-            Verdict { leader: false, .. } => {
-                Some((UNREACHABLE, "there is no agreed leader: the cluster accepts no changes now"))
-            }
-            Verdict { differ: true, .. } => Some((CHECK_FAILED, "state digests differ")),
-            Verdict { has_keys: false, .. } => {
-                Some((CHECK_FAILED, "a node lacks keys, and rejects terminals"))
-            }
-            Verdict { runs: false, .. } => Some((CHECK_FAILED, "automation stopped")),
-            Verdict { dark: true, .. } => Some((CHECK_FAILED, "a region is dark")),
-            Verdict { mixed_archive: true, .. } => Some((CHECK_FAILED, "an archive is mixed")),
-            Verdict {
-                anybody: true,
-                leader: true,
-                differ: false,
-                runs: true,
-                has_keys: true,
-                dark: false,
-                mixed_archive: false,
-            } => None,
-        }
-    }
-}
-
 /// Whether all nodes of one state level have the same digest at the latest fixed index that all of them know. Nodes
 /// of different levels are not compared, because they exist only during a rolling upgrade.
 fn digests_agree(answered: &[&Status]) -> bool {
     let level = |status: &Status| status.digests.last().map(|at| at.level);
     let levels: BTreeSet<Option<u16>> = answered.iter().map(|status| level(status)).collect();
-    let of_level = |wanted| answered.iter().copied().filter(move |status| level(status) == wanted).collect();
-    !answered.is_empty()
-        && levels.iter().all(|&wanted| {
-            let nodes: Vec<&Status> = of_level(wanted);
-            level_agrees(&nodes)
-        })
+    let of_level = |wanted| Vec::from_iter(answered.iter().copied().filter(|it| level(it) == wanted));
+    !answered.is_empty() && levels.iter().all(|&wanted| level_agrees(&of_level(wanted)))
 }
 
 /// Whether two nodes of one level have different digests at one index.
@@ -165,7 +126,7 @@ fn stopped_until(until: Timestamp) -> String {
     if until == Timestamp::ZERO { String::new() } else { format!(" until {until}") }
 }
 
-fn human_status(said: &ClusterStatus) -> String {
+fn human_status(cluster: &ClusterStatus) -> String {
     let mut table = Table::with_head(&[
         "node",
         "role",
@@ -178,13 +139,10 @@ fn human_status(said: &ClusterStatus) -> String {
         "version",
     ]);
     let mut trouble = String::new();
-    for node in &said.nodes {
+    for node in &cluster.nodes {
         let Some(status) = &node.status else {
-            trouble.push_str(&format!(
-                "{} does not answer: {}\n",
-                node.url,
-                node.error.as_deref().unwrap_or("")
-            ));
+            let why = node.error.as_deref().unwrap_or_default();
+            trouble.push_str(&format!("{} does not answer: {why}\n", node.url));
             continue;
         };
         let digest = status.digest.map_or_else(
@@ -201,98 +159,43 @@ fn human_status(said: &ClusterStatus) -> String {
                 format!("{} {way}", humantime::format_duration(seconds))
             }
         };
-        let runs = runs(status);
-        let automation = if runs { "running" } else { "stopped" };
+        let automation = if runs(status) { "running" } else { "stopped" };
         table.row([
             format!("{} ({})", status.name, status.region),
             format!("{:?}", status.role).to_lowercase(),
             status.term.to_string(),
-            status.committed.map_or_else(|| "-".to_owned(), |index| index.to_string()),
+            or_dash(status.committed),
             status.applied.to_string(),
             digest,
             clock,
             automation.to_owned(),
             status.version.clone(),
         ]);
-        for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
-            trouble.push_str(&format!(
-                "{}: its keyring lacks {purpose} key {key}, which encrypts {secrets} secrets: it refuses their terminals; give it \
-                 the keyring that has the key, and restart it\n",
-                status.name
-            ));
-        }
-        if status.nats.as_ref().is_some_and(|nats| !nats.connected) {
-            trouble.push_str(&format!(
-                "{}: it reaches no NATS server, and so no terminal: is nats-server started? The node's log says why\n",
-                status.name
-            ));
-        }
-        if let Some(ArchiveView { failure, mixed, earlier_histories }) = &status.archive {
-            let failure = failure.iter().map(|why| format!("its archive is not complete: {why}"));
-            let earlier =
-                earlier_histories.iter().map(|it| format!("the history before a restore is kept in {it}"));
-            for what in mixed.iter().cloned().chain(failure).chain(earlier) {
-                trouble.push_str(&format!("{}: {what}\n", status.name));
-            }
-        }
-        if let Some(why) = &status.automation.why {
-            trouble.push_str(&format!("{}: automation stopped: {why}\n", status.name));
-        }
-        if status.breaker.tripped {
-            trouble.push_str(&format!(
-                "{}: automation stopped by a person; `muster operation reset-breaker --reason …` lets it go on\n",
-                status.name
-            ));
-        } else if status.breaker.open {
-            let BreakerView { restricted, limit, period, until, .. } = status.breaker;
-            trouble.push_str(&format!(
-                "{}: automation stopped at the breaker{}: it restricted {restricted} devices within {period}, and may \
-                 {limit}; look at `muster flag list`, then `muster operation reset-breaker --reason …`\n",
-                status.name,
-                stopped_until(until)
-            ));
-        }
-        for PartView { part, restricted, limit, period, until, .. } in &status.stopped_parts {
-            trouble.push_str(&format!(
-                "{}: automation stopped at the breaker for {part}{}: it restricted {restricted} devices there within {period}, \
-                 and may {limit}\n",
-                status.name,
-                stopped_until(*until)
-            ));
-        }
-        if status.held_steps > 0 {
-            trouble.push_str(&format!(
-                "{}: {} steps wait for the breaker: `muster operation held` shows them\n",
-                status.name, status.held_steps
-            ));
-        }
+        trouble.extend(remarks(status).iter().map(|what| format!("{}: {what}\n", status.name)));
     }
-    let head = match said.nodes.iter().find_map(|node| node.status.as_ref()) {
+    let reached: Vec<&Status> = cluster.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
+    let head = match reached.first() {
         Some(status) if status.stamp == Timestamp::ZERO => {
             format!("cluster {}, its log is empty\n", status.cluster)
         }
         Some(status) => format!("cluster {}, log time {}\n", status.cluster, status.stamp),
         None => String::new(),
     };
-    let leader = match said.leader {
+    let leader = match cluster.leader {
         Some(leader) => format!("leader: node {leader}\n"),
         None => "leader: none agreed on\n".to_owned(),
     };
-    let reached: Vec<&Status> = said.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
-    let digests = match (said.digests_equal, digests_differ(&reached)) {
+    let digests = match (cluster.digests_equal, digests_differ(&reached)) {
         (_, true) => "STATE DIGESTS DIFFER\n",
         (false, false) => "the nodes' digests have no index in common yet\n",
         (true, false) => "",
     };
-    let webhooks = match said.webhooks_equal {
+    let webhooks = match cluster.webhooks_equal {
         true => String::new(),
-        false => human_receivers(
-            said.nodes.iter().filter_map(|node| node.status.as_ref()).filter_map(receivers_of),
-        ),
+        false => human_receivers(reached.iter().copied().filter_map(receivers_of)),
     };
-    let counts =
-        said.nodes.iter().find_map(|node| node.status.as_ref()).map_or_else(String::new, human_counts);
-    let regions = human_regions(&said.regions);
+    let counts = reached.first().copied().map_or_else(String::new, human_counts);
+    let regions = human_regions(&cluster.regions);
     let timers: String = misfits(&reached)
         .iter()
         .map(|why| {
@@ -301,6 +204,48 @@ fn human_status(said: &ClusterStatus) -> String {
         .collect();
     let rules = human_rules(&reached);
     format!("{head}{leader}{table}{regions}{timers}{digests}{webhooks}{rules}{trouble}{counts}")
+}
+
+/// What people must know about one node.
+fn remarks(status: &Status) -> Vec<String> {
+    let mut remarks = Vec::new();
+    for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
+        remarks.push(format!(
+            "its keyring lacks {purpose} key {key}, which encrypts {secrets} secrets: it refuses their terminals; give it \
+             the keyring that has the key, and restart it"
+));
+    }
+    if status.nats.as_ref().is_some_and(|nats| !nats.connected) {
+        let advice = "is nats-server started? The node's log says why";
+        remarks.push(format!("it reaches no NATS server, and so no terminal: {advice}"));
+    }
+    if let Some(ArchiveView { failure, mixed, earlier_histories }) = &status.archive {
+        remarks.extend(mixed.clone());
+        remarks.extend(failure.iter().map(|why| format!("its archive is not complete: {why}")));
+        let earlier = |folder| format!("the history before a restore is kept in {folder}");
+        remarks.extend(earlier_histories.iter().map(earlier));
+    }
+    remarks.extend(status.automation.why.iter().map(|why| format!("automation stopped: {why}")));
+    let reset = "`muster operation reset-breaker --reason …`";
+    if status.breaker.tripped {
+        remarks.push(format!("automation stopped by a person; {reset} lets it go on"));
+    } else if status.breaker.open {
+        let BreakerView { restricted, limit, period, until, .. } = status.breaker;
+        let until = stopped_until(until);
+        let count = format!("it restricted {restricted} devices within {period}, and may {limit}");
+        remarks.push(format!(
+            "automation stopped at the breaker{until}: {count}; look at `muster flag list`, then {reset}"
+        ));
+    }
+    for PartView { part, restricted, limit, period, until, .. } in &status.stopped_parts {
+        let count = format!("it restricted {restricted} devices there within {period}, and may {limit}");
+        remarks
+            .push(format!("automation stopped at the breaker for {part}{}: {count}", stopped_until(*until)));
+    }
+    if let steps @ 1.. = status.held_steps {
+        remarks.push(format!("{steps} steps wait for the breaker: `muster operation held` shows them"));
+    }
+    remarks
 }
 
 /// Whether an upgrade is under way, and the harmful rules that the node with the newest state names.
@@ -366,28 +311,6 @@ fn human_counts(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_exit_code_tells_a_cluster_that_cannot_decide_from_one_that_must_be_looked_at() {
-        let well = Verdict {
-            anybody: true,
-            leader: true,
-            differ: false,
-            runs: true,
-            has_keys: true,
-            dark: false,
-            mixed_archive: false,
-        };
-        let code = |verdict: Verdict| verdict.trouble().map(|(code, _)| code);
-        assert_eq!(code(well), None);
-        assert_eq!(code(Verdict { differ: true, ..well }), Some(CHECK_FAILED));
-        assert_eq!(code(Verdict { runs: false, ..well }), Some(CHECK_FAILED));
-        assert_eq!(code(Verdict { has_keys: false, ..well }), Some(CHECK_FAILED));
-        assert_eq!(code(Verdict { dark: true, ..well }), Some(CHECK_FAILED));
-        assert_eq!(code(Verdict { mixed_archive: true, ..well }), Some(CHECK_FAILED));
-        assert_eq!(code(Verdict { leader: false, runs: false, ..well }), Some(UNREACHABLE));
-        assert_eq!(code(Verdict { anybody: false, leader: false, ..well }), Some(UNREACHABLE));
-    }
 
     #[test]
     fn digests_differ_at_one_index_of_one_level_and_not_because_none_is_in_common() {

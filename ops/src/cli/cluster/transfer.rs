@@ -3,16 +3,15 @@
 use crate::cli::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use control::times;
 use events::ids::{NodeId, RegionName};
 use nodes::api::shapes::{LeaderTransfer, Status, TransferLeader};
 use std::time::Duration;
 
-/// Make another node the leader, before maintenance of a region or as a test.
+/// Make another node the leader: before maintenance of a region
 ///
-/// With `raft.leader_regions` in the nodes' configuration, the leadership returns to the preferred region after
-/// --hold.
+/// With `raft.leader_regions` in the nodes' configuration, the leadership returns to the preferred region after --hold.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
     /// The new leader [default: the node with the newest log]
@@ -34,15 +33,14 @@ pub(super) async fn run(global: &Global, arguments: &TransferArguments) -> Resul
             let status = api.get::<Status>("/v1/status").await?;
             let mut there = status.members.iter().filter(|member| member.region == region.as_str());
             let well = there.clone().find(|member| member.reachable).or_else(|| there.next());
-            let node =
-                well.ok_or_else(|| coded(USAGE, format!("the cluster has no node in region {region}")))?;
+            let node = well.ok_or_else(|| usage(format!("the cluster has no node in region {region}")))?;
             Some(node.id)
         }
     };
     let hold_seconds = u32::try_from(arguments.hold.as_secs()).ok().filter(|seconds| *seconds > 0);
     let done: LeaderTransfer =
         api.post_once("/v1/leader/transfer", &TransferLeader { to, hold_seconds }).await?;
-    global.format().print(&done, |done| {
+    global.print(&done, |done| {
         let warning =
             done.warning.as_ref().map_or_else(String::new, |warning| format!("\nwarning: {warning}"));
         let hold = hold_seconds

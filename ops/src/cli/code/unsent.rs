@@ -4,7 +4,7 @@
 //! The reference is not a column of the file: that file goes to printers and shops, and a reference can be erased.
 
 use anyhow::Result;
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use control::files::{read_text, write_secret};
 use events::ids::CodeBatchId;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ impl UnsentNote {
             return Ok(None);
         }
         let read = events::json::read(&read_text(&note)?);
-        read.map(Some).map_err(|error| coded(USAGE, format!("reading {}: {error}", note.display())))
+        read.map(Some).map_err(|error| usage(format!("reading {}: {error}", note.display())))
     }
 
     pub(super) fn write(&self, codes: &Path) -> Result<()> {

@@ -1,21 +1,20 @@
 //! Orders that people give to devices: to one, or to all of a list.
 
 use super::ask_story;
-use crate::cli::Global;
-use crate::cli::lists::{Consent, ROWS_UNASKED_MAX, Sending};
+use crate::cli::lists::{Consent, REQUESTS_AT_ONCE, ROWS_UNASKED_MAX, fail_if_refused, send_in_parts};
+use crate::cli::{Global, Signature};
 use crate::device_list::DeviceList;
-use anyhow::{Error, Result};
+use anyhow::Result;
 use clap::Args;
 use control::api::Api;
-use control::exit::{REFUSED, UNREACHABLE, USAGE, answered, code_of, coded, in_words, refusal_of};
-use control::output::thousands;
+use control::exit::{UNREACHABLE, catch_refusal, code_of, refusal_of, usage};
+use control::output::{counted, thousands};
 use control::times::Unit;
-use control::views::counted::counted;
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
 use nodes::api::orders::{OrderMany, OrderedDevice, OrderedMany};
-use nodes::api::shapes::{OrderAnswer, OrderOperation, RefusalCode};
+use nodes::api::shapes::{OrderAnswer, OrderOperation, RefusalCode, Story};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,9 +24,6 @@ use std::time::Duration;
 const DEVICES_AT_ONCE: usize = 250;
 /// Refused devices that are listed for people.
 const REFUSED_SHOWN: usize = 20;
-/// With a node of an earlier version: requests that are under way at one time. A node accepts 16 of one caller, unless it is
-/// configured otherwise.
-const AT_ONCE: usize = 8;
 /// Between attempts for a device of a list, in seconds.
 const PAUSES: [u64; 4] = [1, 2, 4, 8];
 
@@ -41,12 +37,8 @@ pub(crate) struct OrderArguments {
     list: Option<PathBuf>,
     #[command(flatten)]
     consent: Consent,
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who orders it; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
 }
 
 #[derive(Args)]
@@ -71,13 +63,6 @@ pub(crate) struct ChallengeArguments {
     within: u64,
 }
 
-/// An order without an end.
-impl From<OrderArguments> for TimedOrderArguments {
-    fn from(order: OrderArguments) -> Self {
-        TimedOrderArguments { order, for_seconds: None }
-    }
-}
-
 pub(super) async fn timed(
     global: &Global,
     kind: OperationKind,
@@ -85,7 +70,7 @@ pub(super) async fn timed(
 ) -> Result<()> {
     let TimedOrderArguments { order, for_seconds } = arguments;
     if for_seconds == Some(0) {
-        return Err(coded(USAGE, "--for: expected at least one second; without --for the order has no end"));
+        return Err(usage("--for: expected at least one second; without --for the order has no end"));
     }
     give(global, kind, order, for_seconds, Vec::new()).await
 }
@@ -95,6 +80,11 @@ pub(super) async fn challenge(global: &Global, arguments: ChallengeArguments) ->
     give(global, OperationKind::Challenge, order, Some(within), prove).await
 }
 
+/// An order without an end.
+pub(super) async fn lasting(global: &Global, kind: OperationKind, order: OrderArguments) -> Result<()> {
+    give(global, kind, order, None, Vec::new()).await
+}
+
 async fn give(
     global: &Global,
     kind: OperationKind,
@@ -102,12 +92,12 @@ async fn give(
     for_seconds: Option<u64>,
     factors: Vec<Factor>,
 ) -> Result<()> {
-    let OrderArguments { device, list, consent, reason, by } = arguments;
+    let OrderArguments { device, list, consent, signature: Signature { reason, by } } = arguments;
     let order = OrderOperation { kind, by, reason, for_seconds, factors };
     match (device, list) {
         (Some(device), _) => to_one(global, device, &order).await,
         (None, Some(list)) => to_all(global, &list, consent, &order).await,
-        (None, None) => Err(coded(USAGE, "give a device, or --list")),
+        (None, None) => Err(usage("give a device, or --list")),
     }
 }
 
@@ -144,14 +134,12 @@ async fn to_one(global: &Global, device: DeviceId, order: &OrderOperation) -> Re
         Err(error) => return Err(error),
     };
     let standing = if ordered.duplicate { standing(&api, device).await } else { None };
-    global
-        .format()
-        .print(&ordered, |ordered| in_one_line(device, order.kind, ordered, standing) + &lasts(order))
+    global.print(&ordered, |ordered| in_one_line(device, order.kind, ordered, standing) + &lasts(order))
 }
 
 /// `dev_… is restricted since …`: what a refused order, or one that changed nothing, found.
 async fn standing(api: &Api, device: DeviceId) -> Option<String> {
-    let explanation = ask_story(api, device, false).await.ok()?.explanation?;
+    let explanation = ask_story::<Story>(api, device, false).await.ok()?.explanation?;
     Some(format!("{device} is {}", explanation.sentence))
 }
 
@@ -208,31 +196,21 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
     let devices: Vec<ListedDevice> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
     let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
     if is_harmful || devices.len() > ROWS_UNASKED_MAX {
-        let count = counted(devices.len() as u64, "device");
+        let count = counted(devices.len(), "device");
         consent
             .ask(global, &format!("{} lists {count}. Order `{}` for each?", file.display(), order.kind))?;
     }
     let mut totals = OrderTotals::default();
-    let parts = Sending::begin(global, devices.len())?.of_parts(&devices, DEVICES_AT_ONCE);
-    for some in parts {
-        let some = some.map_err(|error| interrupted(error, &totals, devices.len()))?;
-        let done = match to_some(&api, some, order, &mut totals).await {
-            // A node of an earlier version takes orders for single devices only.
-            Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
-                one_by_one(&api, some, order, &mut totals).await
-            }
-            done => done,
-        };
-        done.map_err(|error| interrupted(error, &totals, devices.len()))?;
-    }
-    global.format().print(&totals, |totals| in_lines(totals, order.kind) + &lasts(order))?;
-    match totals.refused.len() {
-        0 => Ok(()),
-        some => {
-            let of = counted(devices.len() as u64, "device");
-            Err(answered(REFUSED, format!("{} of {of} refused", thousands(some as u64))))
+    let send = async |some: &[ListedDevice]| match to_some(&api, some, order, &mut totals).await {
+        // A node of an earlier version takes orders for single devices only.
+        Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
+            one_by_one(&api, some, order, &mut totals).await
         }
-    }
+        done => done,
+    };
+    send_in_parts(global, (devices.len(), "device"), devices.chunks(DEVICES_AT_ONCE), send).await?;
+    global.print(&totals, |totals| in_lines(totals, order.kind) + &lasts(order))?;
+    fail_if_refused(totals.refused.len(), devices.len(), "device")
 }
 
 /// Gives the order to these devices with one request.
@@ -261,12 +239,11 @@ async fn one_by_one(
     let one = |&(line, device): &ListedDevice| async move {
         ((line, device), with_retries(async || post(api, device, order).await).await)
     };
-    let mut answers = std::pin::pin!(iter(some).map(one).buffered(AT_ONCE));
+    let mut answers = std::pin::pin!(iter(some).map(one).buffered(REQUESTS_AT_ONCE));
     while let Some((listed, answer)) = answers.next().await {
-        match answer {
+        match catch_refusal(answer)? {
             Ok((ordered, again)) => totals.note(listed, Ok(ordered), again),
-            Err(error) if code_of(&error) == REFUSED => totals.note(listed, Err(in_words(&error)), false),
-            Err(error) => return Err(error),
+            Err(why) => totals.note(listed, Err(why), false),
         }
     }
     Ok(())
@@ -284,18 +261,9 @@ impl OrderTotals {
     }
 }
 
-fn interrupted(error: Error, totals: &OrderTotals, devices: usize) -> Error {
-    let done = totals.ordered + totals.unchanged + totals.refused.len();
-    error.context(format!(
-        "{} of {} done; give the same list again: what was ordered is not ordered twice",
-        thousands(done as u64),
-        counted(devices as u64, "device")
-    ))
-}
-
 fn in_lines(totals: &OrderTotals, kind: OperationKind) -> String {
     let OrderTotals { ordered, unchanged, refused } = totals;
-    let devices = |count: usize| counted(count as u64, "device");
+    let devices = |count: usize| counted(count, "device");
     let first = match (ordered, unchanged) {
         (ordered, 0) => format!("{kind} ordered for {}", devices(*ordered)),
         (0, unchanged) => {
@@ -304,14 +272,14 @@ fn in_lines(totals: &OrderTotals, kind: OperationKind) -> String {
         (ordered, unchanged) => format!(
             "{kind} ordered for {}; it was done before for {}",
             devices(*ordered),
-            thousands(*unchanged as u64)
+            thousands(*unchanged)
         ),
     };
     let shown = refused.iter().take(REFUSED_SHOWN);
     let shown = shown.map(|RefusedLine { line, device, why }| format!("line {line}, {device}: {why}"));
     let more = match refused.len().saturating_sub(REFUSED_SHOWN) {
         0 => None,
-        more => Some(format!("… and {} more; --json lists all", thousands(more as u64))),
+        more => Some(format!("… and {} more; --json lists all", thousands(more))),
     };
     std::iter::once(first).chain(shown).chain(more).collect::<Vec<_>>().join("\n")
 }

@@ -6,8 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use control::api::Api;
 use control::offline::Moment;
-use control::output::thousands;
-use control::views::counted::counted;
+use control::output::{counted, thousands};
 use control::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
 use control::views::shared_properties::SharedProperty;
 use events::vocabulary::shared::OperationKind;
@@ -25,7 +24,7 @@ pub(crate) struct ReportArguments {
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: &ReportArguments) -> Result<()> {
     let report = read(api, arguments.since).await?;
-    global.format().print(&report, in_words)
+    global.print(&report, in_words)
 }
 
 fn in_words(report: &Report) -> String {
@@ -40,24 +39,24 @@ fn in_words(report: &Report) -> String {
         found.means.iter().for_each(|means| say("  means", (*means).to_owned()));
         found.latest.iter().for_each(|latest| say("  latest", one(latest)));
         if found.flagged > 0 {
-            let devices = counted(found.flagged as u64, "device");
-            let licensed = thousands(found.licensed as u64);
+            let devices = counted(found.flagged, "device");
+            let licensed = thousands(found.licensed);
             say("  customers", format!("{licensed} with a license, of {devices} with an open finding"));
         }
         found.common.iter().for_each(|common| say("  in common", in_common(common)));
         found.taken.iter().for_each(|(step, taken)| say("  muster did", done(*step, taken)));
         if found.held > 0 {
-            let steps = counted(found.held as u64, "step");
+            let steps = counted(found.held, "step");
             say("  held", format!("{steps}, by the breaker: `muster operation held --kind {}`", found.kind));
         }
         if found.asks > 0 {
-            let cases = counted(found.asks as u64, "case");
+            let cases = counted(found.asks, "case");
             say("  asks", format!("people to allow a step in {cases}: `muster case list --asks`"));
         }
     }
     for OrderSummary { operation, count, by, reason, first } in ordered {
         let noun = if *operation == OperationKind::BanSource { "source" } else { "device" };
-        let whom = counted(*count as u64, noun);
+        let whom = counted(*count, noun);
         say("ordered", format!("{operation} for {whom}, {first}, by {by}: {reason}"));
     }
     text
@@ -65,11 +64,10 @@ fn in_words(report: &Report) -> String {
 
 fn of_kind(found: &FindingSummary) -> String {
     let FindingSummary { kind, findings, open, first, last, devices, .. } = found;
-    let findings = counted(*findings as u64, "finding");
-    let on =
-        if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices as u64, "device")) };
+    let findings = counted(*findings, "finding");
+    let on = if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices, "device")) };
     let when = if first == last { format!("{first}") } else { format!("{first} to {last}") };
-    format!("{kind}: {findings}{on}, {when}; {} open", thousands(*open as u64))
+    format!("{kind}: {findings}{on}, {when}; {} open", thousands(*open))
 }
 
 fn one(LatestFinding { flag, subject, says }: &LatestFinding) -> String {
@@ -77,13 +75,10 @@ fn one(LatestFinding { flag, subject, says }: &LatestFinding) -> String {
 }
 
 fn in_common(SharedProperty { property, value, devices }: &SharedProperty) -> String {
-    format!("{property} {value}: {}", counted(*devices as u64, "device"))
+    format!("{property} {value}: {}", counted(*devices, "device"))
 }
 
 fn done(step: OperationKind, taken: &StepCounts) -> String {
     let StepCounts { cases, in_force, reversed } = taken;
-    format!(
-        "{step} in {}: {in_force} in force, {reversed} reversed by people",
-        counted(*cases as u64, "case")
-    )
+    format!("{step} in {}: {in_force} in force, {reversed} reversed by people", counted(*cases, "case"))
 }

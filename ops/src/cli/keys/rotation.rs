@@ -3,10 +3,10 @@
 use crate::cli::Global;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use control::exit::{CHECK_FAILED, UNREACHABLE, USAGE, coded};
+use control::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
 use control::files::write_secret;
 use control::offline::read_keyring;
-use control::output::Table;
+use control::output::{Column, or_dash, table};
 use events::keyring::Keyring;
 use events::keyring::rotation::{KeyList, RotationError};
 use fileio::atomic_file::folder_of;
@@ -38,13 +38,12 @@ pub(crate) struct RotateArguments {
     purpose: Vec<Purpose>,
 }
 
-/// Remove an old key from the keyring
+/// Step 3: remove an old key from the keyring
 ///
-/// This refuses a device key while the cluster has secrets that are encrypted with it; the leader encrypts them with
-/// the new key by itself. It refuses a session key while sessions use it; each terminal gets a new session when it
-/// renews its license token. A segment key is needed as long as old segments exist.
+/// This refuses a device key while the cluster has secrets that are encrypted with it; the leader encrypts them with the
+/// new key by itself. It refuses a session key while sessions use it; each terminal gets a new session when it renews its
+/// license token. A segment key is needed as long as old segments exist.
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct RetireArguments {
     /// The cluster's keyring [default: the one that the context names]
     #[arg(long, value_name = "FILE")]
@@ -112,7 +111,7 @@ fn rotate(
         rotated.push(KeyChange { purpose: list.as_str(), key, keyring: path.clone(), next });
     }
     write_secret(&path, keyring.to_json().as_bytes())?;
-    global.format().print(&rotated, |rotated| {
+    global.print(&rotated, |rotated| {
         let keys = rotated.iter().map(|one| format!("{} key {}", one.purpose, one.key));
         format!("{}: {}\n{next}", path.display(), keys.collect::<Vec<_>>().join(", "))
     })
@@ -124,7 +123,7 @@ fn read_to_change(path: &Path) -> Result<(File, Keyring)> {
 }
 
 fn refused(list: KeyList, error: RotationError) -> anyhow::Error {
-    coded(USAGE, format!("{} keys: {error}", list.as_str()))
+    usage(format!("{} keys: {error}", list.as_str()))
 }
 
 pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Result<()> {
@@ -150,7 +149,7 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
     let next =
         "Give every node this file and restart one after the other; then destroy all copies of the old one";
     let said = KeyChange { purpose: list.as_str(), key, keyring: path, next };
-    global.format().print(&said, |said| {
+    global.print(&said, |said| {
         format!("{} key {} is no longer in {}\n{next}", said.purpose, said.key, said.keyring.display())
     })
 }
@@ -203,12 +202,13 @@ pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Resu
             keys.push(KeyStatus { purpose: list.as_str(), key, role, secrets });
         }
     }
-    global.format().print(&keys, |keys| {
-        let mut table = Table::with_head(&["purpose", "key", "role", "secrets under it"]);
-        for one in keys {
-            let secrets = one.secrets.map_or_else(|| "-".to_owned(), |count| count.to_string());
-            table.row([one.purpose.to_owned(), one.key.to_string(), one.role.to_owned(), secrets]);
-        }
-        table.to_string()
+    global.print(&keys, |keys| {
+        let columns: &[Column<KeyStatus>] = &[
+            ("purpose", |key| key.purpose.to_owned()),
+            ("key", |key| key.key.to_string()),
+            ("role", |key| key.role.to_owned()),
+            ("secrets under it", |key| or_dash(key.secrets)),
+        ];
+        table(keys, columns)
     })
 }

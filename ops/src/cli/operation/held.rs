@@ -1,18 +1,16 @@
 //! `muster operation held`, `release` and `drop`: steps that the breaker holds.
 
-use super::SayArguments;
-use crate::cli::Global;
+use crate::cli::lists::{FlagResults, send_in_parts};
+use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{REFUSED, USAGE, answered, coded};
-use control::listing::{Column, Listing, pages};
-use control::output::thousands;
-use control::views::counted::counted;
+use control::exit::usage;
+use control::listing::{Listing, pages};
+use control::output::{Column, counted};
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{DropHeld, HeldPage, HeldStepsAnswer, RefusedStep, ReleaseHeld};
+use nodes::api::shapes::{DropHeld, HeldPage, HeldStepsAnswer, ReleaseHeld};
 use projector::HeldStep;
-use serde::Serialize;
 
 const PATH: &str = "/v1/operations/held";
 /// Findings of one request.
@@ -51,7 +49,7 @@ pub(crate) struct AnswerHeldArguments {
     #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
     all: bool,
     #[command(flatten)]
-    said: SayArguments,
+    signature: Signature,
 }
 
 impl FilterArguments {
@@ -71,81 +69,56 @@ pub(super) async fn list(global: &Global, arguments: &HeldArguments) -> Result<(
     listing.print::<HeldPage>(&global.api()?, PATH, &filter.query(), *limit, "held step").await
 }
 
-/// Which findings' steps were answered, and which ones were refused, with the reason.
-#[derive(Default, Serialize)]
-struct Said {
-    done: Vec<FlagId>,
-    refused: Vec<RefusedStep>,
+#[derive(Clone, Copy)]
+pub(super) enum Decision {
+    /// Lets automation take held steps: those of one policy if the conditions name one.
+    Release,
+    /// Closes the findings for which steps are held.
+    Drop,
 }
 
-/// Lets automation take held steps: those of one policy if the conditions name one.
-pub(super) async fn release(global: &Global, arguments: AnswerHeldArguments) -> Result<()> {
-    let (policy, SayArguments { by, reason }) = (&arguments.filter.policy, &arguments.said);
-    let request = |flags| {
-        let (policy, by, reason) = (policy.clone(), by.clone(), reason.clone());
-        ReleaseHeld { flags, policy, by, reason }
-    };
-    answer(global, ("release", "released"), &arguments, request).await
-}
-
-/// Closes the findings for which steps are held.
-pub(super) async fn drop_steps(global: &Global, arguments: AnswerHeldArguments) -> Result<()> {
-    let SayArguments { by, reason } = &arguments.said;
-    let request = |flags| DropHeld { flags, by: by.clone(), reason: reason.clone() };
-    answer(global, ("drop", "dropped"), &arguments, request).await
-}
-
-/// `how` is the last part of the path, `done` the word for people.
-async fn answer<T: Serialize>(
+pub(super) async fn answer(
     global: &Global,
-    (how, done): (&str, &str),
+    decision: Decision,
     arguments: &AnswerHeldArguments,
-    request: impl Fn(Vec<FlagId>) -> T,
 ) -> Result<()> {
     let mut flags = arguments.flags.clone();
     if flags.is_empty() && !arguments.all && arguments.filter.query().is_empty() {
         let why = "which steps? Give their findings (fla_…), or --policy, --kind, --scenario or --all";
-        return Err(coded(USAGE, why));
+        return Err(usage(why));
     }
     let api = global.api()?;
     if flags.is_empty() {
         let held = pages::all::<HeldPage>(&api, PATH, &arguments.filter.query()).await?;
         flags = held.into_iter().map(|held| held.flag).collect();
     }
-    let mut said = Said::default();
-    for flags in flags.chunks(FLAGS_AT_ONCE) {
-        let answered: HeldStepsAnswer = api.post(&format!("{PATH}/{how}"), &request(flags.to_vec())).await?;
-        said.done.extend(answered.done);
-        said.refused.extend(answered.refused);
-    }
-    global.format().print(&said, |said| in_words(said, done))?;
-    match said.refused.len() {
-        0 => Ok(()),
-        some => {
-            let all = counted((said.done.len() + some) as u64, "finding");
-            let why = format!("{} of {all} refused", thousands(some as u64));
-            Err(answered(REFUSED, why))
-        }
-    }
-}
-
-/// One line for what was done, and one for each refusal.
-fn in_words(said: &Said, done: &str) -> String {
-    if said.done.is_empty() && said.refused.is_empty() {
-        return "the breaker holds no such step".to_owned();
-    }
-    let refused = said.refused.iter().map(|RefusedStep { flag, why }| format!("{flag} refused: {why}"));
-    let first = format!("{done} the steps for {}", counted(said.done.len() as u64, "finding"));
-    std::iter::once(first).chain(refused).collect::<Vec<_>>().join("\n")
+    let mut results = FlagResults::default();
+    let send = async |some: &[FlagId]| {
+        let (flags, Signature { by, reason }) = (some.to_vec(), arguments.signature.clone());
+        let answered: HeldStepsAnswer = match decision {
+            Decision::Release => {
+                let request = ReleaseHeld { flags, policy: arguments.filter.policy.clone(), by, reason };
+                api.post(&format!("{PATH}/release"), &request).await?
+            }
+            Decision::Drop => api.post(&format!("{PATH}/drop"), &DropHeld { flags, by, reason }).await?,
+        };
+        results.done.extend(answered.done);
+        results.refused.extend(answered.refused);
+        Ok(())
+    };
+    send_in_parts(global, (flags.len(), "finding"), flags.chunks(FLAGS_AT_ONCE), send).await?;
+    let done = if matches!(decision, Decision::Release) { "released" } else { "dropped" };
+    let summary = format!("{done} the steps for {}", counted(results.done.len(), "finding"));
+    results.finish(global, "finding", summary, "the breaker holds no such step")
 }
 
 const COLUMNS: &[Column<HeldStep>] = &[
-    Column { head: "finding", cell: |held| held.flag.to_string() },
-    Column { head: "found", cell: |held| held.found_at.to_string() },
-    Column { head: "why", cell: |held| held.kind.to_string() },
-    Column { head: "scenario", cell: |held| held.scenario.clone().unwrap_or_else(|| "(proven)".to_owned()) },
-    Column { head: "about", cell: |held| held.subject.to_string() },
-    Column { head: "step", cell: |held| held.step.to_string() },
-    Column { head: "policy", cell: |held| held.policy.clone() },
-    Column { head: "license", cell: |held| if held.licensed { "pays" } else { "-" }.to_owned() },
+    ("finding", |held| held.flag.to_string()),
+    ("found", |held| held.found_at.to_string()),
+    ("why", |held| held.kind.to_string()),
+    ("scenario", |held| held.scenario.clone().unwrap_or_else(|| "(proven)".to_owned())),
+    ("about", |held| held.subject.to_string()),
+    ("step", |held| held.step.to_string()),
+    ("policy", |held| held.policy.clone()),
+    ("license", |held| if held.licensed { "pays" } else { "-" }.to_owned()),
 ];

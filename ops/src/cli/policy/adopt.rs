@@ -1,15 +1,15 @@
 //! `muster policy check` and `adopt`: shows what other policies would change, and whom they would hit at once.
 
 use super::{human_policies, human_policy, human_when, read};
-use crate::cli::Global;
 use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
+use crate::cli::{Global, Signature};
 use crate::cli::{lot, scenario};
 use crate::scenarios::at;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use control::api::Api;
 use control::exit::{CHECK_FAILED, answered};
-use control::output::{Format, line};
+use control::output::{Format, joined, line};
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText};
 use projector::AdoptionPreview;
@@ -24,12 +24,8 @@ use std::time::Duration;
 pub(crate) struct AdoptArguments {
     /// The file (TOML); `muster policy show` prints one
     file: PathBuf,
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// Who adopts it; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
     /// Adopt it even if it would do more at once than the breaker allows; the breaker then stops the rest
     #[arg(long)]
     beyond_breaker: bool,
@@ -56,12 +52,12 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool) -> Result
     let (text, policies) = read(file)?;
     if offline {
         let planned = PolicyPlan { policies, ..PolicyPlan::default() };
-        return global.format().print(&planned, |planned| human_policies(&planned.policies));
+        return global.print(&planned, |planned| human_policies(&planned.policies));
     }
     let api = global.api().context("without a cluster, --offline checks the file alone")?;
     let planned = plan(&api, &RulesInForce::read(&api).await?, file, text).await?;
     let too_much = planned.preview.devices > planned.preview.allowed;
-    global.format().print(&planned, |planned| {
+    global.print(&planned, |planned| {
         // The plan shows new ones whole.
         let is_new = |policy: &&Policy| {
             planned.changes.iter().any(|change| change.change == "new" && change.name == policy.name)
@@ -159,8 +155,7 @@ fn human_plan(planned: &PolicyPlan) -> String {
         text.push_str(&format!("{same} policies stay as they are\n"));
     }
     if !unanswered.is_empty() {
-        let kinds: Vec<_> = unanswered.iter().map(|kind| kind.as_str()).collect();
-        text.push_str(&format!("nothing follows any more when muster finds {}\n", kinds.join(", ")));
+        text.push_str(&format!("nothing follows any more when muster finds {}\n", joined(unanswered, ", ")));
     }
     for name in on_trial {
         text.push_str(&format!(
@@ -172,7 +167,7 @@ fn human_plan(planned: &PolicyPlan) -> String {
 }
 
 pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<()> {
-    let AdoptArguments { file, reason, by, beyond_breaker, yes } = arguments;
+    let AdoptArguments { file, signature: Signature { reason, by }, beyond_breaker, yes } = arguments;
     let (api, (text, _)) = (global.api()?, read(&file)?);
     let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;
@@ -192,7 +187,7 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
             break PolicyPlan { adopted, ..planned };
         }
     };
-    global.format().print(&planned, |planned| match planned.adopted {
+    global.print(&planned, |planned| match planned.adopted {
         None => "nothing was adopted".to_owned(),
         Some(Done { duplicate: true, .. }) => "these policies are in force already".to_owned(),
         Some(Done { index, .. }) => {

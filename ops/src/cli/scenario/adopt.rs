@@ -1,11 +1,11 @@
 //! `muster scenario adopt`, `add` and `remove`: shows what other scenarios would change, tests them on history where that
 //! tells something new, and adopts them.
 
-use crate::cli::Global;
 use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::Files;
 use crate::cli::replay::what_if::{Kept, back_test};
+use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;
@@ -26,6 +26,7 @@ use std::path::PathBuf;
 const FOUND_SHOWN: usize = 3;
 
 #[derive(Args)]
+#[command(mut_arg("reason", |reason| reason.required(false).default_value("adopted")))]
 pub(crate) struct AdoptionArguments {
     /// Do not test them on history first
     #[arg(long)]
@@ -43,12 +44,8 @@ pub(crate) struct AdoptionArguments {
     /// Do not ask for a confirmation
     #[arg(long)]
     yes: bool,
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT", default_value = "adopted")]
-    reason: String,
-    /// Who adopts them; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
 }
 
 #[derive(Serialize)]
@@ -75,7 +72,7 @@ pub(super) async fn adopt(
         let in_force = RulesInForce::read(&api).await?;
         let set = change(super::set_of(&in_force.scenarios)?)?;
         let Some(said) = show_and_adopt(global, &api, &in_force, &set, how).await? else { continue };
-        return global.format().print(&said, |said| match said.adopted {
+        return global.print(&said, |said| match said.adopted {
             None => "nothing was adopted".to_owned(),
             Some(Done { index, duplicate: true, .. }) => {
                 format!("these are in force already (log index {index})")
@@ -115,7 +112,8 @@ async fn show_and_adopt(
     if how.dry_run || !(how.yes || how.blind || is_json || said.changes.is_empty() || confirmed()?) {
         return Ok(Some(said));
     }
-    let request = AdoptScenarios { text, by: how.by.clone(), reason: how.reason.clone() };
+    let Signature { by, reason } = how.signature.clone();
+    let request = AdoptScenarios { text, by, reason };
     let adopted = in_force.replace(api, "/v1/scenarios", &request, in_force.scenarios_since()).await?;
     Ok(adopted.map(|done| ScenarioPlan { adopted: Some(done), ..said }))
 }
@@ -283,8 +281,7 @@ mod tests {
             data: Vec::new(),
             keyring: None,
             yes: true,
-            reason: "a test".into(),
-            by: "kim".into(),
+            signature: Signature { reason: "a test".into(), by: "kim".into() },
         }
     }
 

@@ -8,12 +8,14 @@ use control::nats::Registry;
 use control::offline::read_keyring;
 use std::path::PathBuf;
 
-/// Open the gate: the server asks the nodes about every login that is not in its configuration. Terminals then log in
-/// with the key that the factory burned, without a source and a password, and new sources need no reload of the
-/// server. Sources in the list stay static users and work as before.
+/// Let terminals log in with the key that the factory burned, and add new sources without a reload of the server
 ///
-/// First set `gate = true` in `[nats]` of every node's configuration and restart the nodes one after the other; then restart the
-/// server, which does not open a gate by a reload.
+/// The server asks the nodes about every login that is not in its configuration. Terminals then log in with the key that
+/// the factory burned, without a source and a password, and new sources need no reload of the server. Sources in the list
+/// stay static users and work as before.
+///
+/// First set `gate = true` in `[nats]` of every node's configuration and restart the nodes one after the other; then
+/// restart the server, which does not open a gate by a reload.
 #[derive(Args)]
 pub(crate) struct GateArguments {
     #[command(flatten)]
@@ -28,7 +30,7 @@ pub(super) fn open(global: &Global, arguments: GateArguments) -> Result<()> {
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
     registry.open_gate(&keyring)?;
     let said = serde_json::json!({ "config": registry.config_file(), "gate": true });
-    global.format().print(&said, |_| {
+    global.print(&said, |_| {
         "Terminals need neither `source` nor `user` once every node has `gate = true` in [nats], as `muster cluster init --gate` \
          writes it. On a cluster that runs already, restart the nodes one after the other, and then the server: a reload opens no gate"
             .to_owned()

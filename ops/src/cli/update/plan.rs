@@ -1,11 +1,11 @@
 //! Flags for the plan of a rollout: which devices get it first, and when terminals may install it.
 
-use super::now;
-use super::windows::{minute, read_windows};
 use crate::device_list::DeviceList;
+use crate::rollouts::parse_time;
+use crate::rollouts::windows::{minute, read_windows};
 use anyhow::Result;
 use clap::Args;
-use control::times::{self, TimeRole, Unit};
+use control::times::Unit;
 use events::ids::DeviceId;
 use events::text::is_dash;
 use events::time::Timestamp;
@@ -66,12 +66,6 @@ impl PlanArguments {
         };
         (plan != PlanUpdate::default()).then_some(plan)
     }
-}
-
-pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let time = times::time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
-    let is_past = now().millis_since(time) > 60_000;
-    if is_past { Err(format!("{time} has passed; `in 3h` is three hours from now")) } else { Ok(time) }
 }
 
 fn parse_offset(text: &str) -> Result<i16, String> {

@@ -1,14 +1,15 @@
-//! `muster update devices | retry | push | group`: shows the devices of an active rollout, and changes its course.
+//! `muster update devices` and `group`: the devices of a rollout, and those that get one first.
 
-use super::{SwitchArguments, switch};
-use crate::cli::Global;
+use crate::cli::device::when;
 use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
+use crate::cli::{Global, Signature};
 use crate::device_list::DeviceList;
+use crate::rollouts::{failures, last_words, pending};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use control::exit::{USAGE, coded};
+use control::exit::usage;
 use control::listing::pages;
-use control::output::{Format, Table, name_of, thousands};
+use control::output::{Format, Table, name_of, or_dash, table, thousands};
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
 use nodes::api::shapes::{ChangeGroup, DeviceGroups, Done, UpdateDevices};
@@ -48,6 +49,7 @@ pub(crate) enum DeviceState {
 ///
 /// A rollout may begin with a group: `muster update create … --first-group lab`.
 #[derive(Args)]
+#[command(mut_arg("reason", |reason| reason.required(false).default_value("chosen for updates")))]
 pub(crate) struct GroupArguments {
     /// Name of the group: a-z, 0-9 and `-`; without it all groups are listed
     group: Option<String>,
@@ -62,12 +64,8 @@ pub(crate) struct GroupArguments {
     /// A device to remove; may be given again
     #[arg(long = "remove", value_name = "DEVICE", requires = "group")]
     left: Vec<DeviceId>,
-    /// Why; the log keeps it
-    #[arg(long, value_name = "TEXT", default_value = "chosen for updates")]
-    reason: String,
-    /// Who does it; the log keeps it
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
-    by: String,
+    #[command(flatten)]
+    signature: Signature,
 }
 
 impl From<DeviceState> for RolloutDeviceState {
@@ -98,15 +96,15 @@ pub(super) async fn devices(global: &Global, arguments: DevicesArguments) -> Res
     }
     let more = found.next.is_some() || found.devices.len() > arguments.limit;
     found.devices.truncate(arguments.limit);
-    global.format().print(&found, |found| {
+    global.print(&found, |found| {
         let mut table = Table::with_head(&["device", "state", "runs", "last heard", "last words"]);
         for device in &found.devices {
             let is_heard = device.last_heard > Timestamp::ZERO;
             table.row([
                 device.device.to_string(),
                 state_of(device),
-                if is_heard { device.firmware.to_string() } else { "-".to_owned() },
-                if is_heard { device.last_heard.to_string() } else { "never".to_owned() },
+                or_dash(is_heard.then_some(device.firmware)),
+                when(device.last_heard),
                 last_words(device).unwrap_or_default().to_owned(),
             ]);
         }
@@ -114,37 +112,20 @@ pub(super) async fn devices(global: &Global, arguments: DevicesArguments) -> Res
     })
 }
 
-/// The last output of the install hook, until the update is installed.
-pub(crate) fn last_words(device: &RolloutDeviceView) -> Option<&str> {
-    device.words.as_deref().filter(|_| device.state != RolloutDeviceState::Installed)
-}
-
 fn state_of(device: &RolloutDeviceView) -> String {
     let state = name_of(&device.state).replace('_', " ");
     device.failure.as_ref().map_or(state.clone(), |failure| format!("{state} {failure}"))
 }
 
-/// Offers the rollout again to devices that failed.
-pub(super) async fn retry(global: &Global, arguments: SwitchArguments) -> Result<()> {
-    switch(global, arguments, "retry").await
-}
-
-/// Begins the next phase now.
-pub(super) async fn push(global: &Global, arguments: SwitchArguments) -> Result<()> {
-    switch(global, arguments, "push").await
-}
-
 pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<()> {
-    let GroupArguments { group, mut joined, add_file, consent, left, reason, by } = arguments;
+    let GroupArguments { group, mut joined, add_file, consent, left, signature: Signature { reason, by } } =
+        arguments;
     let list = add_file.as_deref().map(DeviceList::read).transpose()?;
     joined.extend(list.iter().flat_map(DeviceList::ids));
     let api = global.api()?;
     if let Some(group) = group.as_ref().filter(|_| !joined.is_empty() || !left.is_empty()) {
         if list.is_some() && joined.len() > ROWS_UNASKED_MAX {
-            consent.ask(
-                global,
-                &format!("Add {} devices to the group {group}?", thousands(joined.len() as u64)),
-            )?;
+            consent.ask(global, &format!("Add {} devices to the group {group}?", thousands(joined.len())))?;
         }
         let change = ChangeGroup { joined, left, by: Some(by), reason };
         // One request, however many devices: all of them join, or none.
@@ -153,7 +134,7 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
             Some(list) => list.explain(refused),
             None => refused,
         })?;
-        return global.format().print(&done, |done| match done.duplicate {
+        return global.print(&done, |done| match done.duplicate {
             true => format!("group {group} was already so"),
             false => format!("group {group} changed, log index {}", done.index),
         });
@@ -164,30 +145,26 @@ pub(super) async fn group(global: &Global, arguments: GroupArguments) -> Result<
     let query: Vec<_> = wanted.chain(are_counted.then(|| ("devices", false.to_string()))).collect();
     let groups = pages::all::<DeviceGroups>(&api, "/v1/groups", &query).await?;
     if let Some(name) = group.as_ref().filter(|_| groups.is_empty()) {
-        return Err(coded(USAGE, format!("there is no group `{name}`; --add puts a device into it")));
+        return Err(usage(format!("there is no group `{name}`; --add puts a device into it")));
     }
-    global.format().print(&DeviceGroups { groups, next: None, warning: None }, |groups| {
+    global.print(&DeviceGroups { groups, next: None, warning: None }, |groups| {
         match (&group, groups.groups.is_empty()) {
             (_, true) => "no groups; muster update group lab --add dev_…".to_owned(),
             (Some(_), false) => {
                 let devices = groups.groups.iter().flat_map(|group| &group.devices);
                 devices.map(ToString::to_string).collect::<Vec<_>>().join("\n")
             }
-            (None, false) => {
-                let mut table = Table::with_head(&["group", "devices"]);
-                groups
-                    .groups
-                    .iter()
-                    .for_each(|group| table.row([group.group.clone(), group.count.to_string()]));
-                table.to_string()
-            }
+            (None, false) => table(
+                &groups.groups,
+                &[("group", |it| it.group.clone()), ("devices", |it| it.count.to_string())],
+            ),
         }
     })
 }
 
 /// What an operator can do if a rollout does not continue by itself.
 pub(super) fn advice(view: &RolloutView) -> Option<String> {
-    let (id, failed) = (view.rollout, view.failed.values().sum::<u32>());
+    let (id, failed) = (view.rollout, failures(view));
     if view.standing == RolloutStanding::Ended(RolloutEnding::Aborted) {
         let again = format!(
             "go on      muster update retry {id} --reason … offers it again to those that failed; if the artifact is at fault, \
@@ -195,7 +172,7 @@ pub(super) fn advice(view: &RolloutView) -> Option<String> {
         );
         return Some(again);
     }
-    let (since, pending) = (view.stalled?, view.offered.saturating_sub(view.installed + failed));
+    let (since, pending) = (view.stalled?, pending(view));
     // Whoever got no offer did not ask for it: switched off, or without a network.
     let state = match (failed, pending) {
         (0, 0) => "waiting",

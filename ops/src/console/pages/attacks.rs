@@ -4,9 +4,10 @@ use super::bulk::in_words;
 use super::cases::subject;
 use super::finding::{attack, standing_on};
 use super::labels::Labels;
-use super::parts::{number, since, words};
+use super::parts::{since, words};
 use control::api::{Api, Query};
 use control::listing::pages::{self, Page as ListPage};
+use control::output::{counted, thousands};
 use control::views::series::DAY_MILLIS;
 use control::views::shared_properties::{SharedProperty, in_common};
 use events::ids::{DeviceId, FlagId};
@@ -18,7 +19,7 @@ use nodes::api::shapes::{CasePage, FlagDetail, FlagPage, HeldPage};
 use projector::view::{FlagSubject, FlagView};
 use projector::{CaseStanding, CaseView, LadderView};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The latest flags and cases that are read. The numbers of flags come from the state, and count all.
 const LATEST: usize = 200;
@@ -93,13 +94,7 @@ pub(super) async fn read(api: &Api, open: &BTreeMap<FlagKind, u32>, now: Timesta
 
 /// The first items of a list. The screen shows the rest if one cannot be read.
 async fn latest<P: ListPage>(api: &Api, path: &str, query: Query<'_>) -> Vec<P::Item> {
-    let (began, mut found) = (Instant::now(), Vec::new());
-    let read = pages::read::<P>(api, path, query, LATEST, |some| {
-        found.extend(some);
-        Ok(began.elapsed() < LOOK_FOR)
-    });
-    let _ = read.await;
-    found
+    pages::first::<P>(api, path, query, LATEST, LOOK_FOR).await.unwrap_or_default()
 }
 
 fn attack_of(kind: FlagKind, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
@@ -165,7 +160,7 @@ impl Attack {
         let waits = |count: usize, list: &str, one: &str, many: &str| {
             html! {
                 @if count > 0 {
-                    " " a href={ "/cases?kind=" (self.kind) "#" (list) } { strong { (number(count as u64)) " " (if count == 1 { one } else { many }) } } "."
+                    " " a href={ "/cases?kind=" (self.kind) "#" (list) } { strong { (thousands(count)) " " (if count == 1 { one } else { many }) } } "."
                 }
             }
         };
@@ -187,15 +182,14 @@ impl Attack {
 
 /// What automation did, after “Muster”. `of_copy`: the honest terminals go on.
 fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
-    let count_of =
-        |one: &str, many: &str| format!("{} {}", number(count as u64), if count == 1 { one } else { many });
-    let devices = || if of_copy { count_of("copy", "copies") } else { count_of("device", "devices") };
+    let copies = || format!("{} {}", thousands(count), if count == 1 { "copy" } else { "copies" });
+    let devices = || if of_copy { copies() } else { counted(count, "device") };
     match step {
         OperationKind::Restrict => format!("restricted {}", devices()),
         OperationKind::Revoke => format!("revoked {}", devices()),
         OperationKind::Throttle => format!("slowed down {}", devices()),
-        OperationKind::BanSource => format!("banned {}", count_of("source", "sources")),
-        OperationKind::SuspendLicense => format!("suspended {}", count_of("license", "licenses")),
+        OperationKind::BanSource => format!("banned {}", counted(count, "source")),
+        OperationKind::SuspendLicense => format!("suspended {}", counted(count, "license")),
         other => format!("ordered {} for {}", words(other.as_str()), devices()),
     }
 }
@@ -218,7 +212,7 @@ pub(super) fn list(attacks: &[Attack], now: Timestamp) -> Markup {
         @if !others.is_empty() {
             section.panel.others {
                 h2 { "Older flags and trials" }
-                ul.facts { @for attack in others { li { a href={ "/cases?kind=" (attack.kind) } { (super::finding::attack(attack.kind)) } " " (number(attack.count)) } } }
+                ul.facts { @for attack in others { li { a href={ "/cases?kind=" (attack.kind) } { (super::finding::attack(attack.kind)) } " " (thousands(attack.count)) } } }
             }
         }
     }
@@ -228,16 +222,16 @@ fn one(found: &Attack, now: Timestamp) -> Markup {
     let Attack { kind, count, latest, subjects, common, .. } = found;
     let more = u64::from(*count).saturating_sub(subjects.len().min(SUBJECTS_SHOWN) as u64);
     html! {
-        h3 { a href={ "/cases?kind=" (kind) } { (attack(*kind)) } " " span.count { (number(*count)) } }
+        h3 { a href={ "/cases?kind=" (kind) } { (attack(*kind)) } " " span.count { (thousands(*count)) } }
         div {
         p.facts {
             @for (who, label) in subjects.iter().take(SUBJECTS_SHOWN) { span { (subject(who, label.as_deref())) } }
-            @if more > 0 && !subjects.is_empty() { span { "and " (number(more)) " more" } }
+            @if more > 0 && !subjects.is_empty() { span { "and " (thousands(more)) " more" } }
             @if *latest > Timestamp::ZERO { span { "latest " (since(*latest, now)) } }
         }
         @if let Some((looked_at, common)) = common.as_ref().filter(|(_, common)| !common.is_empty()) {
             p {
-                @if (*looked_at as u64) < u64::from(*count) { "Of the latest " (number(*looked_at as u64)) ": " }
+                @if (*looked_at as u64) < u64::from(*count) { "Of the latest " (thousands(*looked_at)) ": " }
                 @for (at, shared) in common.iter().enumerate() { @if at > 0 { ", " } (in_words(shared)) }
                 "."
             }

@@ -2,8 +2,8 @@
 //! cases of a list, also those that are not shown.
 
 use super::finding::attack;
-use super::parts::number;
 use control::api::Api;
+use control::output::thousands;
 use control::views::cases::{PAGE, PendingDecisions};
 use control::views::shared_properties::{SharedProperty, in_common};
 use events::vocabulary::shared::FlagKind;
@@ -28,7 +28,7 @@ pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, kind: Option
     html! {
         @if kind.is_none() && kinds.len() > 1 {
             nav.chips aria-label="Kinds" {
-                @for (kind, count) in kinds { a.chip href={ "/cases?kind=" (kind) } { (attack(kind)) " " strong { (number(count as u64)) } } }
+                @for (kind, count) in kinds { a.chip href={ "/cases?kind=" (kind) } { (attack(kind)) " " strong { (thousands(count)) } } }
             }
         }
         @if let Some((looked_at, common)) = common { (shared(most, looked_at, &common)) }
@@ -38,7 +38,7 @@ pub(super) async fn overview(api: &Api, waiting: &PendingDecisions, kind: Option
 fn shared(kind: FlagKind, looked_at: usize, common: &[SharedProperty]) -> Markup {
     html! {
         section.panel.common {
-            h2 { (attack(kind)) ": what " (number(looked_at as u64)) " devices have in common" }
+            h2 { (attack(kind)) ": what " (thousands(looked_at)) " devices have in common" }
             @if common.is_empty() { p { "Nothing: they have different sources, lots and firmware." } } @else {
                 ul {
                     @for shared in common { li { (in_words(shared)) } }
@@ -51,7 +51,7 @@ fn shared(kind: FlagKind, looked_at: usize, common: &[SharedProperty]) -> Markup
 /// A property and the number of devices that share it.
 pub(super) fn in_words(SharedProperty { property, value, devices }: &SharedProperty) -> Markup {
     html! {
-        strong { (number(*devices as u64)) } " "
+        strong { (thousands(*devices)) } " "
         @match *property {
             "source" => { "last spoke through the source " a href={ "/device?source=" (value) } { (value) } }
             "lot" => { "are of the lot " a href={ "/device?lot=" (value) } { (value) } }
@@ -63,7 +63,7 @@ pub(super) fn in_words(SharedProperty { property, value, devices }: &SharedPrope
 /// The number of items in a list; more may exist than were read.
 pub(super) fn count(items: usize) -> String {
     let more = if items >= PAGE { " or more" } else { "" };
-    format!("{}{more}", number(items as u64))
+    format!("{}{more}", thousands(items))
 }
 
 /// Selects every case of `list` up to the log index `newest`, so that nobody decides what was opened later.

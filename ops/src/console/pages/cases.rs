@@ -6,11 +6,13 @@ use super::held::{held_form, read_held};
 use super::labels::{Labels, named};
 use super::lanes::lanes;
 use super::parts::{
-    brief, event_text, participant, prose, reason, sentence, since, standing, time, times, words,
+    address, brief, event_text, participant, prose, reason, sentence, since, standing, table, time, times,
+    words,
 };
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
+use control::output::joined;
 use control::views::cases::{PendingDecisions, WithHistory, decided, waiting};
 use events::ids::LogIndex;
 use events::time::Timestamp;
@@ -105,15 +107,13 @@ fn open(
         waiting.cases.iter().partition(|item| item.what.standing == CaseStanding::Asks);
     let is_chosen = |list: &str| conditions.all == list;
     let choose = |list: &'static str, count: usize| {
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        query.append_pair("kind", &conditions.kind);
-        query.append_pair("all", if is_chosen(list) { "" } else { list });
+        let query = [("kind", conditions.kind.as_str()), ("all", if is_chosen(list) { "" } else { list })];
         let words = if is_chosen(list) {
             "Select none".to_owned()
         } else {
             format!("Select all {}", bulk::count(count))
         };
-        html! { @if count > 1 { a href={ "/cases?" (query.finish()) "#" (list) } { (words) } } }
+        html! { @if count > 1 { a href={ (address("/cases", query)) "#" (list) } { (words) } } }
     };
     let every = |list: &str, count: usize, newest: Option<LogIndex>| {
         let all =
@@ -237,13 +237,9 @@ fn evidence<T>(item: &WithHistory<T>, indices: &[LogIndex]) -> Markup {
             ol.evidence {
                 @for line in &lines { li { (time(line.stamp)) span { (event_text(&line.what)) } small { "log index " (line.index) } } }
             }
-        } @else { p.quiet { "Evidence at log index " (list(indices)) "." } }
+        } @else { p.quiet { "Evidence at log index " (joined(indices, ", ")) "." } }
         @if let Some(holders) = holders.filter(|holders| !holders.is_empty()) { (lanes(holders)) }
     }
-}
-
-fn list(indices: &[LogIndex]) -> String {
-    indices.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
@@ -296,30 +292,23 @@ fn history(cases: &[CaseView], now: Timestamp) -> Markup {
     html! {
         @if cases.is_empty() { div.nothing { h2 { "No decided cases" } } } @else {
             section.panel {
-                div.wide {
-                    table.list {
-                        thead { tr { th { "Case" } th { "Opened" } th { "Subject" } th { "Kind" } th { "Action" } th { "End" } th { "Decision" } th { "Reason" } } }
-                        tbody {
-                            @for case in cases {
-                                tr {
-                                    td { strong { (case.case) } }
-                                    td { (since(case.opened_at, now)) }
-                                    td { (subject(&case.subject, case.label.as_deref())) }
-                                    td { (words(case.kind.as_str())) }
-                                    td { @if let Some(step) = case.step { (words(step.as_str())) } }
-                                    td { @match (case.standing, case.until) { (CaseStanding::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no end", (_, until) => (time(until)) } }
-                                    @match &case.decision {
-                                        Some(decision) => {
-                                            td { (verdict(decision.decision)) " " span.quiet { "by " (decision.by) } }
-                                            td.free { (decision.reason) }
-                                        }
-                                        None => { td.quiet { "expired" } td {} }
-                                    }
-                                }
+                (table(&["Case", "Opened", "Subject", "Kind", "Action", "End", "Decision", "Reason"], cases.iter().map(|case| html! {
+                    tr {
+                        td { strong { (case.case) } }
+                        td { (since(case.opened_at, now)) }
+                        td { (subject(&case.subject, case.label.as_deref())) }
+                        td { (words(case.kind.as_str())) }
+                        td { @if let Some(step) = case.step { (words(step.as_str())) } }
+                        td { @match (case.standing, case.until) { (CaseStanding::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no end", (_, until) => (time(until)) } }
+                        @match &case.decision {
+                            Some(decision) => {
+                                td { (verdict(decision.decision)) " " span.quiet { "by " (decision.by) } }
+                                td.free { (decision.reason) }
                             }
+                            None => { td.quiet { "expired" } td {} }
                         }
                     }
-                }
+                })))
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Draws bar charts as SVG, so that they need no script. A text beside them has the same information.
 
-use super::parts::{number, short_number};
+use super::parts::short_number;
+use control::output::thousands;
 use control::views::series::{DAY_MILLIS, Part, Series};
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -32,10 +33,10 @@ pub(super) fn chart(series: &Series) -> Markup {
     let began = series.began.as_millis().saturating_sub(before as u64 * series.step);
     let when = |bar: usize| moment(Timestamp::from_millis(began + bar as u64 * series.step), series.step);
     let now = series.latest;
-    let summary = format!("{}: {} {now}, {} at most", series.title, number(last), number(highest));
+    let summary = format!("{}: {} {now}, {} at most", series.title, thousands(last), thousands(highest));
     html! {
         figure.chart {
-            figcaption { span { (series.title) } output { strong { (number(last)) } " " (now) } }
+            figcaption { span { (series.title) } output { strong { (thousands(last)) } " " (now) } }
             div.plot {
                 svg viewBox=(format!("0 0 {width} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label=(summary) {
                     path.grid d=(format!("M0 0H{width}M0 {}H{width}M0 {HEIGHT}H{width}", HEIGHT / 2)) {}
@@ -45,7 +46,7 @@ pub(super) fn chart(series: &Series) -> Markup {
                     @if length > 0 { rect.unfinished x=(width - BAR) y="0" width=(BAR) height=(HEIGHT) {} }
                     @for (at, &value) in series.values.iter().enumerate() {
                         rect.slot x=((before + at) as u64 * BAR) y="0" width=(BAR) height=(HEIGHT) {
-                            title { (when(before + at)) ": " (number(value)) " " (series.unit) (told_apart(series, at)) }
+                            title { (when(before + at)) ": " (thousands(value)) " " (series.unit) (told_apart(series, at)) }
                         }
                     }
                 }
@@ -95,7 +96,8 @@ fn told_apart(series: &Series, at: usize) -> String {
         return String::new();
     }
     let parts = series.parts.iter().filter(|part| part.values[at] > 0);
-    let parts: Vec<_> = parts.map(|part| format!("{} {}", in_words(part), number(part.values[at]))).collect();
+    let parts: Vec<_> =
+        parts.map(|part| format!("{} {}", in_words(part), thousands(part.values[at]))).collect();
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
 }
 
@@ -124,7 +126,7 @@ fn in_words(part: &Part) -> String {
 /// A bar that shows parts of a whole: each part has a name, which is also its CSS class, and a count.
 pub(super) fn share<'a>(parts: impl Iterator<Item = (&'a str, u64)>, whole: u64) -> Markup {
     let parts: Vec<_> = parts.filter(|(_, count)| *count > 0).collect();
-    let words: Vec<_> = parts.iter().map(|(name, count)| format!("{} {name}", number(*count))).collect();
+    let words: Vec<_> = parts.iter().map(|(name, count)| format!("{} {name}", thousands(*count))).collect();
     let mut from = 0;
     let places = parts.iter().map(|(name, count)| {
         let width = (u128::from(*count) * 1_000 / u128::from(whole.max(1))) as u64;

@@ -4,14 +4,15 @@ use super::cases::{CONFIRM, ends, verdict};
 use super::device_acts::{acts, license};
 use super::lanes::lanes;
 use super::parts::{
-    cause, event_text, headline, number, prose, reason, refusal, sentence, since, source_link, standing,
-    time, times, words,
+    cause, event_text, headline, list_panel, prose, reason, refusal, sentence, settlement, since,
+    source_link, standing, time, times, words,
 };
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
+use control::output::{counted, joined, thousands};
 use control::views::series::DAY_MILLIS;
-use events::ids::{DeviceId, LogIndex};
+use events::ids::DeviceId;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::{DeviceDetail, Story};
@@ -114,27 +115,21 @@ fn decided(decision: &DecisionView) -> Markup {
 
 /// A customer may read out the number of a case that is over.
 fn ended_cases(cases: &[CaseView]) -> Markup {
-    let ended: Vec<_> = cases.iter().rev().filter(|case| case.standing == CaseStanding::Ended).collect();
-    html! {
-        @if !ended.is_empty() {
-            section.panel {
-                h2 { "Earlier cases" }
-                ul.plainlist {
-                    @for case in ended {
-                        li id={ "case-" (case.case) } {
-                            strong { (case.case) } " " (case.reason)
-                            br;
-                            small {
-                                @if let Some(step) = case.step { (words(step.as_str())) ", " }
-                                "ended " (time(case.ended_at))
-                                @if let Some(decision) = &case.decision { ", " (decided(decision)) }
-                            }
-                        }
+    let item = |case: &CaseView| {
+        html! {
+                li id={ "case-" (case.case) } {
+                    strong { (case.case) } " " (case.reason)
+                    br;
+                    small {
+                        @if let Some(step) = case.step { (words(step.as_str())) ", " }
+                        "ended " (time(case.ended_at))
+                        @if let Some(decision) = &case.decision { ", " (decided(decision)) }
                     }
                 }
-            }
         }
-    }
+    };
+    let ended = cases.iter().rev().filter(|case| case.standing == CaseStanding::Ended);
+    list_panel("Earlier cases", ended.map(item).collect())
 }
 
 /// The latest first. Consecutive lines of routine are folded into one.
@@ -176,7 +171,7 @@ fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
             h2 { "Device" }
             dl {
                 dt { "Last heard" } dd { (since(summary.last_heard, now)) }
-                dt { "Heartbeats" } dd { (number(summary.heartbeats)) @if summary.spooled > 0 { ", " (number(summary.spooled)) " late" } }
+                dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
                 dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
                 dt { "Firmware" } dd { (summary.firmware) }
                 dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
@@ -189,66 +184,45 @@ fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
 }
 
 fn refusals(why: Option<&Explanation>, now: Timestamp) -> Markup {
-    let refusals = why.map(|why| why.refusals.as_slice()).unwrap_or_default();
-    html! {
-        @if !refusals.is_empty() {
-            section.panel {
-                h2 { "Refused messages" }
-                ul.plainlist {
-                    @for refused in refusals {
-                        li {
-                            strong { (refusal(&refused.reason)) } ": " (number(refused.count)) @if refused.count == 1 { " message" } @else { " messages" }
-                            br;
-                            small { (since(refused.last, now)) " from " (source_link(&refused.source)) ", " code { (refused.reason) } }
-                        }
-                    }
+    let item = |refused: &RefusedView| {
+        html! {
+                li {
+                    strong { (refusal(&refused.reason)) } ": " (counted(refused.count, "message"))
+                    br;
+                    small { (since(refused.last, now)) " from " (source_link(&refused.source)) ", " code { (refused.reason) } }
                 }
-            }
         }
-    }
+    };
+    list_panel("Refused messages", why.iter().flat_map(|why| &why.refusals).map(item).collect())
 }
 
 fn flags(flags: &[FlagView], label: Option<&str>) -> Markup {
-    let list = |indices: &[LogIndex]| indices.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    html! {
-        @if !flags.is_empty() {
-            section.panel {
-                h2 { "Flags" }
-                ul.plainlist {
-                    @for flag in flags.iter().rev() {
-                        li {
-                            strong { a href={ "/flag/" (flag.id) } { (words(flag.kind.as_str())) } } " "
-                            @if flag.cleared.is_none() { span.state.restricted { "open" } } @else { span.state { "closed" } }
-                            br;
-                            @if let Some(says) = flag.says() { (headline(&says, label)) br; }
-                            small { "raised " (time(flag.raised_at)) ", " (times(flag.count)) ", evidence at log index " (list(&flag.evidence)) }
-                            @if let Some(cleared) = &flag.cleared { br; small { "closed by " bdi { (cleared.by) } ": " (cleared.reason) } }
-                        }
-                    }
+    let item = |flag: &FlagView| {
+        html! {
+                li {
+                    strong { a href={ "/flag/" (flag.id) } { (words(flag.kind.as_str())) } } " "
+                    @if flag.cleared.is_none() { span.state.restricted { "open" } } @else { span.state { "closed" } }
+                    br;
+                    @if let Some(says) = flag.says() { (headline(&says, label)) br; }
+                    small { "raised " (time(flag.raised_at)) ", " (times(flag.count)) ", evidence at log index " (joined(&flag.evidence, ", ")) }
+                    @if let Some(cleared) = &flag.cleared { br; small { "closed by " bdi { (cleared.by) } ": " (cleared.reason) } }
                 }
-            }
         }
-    }
+    };
+    list_panel("Flags", flags.iter().rev().map(item).collect())
 }
 
 fn orders(orders: &[OperationView], now: Timestamp) -> Markup {
-    html! {
-        @if !orders.is_empty() {
-            section.panel {
-                h2 { "Orders" }
-                ul.plainlist {
-                    @for order in orders.iter().rev().take(ORDERS_SHOWN) {
-                        li {
-                            strong { (words(order.directive.kind.as_str())) } " "
-                            @match order.settled { Some(settled) => span.state { (settled.settlement) }, None => span.state.suspect { "pending" } }
-                            br;
-                            small { (since(order.ordered_at, now)) ", " (cause(&order.cause)) }
-                        }
-                    }
+    let item = |order: &OperationView| {
+        html! {
+                li {
+                    strong { (words(order.directive.kind.as_str())) } " " (settlement(order))
+                    br;
+                    small { (since(order.ordered_at, now)) ", " (cause(&order.cause)) }
                 }
-            }
         }
-    }
+    };
+    list_panel("Orders", orders.iter().rev().take(ORDERS_SHOWN).map(item).collect())
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! The list of devices, to which the numbers on the first screen are linked.
 
 use super::labels::named;
-use super::parts::{number, sentence, since, source_link, standing, words};
+use super::parts::{address, sentence, since, source_link, standing, table, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
+use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use maud::{Markup, html};
@@ -62,9 +63,8 @@ fn screen(
 ) -> Markup {
     let more = next.map(|Cursor(cursor)| {
         let others = conditions.iter().filter(|(name, _)| name != "after");
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        query.extend_pairs(others).append_pair("after", &cursor);
-        format!("/device?{}", query.finish())
+        let others = others.map(|(name, value)| (name.as_str(), value.as_str()));
+        address("/device", others.chain([("after", cursor.as_str())]))
     });
     html! {
         div.title { h1 { "Devices" } }
@@ -76,14 +76,7 @@ fn screen(
                 p.quiet { @if more.is_some() { "There are more devices to search." } @else { "Remove a condition of the filter, or search by the label on the case." } }
             }
         } @else {
-            section.panel {
-                div.wide {
-                    table.list {
-                        thead { tr { th { "Device" } th { "Status" } th.minor { "Source" } th { "Last heard" } th.number.minor { "Heartbeats" } th.number.minor { "Firmware" } th.number { "Flags" } } }
-                        tbody { @for device in devices { (row(device, now)) } }
-                    }
-                }
-            }
+            section.panel { (table(&["Device", "Status", "Source.minor", "Last heard", "Heartbeats.number.minor", "Firmware.number.minor", "Flags.number"], devices.iter().map(|device| row(device, now)))) }
         }
         @if let Some(more) = more { p.more { a.button.plain href=(more) { "More devices" } } }
     }
@@ -131,7 +124,7 @@ fn row(device: &DeviceSummary, now: Timestamp) -> Markup {
     html! {
         tr {
             (first_cells(device, now))
-            td.number.minor { (number(device.heartbeats)) }
+            td.number.minor { (thousands(device.heartbeats)) }
             td.number.minor { (device.firmware) }
             td.number { @if !device.flags.is_empty() { a.bad href={ "/device/" (device.device) } { (device.flags.len()) } } @else { span.quiet { "0" } } }
         }

@@ -1,14 +1,14 @@
 //! The search for everything that a customer can read out. A single result is opened at once.
 
 use super::labels::named;
-use super::parts::{sentence, source_link, standing};
+use super::parts::{sentence, source_link, standing, table};
 use super::{Page, page_with_words};
-use crate::cli::find::{in_words, sold};
 use crate::console::form::Form;
 use crate::console::{Console, Shared};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
+use control::views::search::{found_by, license_text, only_device, search};
 use events::ids::{DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
 use nodes::api::shapes::{SearchAnswer, SearchResult};
@@ -20,7 +20,7 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     if let Some(page) = page_of(words) {
         return Redirect::to(&page).into_response();
     }
-    match search(&console, words).await {
+    match search(&console.api, words).await {
         Ok(answer) => match only_device(&answer) {
             Some(device) => Redirect::to(&place(device, &answer)).into_response(),
             None => screen(&console, words, &answer).into_response(),
@@ -41,24 +41,6 @@ fn page_of(id: &str) -> Option<String> {
 fn place(device: DeviceId, answer: &SearchAnswer) -> String {
     let case = answer.found.iter().find_map(|found| found.case);
     case.map_or_else(|| format!("/device/{device}"), |case| format!("/device/{device}#case-{case}"))
-}
-
-pub(in crate::console) async fn search(console: &Console, words: &str) -> anyhow::Result<SearchAnswer> {
-    if words.is_empty() {
-        return Ok(SearchAnswer::default());
-    }
-    console.api.get_where("/v1/search", &[("words", words.to_owned())]).await
-}
-
-/// The device, if the results are about only one.
-pub(in crate::console) fn only_device(answer: &SearchAnswer) -> Option<DeviceId> {
-    let mut devices: Vec<_> =
-        answer.found.iter().map(|found| found.device.as_ref().map(|device| device.device)).collect();
-    devices.dedup();
-    match devices[..] {
-        [only] if !answer.more => only,
-        _ => None,
-    }
 }
 
 fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
@@ -88,14 +70,7 @@ fn advice(why: Option<&str>) -> Markup {
 
 fn list(found: &[SearchResult]) -> Markup {
     html! {
-        section.panel {
-            div.wide {
-                table.list {
-                    thead { tr { th { "Device" } th { "Status" } th { "Found by" } th { "License" } th { "Reference" } th { "Source" } } }
-                    tbody { @for found in found { (row(found)) } }
-                }
-            }
-        }
+        section.panel { (table(&["Device", "Status", "Found by", "License", "Reference", "Source"], found.iter().map(row))) }
     }
 }
 
@@ -109,8 +84,8 @@ fn row(found: &SearchResult) -> Markup {
                 }
                 None => { td.quiet { "none" } td {} }
             }
-            td { (in_words(found)) @if let Some(case) = found.case { " " strong { (case) } } }
-            td { @if let Some(license) = &found.license { (sold(license)) } }
+            td { (found_by(found)) @if let Some(case) = found.case { " " strong { (case) } } }
+            td { @if let Some(license) = &found.license { (license_text(license)) } }
             td { @if let Some(reference) = found.license.as_ref().and_then(|sold| sold.reference.as_ref()) { (reference) } }
             td { @if let Some(source) = &found.source { (source_link(source)) } }
         }

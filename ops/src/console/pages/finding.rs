@@ -3,10 +3,11 @@
 use super::cases::subject;
 use super::devices::first_cells;
 use super::labels::Labels;
-use super::parts::{headline, participant, prose, reason, sentence, since, time, times, words};
+use super::parts::{headline, participant, prose, reason, sentence, since, table, time, times, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
+use control::output::joined;
 use events::ids::FlagId;
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -158,14 +159,7 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
         @if !devices.is_empty() {
             section.panel {
                 h2 { (devices.len()) @if devices.len() == 1 { " device" } @else { " devices" } " took part, " (paying) " with a license" }
-                div.wide {
-                    table.list {
-                        thead { tr { th { "Device" } th { "Status" } th.minor { "Source" } th { "Last heard" } } }
-                        tbody {
-                            @for device in devices.iter().take(SHOWN) { tr { (first_cells(device, now)) } }
-                        }
-                    }
-                }
+                (table(&["Device", "Status", "Source.minor", "Last heard"], devices.iter().take(SHOWN).map(|device| html! { tr { (first_cells(device, now)) } })))
                 @if devices.len() > SHOWN { p.quiet { "and " (devices.len() - SHOWN) " more" } }
             }
         }
@@ -173,7 +167,6 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
 }
 
 fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) -> Markup {
-    let evidence: Vec<_> = flag.evidence.iter().map(ToString::to_string).collect();
     let judged = |judged: &FlagDecision| html! { (time(judged.stamp)) " by " bdi { (judged.by) } ": " bdi { (judged.reason) } };
     html! {
         section.panel {
@@ -183,7 +176,7 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
                 dt { "About" } dd { (subject(&flag.subject, labels.get(flag.subject.device()))) }
                 dt { "Raised" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
                 @if flag.last_seen > flag.raised_at { dt { "Last seen" } dd { (since(flag.last_seen, now)) } }
-                dt { "Evidence" } dd { "log index " (evidence.join(", ")) }
+                dt { "Evidence" } dd { "log index " (joined(&flag.evidence, ", ")) }
                 dt { "Found by" }
                 dd {
                     @match &flag.found {

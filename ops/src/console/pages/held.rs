@@ -3,10 +3,11 @@
 use super::cases::subject;
 use super::finding::attack;
 use super::labels::Labels;
-use super::parts::{number, reason, since, words};
+use super::parts::{reason, since, words};
 use anyhow::Result;
 use control::api::Api;
-use control::exit::{REFUSED, code_of};
+use control::exit::catch_refusal;
+use control::output::thousands;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::HeldPage;
@@ -19,12 +20,8 @@ const SHOWN: usize = 50;
 pub(super) async fn read_held(api: &Api, kind: Option<&str>) -> Result<HeldPage> {
     let mut query = vec![("limit", SHOWN.to_string())];
     query.extend(kind.map(|kind| ("kind", kind.to_owned())));
-    match api.get_where::<HeldPage>("/v1/operations/held", &query).await {
-        Err(error) if code_of(&error) == REFUSED => {
-            Ok(HeldPage { count: 0, steps: Vec::new(), next: None, warning: None })
-        }
-        held => held,
-    }
+    let none = HeldPage { count: 0, steps: Vec::new(), next: None, warning: None };
+    Ok(catch_refusal(api.get_where("/v1/operations/held", &query).await)?.unwrap_or(none))
 }
 
 /// Nothing if the breaker holds no step. `choose` is the link that selects all steps of the list.
@@ -40,8 +37,8 @@ pub(super) fn held_form(
         @if shown > 0 {
             form.decide #held method="post" action="/act/held" {
                 div.listhead {
-                    h2 { "Held by the breaker " span.count { (number(held.count)) } }
-                    @if u64::from(held.count) > shown { span.quiet { "showing the first " (number(shown)) } }
+                    h2 { "Held by the breaker " span.count { (thousands(held.count)) } }
+                    @if u64::from(held.count) > shown { span.quiet { "showing the first " (thousands(shown)) } }
                     (choose)
                 }
                 p.ways { "“Release” lets automation take the step now. “Drop” closes the flag as wrong, so that nothing follows." }

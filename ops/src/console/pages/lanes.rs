@@ -1,7 +1,7 @@
 //! Draws the holders of one identity as lanes over time. If lanes overlap, two terminals used it.
 
 use super::parts::{standing, time};
-use crate::cli::device::proof_of;
+use control::views::holders::proof_of;
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};

@@ -16,7 +16,7 @@ mod lanes;
 mod new_rollout;
 pub(super) mod now;
 pub(super) mod orders;
-mod parts;
+pub(super) mod parts;
 mod policies;
 pub(super) mod rollout;
 pub(super) mod rollouts;

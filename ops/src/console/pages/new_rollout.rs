@@ -1,6 +1,7 @@
 //! The form that starts a rollout. The offer is signed elsewhere, where the update key is.
 
-use super::parts::{number, reason};
+use super::parts::reason;
+use control::output::thousands;
 use maud::{Markup, html};
 use nodes::api::shapes::DeviceGroup;
 
@@ -16,7 +17,7 @@ pub(super) fn new_rollout(groups: &[DeviceGroup]) -> Markup {
                     @if !groups.is_empty() {
                         label { "First, for a day" select name="group" {
                             option value="" { "no group" }
-                            @for group in groups { option value=(group.group) { (group.group) " (" (number(group.count)) " devices)" } }
+                            @for group in groups { option value=(group.group) { (group.group) " (" (thousands(group.count)) " devices)" } }
                         } }
                     }
                     label { "Hours of installation" input name="window" placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the local time of the device" } }

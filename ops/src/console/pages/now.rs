@@ -3,10 +3,11 @@
 use super::attacks::{self, Attack};
 use super::chart::{chart, share};
 use super::icons::icon;
-use super::parts::{number, reason, sentence, standing, time, words};
+use super::parts::{reason, sentence, standing, table, time, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::State;
+use control::output::thousands;
 use control::views::overview::{NodeState, Overview, region_name};
 use control::views::series;
 use events::time::Timestamp;
@@ -85,13 +86,13 @@ fn devices(now: &Overview) -> Markup {
     html! {
         section.tile {
             h2 { "Devices" }
-            p.big { a href="/device" { (number(now.devices)) } }
+            p.big { a href="/device" { (thousands(now.devices)) } }
             (share(counts().map(|(state, &count)| (state.as_str(), u64::from(count))), now.devices.into()))
             table {
                 @for (&state, &count) in counts() {
                     tr {
                         th scope="row" { (standing(state)) }
-                        td.number { a href={ "/device?legitimacy=" (state) } { (number(count)) } }
+                        td.number { a href={ "/device?legitimacy=" (state) } { (thousands(count)) } }
                     }
                 }
             }
@@ -108,14 +109,14 @@ fn heartbeats(now: &Overview) -> Markup {
                 @match now.heartbeats_per_second {
                     Some(rate) if rate < 0.05 => "0",
                     Some(rate) if rate < 10.0 => (format!("{rate:.1}")),
-                    Some(rate) => (number(format!("{rate:.0}").parse::<u64>().unwrap_or_default())),
+                    Some(rate) => (thousands(format!("{rate:.0}").parse::<u64>().unwrap_or_default())),
                     None => "…",
                 }
             }
             p.quiet { "this hour, by region" }
             table {
                 @for (region, counted) in hour.iter().flat_map(|hour| &hour.regions) {
-                    tr { th scope="row" { (region_name(region)) } td.number { (number(counted.heartbeats)) } }
+                    tr { th scope="row" { (region_name(region)) } td.number { (thousands(counted.heartbeats)) } }
                 }
             }
         }
@@ -127,13 +128,13 @@ fn silent(now: &Overview) -> Markup {
     html! {
         section.tile {
             h2 { "Silent devices" }
-            p.big { a href="/device?silent=true" { (number(count)) } }
+            p.big { a href="/device?silent=true" { (thousands(count)) } }
             @if count == 0 { p.quiet { "No device is silent." } } @else { p.quiet { "missed more than three heartbeats" } }
             table {
                 @for (region, &count) in &now.silent {
                     tr {
                         th scope="row" { (region_name(region)) }
-                        td.number { a href={ "/device?silent=true&region=" (region) } { (number(count)) } }
+                        td.number { a href={ "/device?silent=true&region=" (region) } { (thousands(count)) } }
                     }
                 }
             }
@@ -148,13 +149,13 @@ fn flags(now: &Overview) -> Markup {
     html! {
         section.tile {
             h2 { "Open flags" }
-            p.big { a href="/cases" { (number(count)) } }
+            p.big { a href="/cases" { (thousands(count)) } }
             @if count == 0 { p.quiet { "No open flags." } } @else { p.quiet { "by kind" } }
             table {
                 @for (kind, &count) in kinds {
                     tr {
                         th scope="row" { (words(kind.as_str())) }
-                        td.number { a href={ "/cases?kind=" (kind) } { (number(count)) } }
+                        td.number { a href={ "/cases?kind=" (kind) } { (thousands(count)) } }
                     }
                 }
             }
@@ -196,12 +197,7 @@ fn nodes(now: &Overview) -> Markup {
     html! {
         section.panel {
             h2 { "Nodes" }
-            div.wide {
-                table.list {
-                    thead { tr { th { "Node" } th { "Region" } th { "Role" } th.number.minor { "Log index" } th.number { "Behind" } th.minor { "Version" } } }
-                    tbody { @for node in &now.nodes { (row(node, now.applied)) } }
-                }
-            }
+            (table(&["Node", "Region", "Role", "Log index.number.minor", "Behind.number", "Version.minor"], now.nodes.iter().map(|node| row(node, now.applied))))
             p.quiet { "Cluster " code { (now.cluster) } }
         }
     }
@@ -219,8 +215,8 @@ fn row(node: &NodeState, newest: u64) -> Markup {
                     None => span.state.restricted { "no answer" },
                 }
             }
-            td.number.minor { @if let Some(applied) = node.applied { (number(applied)) } }
-            td.number { @if let Some(applied) = node.applied { (number(newest.saturating_sub(applied))) } }
+            td.number.minor { @if let Some(applied) = node.applied { (thousands(applied)) } }
+            td.number { @if let Some(applied) = node.applied { (thousands(newest.saturating_sub(applied))) } }
             td.minor { @if let Some(version) = &node.version { (version) } }
         }
     }

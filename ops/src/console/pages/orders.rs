@@ -2,7 +2,7 @@
 
 use super::cases::tabs;
 use super::labels::Labels;
-use super::parts::{cause, since, words};
+use super::parts::{address, cause, settlement, since, table, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
@@ -33,24 +33,14 @@ pub(in crate::console) async fn show(
 }
 
 fn screen(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
-    let more = orders.next.as_ref().map(|Cursor(after)| {
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        format!("/orders?{}", query.append_pair("after", after).finish())
-    });
+    let more = orders.next.as_ref().map(|Cursor(after)| address("/orders", [("after", after.as_str())]));
     html! {
         div.live data-live="" {
             div.title { h1 { "Orders" } (tabs("/orders", None)) }
             @if orders.operations.is_empty() {
                 div.nothing { h2 { "No orders" } p.quiet { "Here you see what automation and people ordered, and whether the devices obeyed." } }
             } @else {
-                section.panel {
-                    div.wide {
-                        table.list {
-                            thead { tr { th { "Ordered" } th { "Order" } th { "Device" } th { "Result" } th { "Reason" } } }
-                            tbody { @for order in &orders.operations { (row(order, labels, now)) } }
-                        }
-                    }
-                }
+                section.panel { (table(&["Ordered", "Order", "Device", "Result", "Reason"], orders.operations.iter().map(|order| row(order, labels, now)))) }
             }
             @if let Some(more) = more { p.more { a.button.plain href=(more) { "Older orders" } } }
         }
@@ -63,7 +53,7 @@ fn row(order: &OperationView, labels: &Labels, now: Timestamp) -> Markup {
             td { (since(order.ordered_at, now)) }
             td { strong { (words(order.directive.kind.as_str())) } }
             td { (labels.link(order.device)) }
-            td { @match order.settled { Some(settled) => span.state { (settled.settlement) }, None => span.state.suspect { "pending" } } }
+            td { (settlement(order)) }
             td.free { (cause(&order.cause)) }
         }
     }

@@ -6,18 +6,14 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use maud::{Markup, html};
+use projector::view::OperationView;
 
 /// Longer names of sources are cut.
 const SOURCE_CHARS: usize = 22;
 
-/// A number with separated thousands.
-pub(super) fn number(count: impl Into<u64>) -> String {
-    thousands(count.into())
-}
-
 /// How often something happened, such as `once` or `12 times`.
 pub(super) fn times(count: u64) -> String {
-    if count == 1 { "once".to_owned() } else { format!("{} times", number(count)) }
+    if count == 1 { "once".to_owned() } else { format!("{} times", thousands(count)) }
 }
 
 /// A short number, such as `12.5k`.
@@ -236,13 +232,40 @@ pub(super) fn reason() -> Markup {
     html! { label { "Reason" input name="reason" required maxlength="200" autocomplete="off" placeholder="stored in the log"; } }
 }
 
+/// A table of a list. A header may end with the classes of its column: `Flags.number.minor`.
+pub(super) fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
+    let heads = heads.iter().map(|head| match head.split_once('.') {
+        Some((name, classes)) => html! { th class=(classes.replace('.', " ")) { (name) } },
+        None => html! { th { (head) } },
+    });
+    html! { div.wide { table.list { thead { tr { @for head in heads { (head) } } } tbody { @for row in rows { (row) } } } } }
+}
+
+/// A panel with a list; nothing if there are no items.
+pub(super) fn list_panel(title: &str, items: Vec<Markup>) -> Markup {
+    html! { @if !items.is_empty() { section.panel { h2 { (title) } ul.plainlist { @for item in items { (item) } } } } }
+}
+
+/// Whether the device obeyed an order.
+pub(super) fn settlement(order: &OperationView) -> Markup {
+    html! { @match order.settled { Some(settled) => span.state { (settled.settlement) }, None => span.state.suspect { "pending" } } }
+}
+
+/// A path with a query, whose values are encoded here.
+pub(in crate::console) fn address<'a>(
+    path: &str,
+    query: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> String {
+    format!("{path}?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn numbers_and_times_are_easy_to_read() {
-        assert_eq!([0_u64, 999, 1_000, 1_234_567].map(number), ["0", "999", "1,000", "1,234,567"]);
+        assert_eq!([0_u64, 999, 1_000, 1_234_567].map(thousands), ["0", "999", "1,000", "1,234,567"]);
         let short = [0, 999, 1_000, 12_500, 2_000_000].map(short_number);
         assert_eq!(short, ["0", "999", "1k", "12.5k", "2M"]);
         let at = Timestamp::from_millis;

@@ -1,6 +1,7 @@
 //! The policies in force: what automation does about which flags.
 
-use super::parts::{number, sentence, time, words};
+use super::parts::{sentence, time, words};
+use control::output::{joined, thousands};
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::Policies;
@@ -21,7 +22,7 @@ pub(super) fn policies(policies: &Policies) -> Markup {
                                 p.quiet { "for " (answers(policy)) }
                                 ol { @for rung in &policy.ladder { li { (sentence(&rung.to_string())) } } }
                                 @for (step, count) in adopted.simulated.get(&policy.name).into_iter().flatten() {
-                                    p { "Would have ordered " strong { (words(step.as_str())) } " " (number(*count)) " times." }
+                                    p { "Would have ordered " strong { (words(step.as_str())) } " " (thousands(*count)) " times." }
                                 }
                             }
                         }
@@ -41,8 +42,7 @@ fn answers(policy: &Policy) -> String {
         text.push_str(&format!(" of the scenarios {}", scenarios.join(", ")));
     }
     if let Some(lots) = &policy.lots {
-        let lots: Vec<_> = lots.iter().map(ToString::to_string).collect();
-        text.push_str(&format!(" in {}", lots.join(", ")));
+        text.push_str(&format!(" in {}", joined(lots, ", ")));
     }
     text
 }

@@ -2,13 +2,14 @@
 //! the last line of the hook's output.
 
 use super::labels::Labels;
-use super::parts::{since, time, words};
+use super::parts::{since, table, time, words};
 use super::rollouts::{progress, standing, steer};
 use super::{Page, page};
-use crate::cli::update::{last_words, windows_text};
 use crate::console::Shared;
+use crate::rollouts::last_words;
+use crate::rollouts::windows::windows_text;
 use axum::extract::{Path, Query, State};
-use control::output::name_of;
+use control::output::{name_of, thousands};
 use events::ids::RolloutId;
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -72,12 +73,7 @@ fn screen(
                     }
                 }
                 @if devices.devices.is_empty() { p.quiet { "No devices." } } @else {
-                    div.wide {
-                        table.list {
-                            thead { tr { th { "Device" } th { "Status" } th { "Last report" } th.number.minor { "Firmware" } th.minor { "Last heard" } } }
-                            tbody { @for device in &devices.devices { (row(device, labels, now)) } }
-                        }
-                    }
+                    (table(&["Device", "Status", "Last report", "Firmware.number.minor", "Last heard.minor"], devices.devices.iter().map(|device| row(device, labels, now))))
                 }
                 @if let Some(Cursor(after)) = &devices.next { (more(view, state, after)) }
             }
@@ -134,7 +130,7 @@ fn plan(view: &RolloutView) -> Markup {
                 }
                 dt { "Goes on" } dd { "once " (rules.success_permille / 10) " % of the devices with the offer run it" }
                 dt { "Abort" } dd { "when more than " (rules.failure_permille / 10) "." (rules.failure_permille % 10) " % fail, after at least " (rules.sample_min) " results" }
-                dt { "Offer" } dd { (view.kind) ", " (super::parts::number(view.size)) " bytes, void after " (time(view.not_after)) }
+                dt { "Offer" } dd { (view.kind) ", " (thousands(view.size)) " bytes, void after " (time(view.not_after)) }
                 @if view.attempt > 1 { dt { "Attempt" } dd { (view.attempt) } }
                 @if let Some(end) = &view.end { dt { "Ended" } dd { (time(end.at)) " by " bdi { (end.by) } ": " (end.reason) } }
             }

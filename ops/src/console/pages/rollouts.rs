@@ -2,11 +2,14 @@
 
 use super::labels::Labels;
 use super::new_rollout::new_rollout;
-use super::parts::{cause, number, reason, since, time, words};
+use super::parts::{cause, reason, since, table, time, words};
 use super::{Page, page};
 use crate::console::Shared;
+use crate::rollouts::phases::percent;
+use crate::rollouts::{failures, pending};
 use axum::extract::State;
 use control::listing::pages;
+use control::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::update::RolloutPhase;
 use maud::{Markup, html};
@@ -49,7 +52,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
             }
             (new_rollout(&groups))
             @if !ended.is_empty() { (over(&ended, now)) }
-            @if updates.left_out > 0 { p.quiet { (number(updates.left_out)) " older ones are not shown." } }
+            @if updates.left_out > 0 { p.quiet { (thousands(updates.left_out)) " older ones are not shown." } }
             @if !orders.operations.is_empty() { (unsettled(&orders, &labels, now)) }
         }
     };
@@ -69,28 +72,23 @@ pub(super) fn standing(update: &RolloutView) -> Markup {
     }
 }
 
-fn failures(update: &RolloutView) -> u32 {
-    update.failed.values().sum()
-}
-
 /// The phases, and the results of the devices with the offer.
 pub(super) fn progress(update: &RolloutView) -> Markup {
-    let failed = failures(update);
-    let pending = update.offered.saturating_sub(update.installed + failed);
+    let (failed, pending) = (failures(update), pending(update));
     let first = update.plan.as_ref().and_then(|plan| plan.first.as_ref());
     let link = |state: &str, words: &str, count: u32| {
-        html! { a href={ "/rollouts/" (update.rollout) "?state=" (state) } { strong { (number(count)) } " " (words) } }
+        html! { a href={ "/rollouts/" (update.rollout) "?state=" (state) } { strong { (thousands(count)) } " " (words) } }
     };
     html! {
         ol.phases {
             @if let Some(first) = first {
                 li aria-current=[(update.phase == 0).then_some("step")] {
                     @match &first.group { Some(group) => (group), None => "chosen devices" }
-                    small { (number(first.devices.len() as u64)) " devices" }
+                    small { (thousands(first.devices.len())) " devices" }
                 }
             }
             @for (at, phase) in (1_u8..).zip(&update.rules.phases) {
-                li.done[at < update.phase] aria-current=[(update.phase == at).then_some("step")] { (percent(phase.permille)) small { (lasts(phase)) } }
+                li.done[at < update.phase] aria-current=[(update.phase == at).then_some("step")] { (percent(phase.permille)) " %" small { (lasts(phase)) } }
             }
         }
         (super::chart::share([("installed", u64::from(update.installed)), ("failed", failed.into()), ("pending", pending.into())].into_iter(), update.offered.into()))
@@ -98,23 +96,16 @@ pub(super) fn progress(update: &RolloutView) -> Markup {
             (link("installed", "installed", update.installed))
             (link("failed", "failed", failed))
             (link("pending", "pending", pending))
-            span { "of " strong { (number(update.offered)) } " notified devices" }
+            span { "of " strong { (thousands(update.offered)) } " notified devices" }
         }
         @for fault in &update.cannot_download {
-            p.said.bad { (number(fault.devices)) " cannot download " bdi { (fault.reason) } }
+            p.said.bad { (thousands(fault.devices)) " cannot download " bdi { (fault.reason) } }
         }
         @if let Some(since) = update.stalled {
             p.said.bad { "Stopped since " (time(since)) ": too few devices installed the update. Check the failed ones, then retry, start the next phase anyway, or abort." }
         } @else if update.awaits_results {
             p.quiet { "The next phase starts when more devices run the new version." }
         }
-    }
-}
-
-fn percent(permille: u16) -> String {
-    match permille % 10 {
-        0 => format!("{} %", permille / 10),
-        tenth => format!("{}.{tenth} %", permille / 10),
     }
 }
 
@@ -157,24 +148,17 @@ fn over(ended: &[&RolloutView], now: Timestamp) -> Markup {
     html! {
         section.panel {
             h2 { "Ended" }
-            div.wide {
-                table.list {
-                    thead { tr { th { "Firmware" } th { "Status" } th { "Ended" } th.number { "Notified" } th.number { "Installed" } th.number { "Failed" } th { "Reason" } } }
-                    tbody {
-                        @for update in ended {
-                            tr {
-                                td { strong { a href={ "/rollouts/" (update.rollout) } { (update.firmware) } } }
-                                td { (standing(update)) }
-                                td { @if let Some(end) = &update.end { (since(end.at, now)) } }
-                                td.number { (number(update.offered)) }
-                                td.number { (number(update.installed)) }
-                                td.number { (number(failures(update))) }
-                                td.free { @if let Some(end) = &update.end { bdi { (end.reason) } " " small { (end.by) } } }
-                            }
-                        }
-                    }
+            (table(&["Firmware", "Status", "Ended", "Notified.number", "Installed.number", "Failed.number", "Reason"], ended.iter().map(|update| html! {
+                tr {
+                    td { strong { a href={ "/rollouts/" (update.rollout) } { (update.firmware) } } }
+                    td { (standing(update)) }
+                    td { @if let Some(end) = &update.end { (since(end.at, now)) } }
+                    td.number { (thousands(update.offered)) }
+                    td.number { (thousands(update.installed)) }
+                    td.number { (thousands(failures(update))) }
+                    td.free { @if let Some(end) = &update.end { bdi { (end.reason) } " " small { (end.by) } } }
                 }
-            }
+            })))
         }
     }
 }
@@ -183,21 +167,14 @@ fn unsettled(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup 
     html! {
         section.panel {
             h2 { "Orders that devices have not confirmed yet" }
-            div.wide {
-                table.list {
-                    thead { tr { th { "Operation" } th { "Device" } th { "Ordered" } th { "Reason" } } }
-                    tbody {
-                        @for order in &orders.operations {
-                            tr {
-                                td { strong { (words(order.directive.kind.as_str())) } }
-                                td { (labels.link(order.device)) }
-                                td { (since(order.ordered_at, now)) }
-                                td.free { (cause(&order.cause)) }
-                            }
-                        }
-                    }
+            (table(&["Operation", "Device", "Ordered", "Reason"], orders.operations.iter().map(|order| html! {
+                tr {
+                    td { strong { (words(order.directive.kind.as_str())) } }
+                    td { (labels.link(order.device)) }
+                    td { (since(order.ordered_at, now)) }
+                    td.free { (cause(&order.cause)) }
                 }
-            }
+            })))
             @if orders.next.is_some() { p.quiet { a href="/orders" { "All orders" } } }
         }
     }

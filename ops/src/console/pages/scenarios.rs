@@ -2,7 +2,7 @@
 //! They can be edited here, tested on the log and adopted.
 
 use super::chart::small_chart;
-use super::parts::{number, prose, reason, sentence, time, words};
+use super::parts::{prose, reason, sentence, table, time, words};
 use super::policies::policies;
 use super::{Page, page};
 use crate::console::Shared;
@@ -10,13 +10,15 @@ use crate::console::form::Form;
 use axum::body::Bytes;
 use axum::extract::State;
 use control::exit::refusal_of;
-use control::views::scenarios::{Allowed, BackTest, Finding, InForce, Scenario, back_test, in_force};
+use control::output::thousands;
+use control::views::scenarios::{adopted_at, in_force};
 use control::views::series::flags_of;
 use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
-use nodes::api::shapes::{Policies, RefusalCode};
-use projector::view::Charts;
+use nodes::api::shapes::{Policies, RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios};
+use projector::scenario::BackTestReport;
+use projector::view::{AllowanceView, Charts, FlagSubject};
 
 /// The number of days in the chart. Without adopted scenarios, flags are counted over the same time.
 const DAYS: usize = 30;
@@ -27,7 +29,7 @@ struct Draft<'a> {
     text: &'a str,
     /// The log index of the adoption that was in force when the person last saw this page.
     since: Option<LogIndex>,
-    report: Result<BackTest, TestFailure>,
+    report: Result<BackTestReport, TestFailure>,
 }
 
 /// Why there is no result.
@@ -52,10 +54,8 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
         console.api.get::<Policies>("/v1/policies")
     );
     let charts = charts.unwrap_or_default();
-    let main = match known? {
-        Some(known) if known.adopted.is_some() => screen(&known, &charts, None),
-        Some(_) | None => built_in(&charts),
-    };
+    let known = known?;
+    let main = if known.adopted.is_some() { screen(&known, &charts, None) } else { built_in(&charts) };
     // Nodes of an earlier version have no policies.
     let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions)) } };
     Ok(page(&console, "/scenarios", "Scenarios", &main))
@@ -65,22 +65,24 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
 pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> Page {
     let form = Form::read(&body);
     let text = form.get("text");
+    // The node reads its whole log, so this may take long.
+    let (patient, asked) =
+        (console.api.patient(), TryScenarios { text: Some(text.to_owned()), policies: None });
     let (known, charts, report) = tokio::join!(
         in_force(&console.api),
         console.api.get::<Charts>("/v1/charts"),
-        back_test(&console.api, text)
+        patient.post("/v1/scenarios/back-test", &asked)
     );
-    let none = || InForce { adopted: None, scenarios: Vec::new(), proven: Vec::new(), allowed: Vec::new() };
     let draft = Draft {
         text,
         since: form.get("since").parse().ok(),
         report: report.map_err(|error| TestFailure::of(&error)),
     };
-    let main = screen(&known?.unwrap_or_else(none), &charts.unwrap_or_default(), Some(&draft));
+    let main = screen(&known?, &charts.unwrap_or_default(), Some(&draft));
     Ok(page(&console, "/scenarios", "Scenarios", &main))
 }
 
-fn screen(known: &InForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
+fn screen(known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
     let adopted = known.adopted.as_ref();
     let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, scenario.status.as_str()));
     let mut scenarios: Vec<_> =
@@ -93,7 +95,7 @@ fn screen(known: &InForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup
             h1 { "Scenarios" }
             @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " (prose(&adopted.reason)) } }
         }
-        @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < known.since())) {
+        @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < adopted_at(known))) {
             p.said.warn role="alert" {
                 "Other scenarios were adopted while you edited yours, by " bdi { (newer.by) } ". Nothing of yours is adopted yet. "
                 "If you adopt your text as it is, you undo that change."
@@ -104,27 +106,18 @@ fn screen(known: &InForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup
             }
         }
         @match draft.map(|draft| (draft.text, &draft.report)) {
-            Some((text, Ok(report))) => (test_result(report, text, known.since())),
+            Some((text, Ok(report))) => (test_result(report, text, adopted_at(known))),
             Some((text, Err(untested))) => {
                 p.said.bad role="alert" { (sentence(&untested.why)) }
-                @if untested.may_be_adopted { section.panel { (adoption(text, known.since(), "Adopt it without a test")) } }
+                @if untested.may_be_adopted { section.panel { (adoption(text, adopted_at(known), "Adopt it without a test")) } }
             }
             None => {}
         }
-        section.panel {
-            div.wide {
-                table.list {
-                    thead { tr { th { "Scenario" } th.minor { "Status" } th.minor { (DAYS) " days" } th.number { "Per day" } th.number { "Open" } th.number { "Precision" } th.minor { "Policy" } } }
-                    tbody {
-                        @for (scenario, status) in scenarios { (row(scenario, status, charts)) }
-                    }
-                }
-            }
-        }
+        section.panel { (table(&["Scenario", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, charts)))) }
         details.panel.edit open[draft.is_some()] {
             summary { "Edit scenarios" }
             form method="post" action="/scenarios" {
-                input type="hidden" name="since" value=(known.since());
+                input type="hidden" name="since" value=(adopted_at(known));
                 label { "Scenarios as TOML; a scenario that is missing here is no longer in force"
                     textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (text.unwrap_or_default()) }
                 }
@@ -136,7 +129,7 @@ fn screen(known: &InForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup
     }
 }
 
-fn row(scenario: &Scenario, status: &str, charts: &Charts) -> Markup {
+fn row(scenario: &ScenarioStanding, status: &str, charts: &Charts) -> Markup {
     html! {
         tr {
             td.free {
@@ -145,9 +138,9 @@ fn row(scenario: &Scenario, status: &str, charts: &Charts) -> Markup {
             }
             td.minor { span.state.suspect[status == "experimental"] { (status) } }
             // The chart counts the kind, which other scenarios may raise, too.
-            td.minor { @if scenario.raised > 0 { (drawn(&scenario.raises, charts)) } }
+            td.minor { @if scenario.raised > 0 { (drawn(scenario.raises.as_str(), charts)) } }
             td.number { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
-            td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (number(scenario.open)) } }
+            td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (thousands(scenario.open)) } }
             td.number { @match scenario.precision { Some(part) => (format!("{:.0} %", part * 100.0)), None => span.quiet { "–" } } }
             td.minor {
                 @if scenario.answered_by.is_empty() { span.quiet { "none" } }
@@ -170,16 +163,16 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
     let mut values = vec![0; DAYS - newest.len()];
     values.extend_from_slice(newest);
     let sum: u64 = newest.iter().sum();
-    small_chart(&values, &format!("{} flags {} in {DAYS} days", number(sum), words(kind)))
+    small_chart(&values, &format!("{} flags {} in {DAYS} days", thousands(sum), words(kind)))
 }
 
 /// The result of the test, and the button that adopts the same text.
-fn test_result(report: &BackTest, text: &str, since: LogIndex) -> Markup {
-    let findings = |head: &str, count: u32, findings: &[Finding]| {
+fn test_result(report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
+    let findings = |head: &str, count: u32, findings: Vec<(FlagKind, &FlagSubject)>| {
         html! {
             @if count > 0 {
-                h3 { (number(count)) " " (head) }
-                ul.plainlist { @for finding in findings.iter().take(FINDINGS_SHOWN) { li { strong { (words(&finding.kind)) } " " (finding.subject) } } }
+                h3 { (thousands(count)) " " (head) }
+                ul.plainlist { @for (kind, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (words(kind.as_str())) } " " (subject) } } }
                 @if count as usize > FINDINGS_SHOWN { p.quiet { "More are not shown." } }
             }
         }
@@ -187,10 +180,10 @@ fn test_result(report: &BackTest, text: &str, since: LogIndex) -> Markup {
     html! {
         section.panel {
             h2 { "Test result" }
-            p.lead { (number(report.gained_count)) " new flags, " (number(report.lost_count)) " missing, " (number(report.same_count)) " unchanged." }
+            p.lead { (thousands(report.gained_count)) " new flags, " (thousands(report.lost_count)) " missing, " (thousands(report.same_count)) " unchanged." }
             div.columns {
-                div { (findings("only with the new scenarios", report.gained_count, &report.gained)) }
-                div { (findings("found before, but not by the new set", report.lost_count, &report.lost)) }
+                div { (findings("only with the new scenarios", report.gained_count, report.gained.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
+                div { (findings("found before, but not by the new set", report.lost_count, report.lost.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
             }
             (adoption(text, since, "Adopt the new set"))
         }
@@ -207,7 +200,7 @@ fn adoption(text: &str, since: LogIndex, button: &str) -> Markup {
     }
 }
 
-fn left_alone(allowed: &[Allowed]) -> Markup {
+fn left_alone(allowed: &[AllowanceView]) -> Markup {
     html! {
         @if !allowed.is_empty() {
             section.panel {
@@ -233,7 +226,7 @@ fn built_in(charts: &Charts) -> Markup {
             section.panel {
                 table.list {
                     thead { tr { th { "Kind" } th { (DAYS) " days" } th.number { "Flags" } } }
-                    tbody { @for (kind, count) in hits { tr { td { a href={ "/cases?kind=" (kind) } { (words(kind)) } } td { (drawn(kind, charts)) } td.number { (number(count)) } } } }
+                    tbody { @for (kind, count) in hits { tr { td { a href={ "/cases?kind=" (kind) } { (words(kind)) } } td { (drawn(kind, charts)) } td.number { (thousands(count)) } } } }
                 }
             }
         }

@@ -1,8 +1,9 @@
 //! The part of the device list about one source: whether it may connect, and the buttons that change this.
 
 use super::finding::title;
-use super::parts::{cause, number, reason, since, time, times};
+use super::parts::{cause, reason, since, time, times};
 use control::api::Api;
+use control::output::thousands;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use maud::{Markup, html};
@@ -39,7 +40,7 @@ pub(super) async fn source(api: &Api, name: Option<&str>, devices: usize, now: T
             @if let Some(ban) = ban {
                 p { "Nobody connects from it since " (since(ban.at, now)) @if ban.until > Timestamp::ZERO { ", until " (time(ban.until)) } ": " (cause(&ban.cause)) "." }
             } @else {
-                p.quiet { "A ban ends the connections of all its devices" @if devices > 0 { ", here " (number(devices as u64)) " or more" } ". They can go on after it." }
+                p.quiet { "A ban ends the connections of all its devices" @if devices > 0 { ", here " (thousands(devices)) " or more" } ". They can go on after it." }
             }
             form method="post" action="/act/source" {
                 input type="hidden" name="source" value=(source);

@@ -13,7 +13,7 @@ const DAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday",
 const EVERY_DAY: u8 = 0b111_1111;
 const MINUTES_OF_A_DAY: u16 = 1_440;
 const NEXT_DAY: &str = "of the next day";
-pub(super) const OWN_TIME: &str = "in the terminal's own time";
+pub(crate) const OWN_TIME: &str = "in the terminal's own time";
 /// What the commands and the console print after the hours.
 const REMARKS: [&str; 4] = [NEXT_DAY, OWN_TIME, "of the terminal's own time", "local time of the device"];
 
@@ -119,7 +119,7 @@ fn day(word: &str) -> Option<u8> {
 }
 
 /// `2`, `2:30`, `02:30:00`, `02.30` or `0230`, in minutes since midnight.
-pub(super) fn minute(text: &str) -> Option<u16> {
+pub(crate) fn minute(text: &str) -> Option<u16> {
     let parts: Vec<_> = text.split([':', '.']).collect();
     let (hours, minutes) = match parts[..] {
         [both] if both.len() == 4 => both.split_at_checked(2)?,
@@ -146,7 +146,7 @@ pub(crate) fn windows_text(windows: &[UpdateWindow]) -> String {
     windows.iter().map(text).collect::<Vec<_>>().join("; ")
 }
 
-pub(super) fn clock(minute: u16) -> String {
+pub(crate) fn clock(minute: u16) -> String {
     format!("{:02}:{:02}", minute / 60, minute % 60)
 }
 

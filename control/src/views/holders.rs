@@ -1,0 +1,20 @@
+//! The terminals that use one identity.
+
+use crate::output::joined;
+use events::vocabulary::shared::Factor;
+use projector::view::HolderView;
+
+/// What one of several terminals with an identity was asked to prove, and did.
+#[must_use]
+pub fn proof_of(holder: &HolderView) -> Option<String> {
+    let names = |factors: &[Factor]| joined(factors, ", ");
+    let missing: Vec<Factor> =
+        holder.asked.iter().copied().filter(|factor| !holder.proven.contains(factor)).collect();
+    match (holder.answers, holder.proven.is_empty(), missing.is_empty()) {
+        (false, true, _) => Some("its software answers no challenges".to_owned()),
+        (_, true, true) => None,
+        (_, true, false) => Some(format!("is asked to prove {}", names(&missing))),
+        (_, false, true) => Some(format!("has proven {}", names(&holder.proven))),
+        (_, false, false) => Some(format!("has proven {}, not {}", names(&holder.proven), names(&missing))),
+    }
+}

@@ -1,0 +1,50 @@
+//! The search for everything that a customer can read out.
+
+use crate::api::Api;
+use anyhow::Result;
+use events::ids::DeviceId;
+use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+
+/// No words find nothing.
+pub async fn search(api: &Api, words: &str) -> Result<SearchAnswer> {
+    if words.is_empty() {
+        return Ok(SearchAnswer::default());
+    }
+    api.get_where("/v1/search", &[("words", words.to_owned())]).await
+}
+
+/// The device, if the results are about only one.
+#[must_use]
+pub fn only_device(answer: &SearchAnswer) -> Option<DeviceId> {
+    let mut devices: Vec<_> =
+        answer.found.iter().map(|found| found.device.as_ref().map(|device| device.device)).collect();
+    devices.dedup();
+    match devices[..] {
+        [only] if !answer.more => only,
+        _ => None,
+    }
+}
+
+/// How the words matched.
+#[must_use]
+pub fn found_by(found: &SearchResult) -> &'static str {
+    match found.by {
+        FoundBy::DeviceId => "id",
+        FoundBy::Label => "label",
+        FoundBy::Code => "code",
+        FoundBy::LicenseId => "license",
+        FoundBy::Reference => "reference",
+        FoundBy::Source => "source",
+        FoundBy::Case => "case",
+    }
+}
+
+#[must_use]
+pub fn license_text(license: &FoundLicense) -> String {
+    match (&license.license, license.is_void) {
+        (Some(license), false) => license.to_string(),
+        (Some(license), true) => format!("{license}, which has another code now"),
+        (None, true) => "void code".to_owned(),
+        (None, false) => "code not redeemed".to_owned(),
+    }
+}

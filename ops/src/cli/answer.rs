@@ -1,0 +1,68 @@
+//! How a command prints its answer: as JSON with `--json`, otherwise as text for people.
+
+use super::Global;
+use anyhow::{Context as _, Result};
+use control::output::{Format, line};
+use control::unknown_kinds::MaybeKnown;
+use serde::Serialize;
+
+/// The name of a field of a JSON object, and its value as JSON.
+pub(super) type Field = (&'static str, serde_json::Result<String>);
+
+/// The fields of a JSON object, written like those of a struct. Unlike `json!` it keeps their order.
+macro_rules! fields {
+    ($($name:ident $(: $value:expr)?),* $(,)?) => {
+        vec![$((stringify!($name), serde_json::to_string(&fields!(@value $name $($value)?)))),*]
+    };
+    (@value $name:ident $value:expr) => { $value };
+    (@value $name:ident) => { $name };
+}
+pub(super) use fields;
+
+impl Global {
+    /// Prints `value`, or the text that `human` makes of it.
+    pub(super) fn print<T: Serialize>(&self, value: &T, human: impl FnOnce(&T) -> String) -> Result<()> {
+        self.format().print(value, human)
+    }
+
+    /// The same for an answer of a node, which may be newer than this program.
+    pub(super) fn show<T: Serialize>(
+        &self,
+        answer: &MaybeKnown<T>,
+        human: impl FnOnce(&T) -> String,
+    ) -> Result<()> {
+        self.print(answer, |answer| answer.text(human))
+    }
+
+    /// Prints an object of these [`fields!`], or `text`.
+    pub(super) fn answer(&self, fields: Vec<Field>, text: &str) -> Result<()> {
+        match self.format() {
+            Format::Json => line(&object(fields).context("encoding the answer")?),
+            Format::Human => line(text.trim_end()),
+        }
+    }
+}
+
+/// Fields without a value are left out.
+fn object(fields: Vec<Field>) -> serde_json::Result<String> {
+    let mut members = Vec::new();
+    for (name, value) in fields {
+        let value = value?;
+        if value != "null" {
+            members.push(format!("\"{name}\":{value}"));
+        }
+    }
+    Ok(format!("{{{}}}", members.join(",")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_keep_their_order_and_those_without_a_value_are_left_out() {
+        let unit = 7;
+        let object = object(fields! { unit, label: None::<u8>, at: "a \"b\"" }).unwrap();
+        assert_eq!(object, r#"{"unit":7,"at":"a \"b\""}"#);
+    }
+}

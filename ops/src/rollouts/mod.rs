@@ -1,0 +1,145 @@
+//! What `muster update` and the console share: how a rollout starts, and how it stands.
+
+pub(crate) mod phases;
+pub(crate) mod windows;
+
+use anyhow::{Error, Result};
+use control::api::Api;
+use control::exit::{REFUSED, coded, in_words, usage};
+use control::times::{self, TimeRole, now};
+use events::identity::key::PublicKey;
+use events::ids::RolloutId;
+use events::time::Timestamp;
+use events::update::{SignedOffer, UpdateScope};
+use events::vocabulary::update::RolloutRules;
+use nodes::api::shapes::{Base64, CreateUpdate, UpdateDone};
+use phases::{Phases, parse_phases};
+use projector::Decline;
+use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStanding, RolloutView};
+use provisioning::armor::{self, Kind};
+use std::path::Path;
+
+pub(crate) const SUCCESS_PERMILLE: u16 = 800;
+pub(crate) const FAILURE_PERMILLE: u16 = 50;
+pub(crate) const SAMPLE_MIN: u32 = 20;
+pub(crate) const PER_MINUTE_MAX: u32 = 1_000;
+
+/// A signed offer and the key of its signature.
+pub(crate) struct SignedFiles {
+    offer: Vec<u8>,
+    key: PublicKey,
+    pub(crate) rollout: RolloutId,
+}
+
+impl SignedFiles {
+    /// Checks the text of `offer` under the key, so that an error comes before anything is sent. `name` is for the
+    /// error.
+    pub(crate) fn read(name: &Path, offer: &[u8], key: PublicKey) -> Result<Self> {
+        let offer = armor::decode_bytes(Kind::UpdateOffer, name, offer)?;
+        let verified = SignedOffer::parse(&offer).and_then(|signed| signed.verify(&[key]));
+        let wrong = |error| usage(format!("{}: {error}", name.display()));
+        let rollout = verified.map_err(wrong)?.rollout;
+        Ok(SignedFiles { offer, key, rollout })
+    }
+
+    /// A rollout of this offer, without a plan.
+    pub(crate) fn with_rules(self, rules: RolloutRules, by: String, reason: String) -> CreateUpdate {
+        CreateUpdate {
+            offer: Base64(self.offer),
+            update_key: Base64(self.key.as_bytes().to_vec()),
+            rules,
+            plan: None,
+            same_artifact: false,
+            by: Some(by),
+            reason,
+        }
+    }
+}
+
+/// The rules of a rollout if nobody chooses others, with phases as `--phase` takes them.
+pub(crate) fn usual_rules(phases: &str) -> Result<RolloutRules, String> {
+    let Phases(phases) = parse_phases(phases)?;
+    Ok(RolloutRules {
+        phases,
+        success_permille: SUCCESS_PERMILLE,
+        failure_permille: FAILURE_PERMILLE,
+        sample_min: SAMPLE_MIN,
+        per_minute_max: PER_MINUTE_MAX,
+    })
+}
+
+/// Starts the rollout. It is an error if it ended before.
+pub(crate) async fn start(api: &Api, rollout: RolloutId, body: &CreateUpdate) -> Result<UpdateDone> {
+    // It may list thousands of first devices.
+    let done: Result<UpdateDone> = api.patient().post("/v1/updates", body).await;
+    let done = done.map_err(|refused| match SignedOffer::parse(&body.offer.0) {
+        Ok(offer) => name_sku(&offer.unverified().scope, refused),
+        Err(_) => refused,
+    })?;
+    let ended =
+        done.update.as_ref().filter(|update| update.end.is_some()).map(|update| standing(update.standing));
+    if let Some(ended) = ended.filter(|_| done.duplicate) {
+        let what_to_do = match ended {
+            "aborted" => format!("go on with it: muster update retry {rollout} --reason …"),
+            _ => "sign the artifact again".to_owned(),
+        };
+        return Err(coded(REFUSED, format!("{rollout} was started before and is {ended}; {what_to_do}")));
+    }
+    Ok(done)
+}
+
+/// Names the SKU of an offer that no lot has. The cluster says only that a lot is unknown.
+fn name_sku(scope: &UpdateScope, refused: Error) -> Error {
+    match scope {
+        UpdateScope::Sku(sku) if in_words(&refused).contains(&Decline::UnknownLot.to_string()) => refused
+            .context(format!("no lot has the SKU `{sku}`; `muster lot list` shows the SKUs of all lots")),
+        _ => refused,
+    }
+}
+
+/// Reads the time at which a rollout begins.
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
+    let time = times::time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
+    let is_past = now().millis_since(time) > 60_000;
+    if is_past { Err(format!("{time} has passed; `in 3h` is three hours from now")) } else { Ok(time) }
+}
+
+pub(crate) const fn standing(standing: RolloutStanding) -> &'static str {
+    match standing {
+        RolloutStanding::Running => "running",
+        RolloutStanding::Paused => "paused",
+        RolloutStanding::Ended(RolloutEnding::Aborted) => "aborted",
+        RolloutStanding::Ended(RolloutEnding::Replaced) => "replaced",
+        RolloutStanding::Ended(RolloutEnding::Expired) => "expired",
+    }
+}
+
+pub(crate) fn failures(view: &RolloutView) -> u32 {
+    view.failed.values().sum()
+}
+
+/// Devices that have the offer, and no result yet.
+pub(crate) fn pending(view: &RolloutView) -> u32 {
+    view.offered.saturating_sub(view.installed + failures(view))
+}
+
+/// The last output of the install hook, until the update is installed.
+pub(crate) fn last_words(device: &RolloutDeviceView) -> Option<&str> {
+    device.words.as_deref().filter(|_| device.state != RolloutDeviceState::Installed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use control::exit::code_of;
+
+    #[test]
+    fn an_offer_for_a_sku_that_no_lot_has_is_refused_with_the_name_of_the_sku() {
+        let refused = || coded(REFUSED, format!("the cluster refused: {}", Decline::UnknownLot));
+        let named = name_sku(&UpdateScope::Sku("box-9".to_owned()), refused());
+        assert!(in_words(&named).starts_with("no lot has the SKU `box-9`"), "{named:#}");
+        assert_eq!(code_of(&named), REFUSED);
+        let of_lots = name_sku(&UpdateScope::of_lots(Vec::new()), refused());
+        assert!(in_words(&of_lots).starts_with("the cluster refused"), "{of_lots:#}");
+    }
+}
