@@ -11,10 +11,10 @@ pub(crate) type Image = Vec<(String, Vec<u8>)>;
 
 /// Clones share one flash.
 #[derive(Clone, Default)]
-pub(crate) struct SimulatedFlash(Arc<Mutex<Inner>>);
+pub(crate) struct SimulatedFlash(Arc<Mutex<FlashState>>);
 
 #[derive(Default)]
-struct Inner {
+struct FlashState {
     files: Vec<File>,
     /// Renames that are not synced, in order: the new name, and the file that had it before.
     renamed: Vec<(String, Option<File>)>,
@@ -38,7 +38,7 @@ impl SimulatedFlash {
             bytes: bytes.clone(),
             durable: true,
         };
-        let inner = Inner { files: image.iter().map(file).collect(), ..Inner::default() };
+        let inner = FlashState { files: image.iter().map(file).collect(), ..FlashState::default() };
         SimulatedFlash(Arc::new(Mutex::new(inner)))
     }
 
@@ -73,7 +73,7 @@ impl SimulatedFlash {
     }
 }
 
-impl Inner {
+impl FlashState {
     fn step(&mut self) -> bool {
         if let Some(left) = &mut self.fails_in {
             self.off |= *left == 0;

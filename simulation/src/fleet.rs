@@ -4,7 +4,7 @@
 use crate::chance::Chance;
 use crate::clock::{DAY, MINUTE, at};
 use crate::factory::{Factory, Unit};
-use crate::terminal::{Place, SwitchedOff, Terminal};
+use crate::terminal::{Place, StoredTerminal, Terminal};
 use crate::world::World;
 use ::nodes::shared_projector::SharedProjector;
 use events::batch::{Batch, BatchId, stamped};
@@ -38,7 +38,7 @@ pub(crate) struct Size {
 }
 
 /// What is the same in all worlds.
-pub(crate) struct Base {
+pub(crate) struct SharedSetup {
     pub keyring: Arc<Keyring>,
     /// The activation code of each terminal's customer.
     pub codes: Vec<ActivationCode>,
@@ -48,38 +48,38 @@ pub(crate) struct Base {
 }
 
 /// The stored state of nodes and terminals when a world begins.
-pub(crate) struct Start {
+pub(crate) struct InitialState {
     pub fold: Projector,
     pub millis: u64,
-    pub switched_off: Vec<SwitchedOff>,
+    pub switched_off: Vec<StoredTerminal>,
 }
 
 pub(crate) struct Fleet {
-    pub base: Base,
-    pub start: Start,
+    pub base: SharedSetup,
+    pub start: InitialState,
 }
 
 impl Fleet {
     pub fn new(size: Size) -> Self {
-        let base = Base::new(size);
-        let start = Start {
+        let base = SharedSetup::new(size);
+        let start = InitialState {
             fold: base.found(),
             millis: 0,
-            switched_off: vec![SwitchedOff::new(FIRMWARE); size.terminals],
+            switched_off: vec![StoredTerminal::new(FIRMWARE); size.terminals],
         };
         let start = World::new(&base, &start, 0).activate(size.terminals - size.new);
         Fleet { base, start }
     }
 }
 
-impl Base {
+impl SharedSetup {
     fn new(size: Size) -> Self {
         let mut chance = Chance::new(0, STREAM);
         let factory = Factory::new();
         let units = factory.burn(size.terminals as u32);
         let keyring = Arc::new(Keyring::generate(&mut chance, ClusterId::from_bytes([5; 16])));
         let codes = (0..size.terminals).map(|_| ActivationCode::generate(&mut chance)).collect();
-        Base { keyring, codes, size, factory, units }
+        SharedSetup { keyring, codes, size, factory, units }
     }
 
     /// The state before the first message of a terminal: a new cluster with the shipped scenarios and policies.
@@ -131,10 +131,10 @@ impl Base {
     }
 }
 
-impl Start {
+impl InitialState {
     /// All terminals at their usual places. With `gate` each logs in to NATS as itself, otherwise as its shop.
-    pub fn terminals(&self, base: &Base, gate: bool, chance: &mut Chance) -> Vec<Terminal> {
-        let terminal = |(at, switched_off): (usize, &SwitchedOff)| {
+    pub fn terminals(&self, base: &SharedSetup, gate: bool, chance: &mut Chance) -> Vec<Terminal> {
+        let terminal = |(at, switched_off): (usize, &StoredTerminal)| {
             let unit = &base.units[at];
             let mut terminal =
                 Terminal::new(unit.device, unit.check.clone(), home(at, base.size, gate), switched_off);

@@ -14,15 +14,15 @@ mod chance;
 mod clock;
 mod cluster;
 mod factory;
+mod fault;
 mod flash;
 mod fleet;
 mod report;
 mod terminal;
-mod trouble;
 mod world;
 
+pub use fault::{Fault, FaultCounts};
 pub use report::{Harm, Report, Story};
-pub use trouble::{Trouble, Troubles};
 
 use fleet::{Fleet, Size};
 use std::collections::BTreeMap;
@@ -93,7 +93,7 @@ mod tests {
         let (first, again, other) = (live(7), live(7), live(8));
         assert_eq!(first, again);
         assert_ne!(first.digest, other.digest);
-        assert!(first.troubles.total() > 500, "{:?}", first.troubles);
+        assert!(first.faults.total() > 500, "{:?}", first.faults);
     }
 
     #[test]

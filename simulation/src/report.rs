@@ -1,8 +1,8 @@
 //! The report of a simulation.
 
 use crate::clock::HOUR;
-use crate::trouble::Troubles;
-use crate::world::{Harmed, Outcome};
+use crate::fault::FaultCounts;
+use crate::world::{HarmRecord, Outcome};
 use serde::Serialize;
 
 /// What must not happen to an honest terminal.
@@ -24,7 +24,7 @@ pub struct Report {
     pub seed: u64,
     pub worlds: u64,
     /// Faults by kind.
-    pub faults: Troubles,
+    pub faults: FaultCounts,
     pub faults_total: u64,
     /// In all worlds together, like the simulated hours.
     pub terminals: u64,
@@ -60,12 +60,12 @@ impl Report {
 
     pub(crate) fn add(&mut self, seed: u64, world: Outcome) {
         self.worlds += 1;
-        self.faults.add(&world.troubles);
+        self.faults.add(&world.faults);
         self.faults_total = self.faults.total();
         self.terminals += world.terminals;
         self.hours += world.millis / HOUR;
         self.heartbeats += world.heartbeats;
-        for Harmed { harm, whom, what, story } in world.harmed {
+        for HarmRecord { harm, whom, what, story } in world.harmed {
             *match harm {
                 Harm::Restricted => &mut self.wrongly_restricted,
                 Harm::Flagged => &mut self.wrongly_flagged,

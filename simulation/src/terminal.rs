@@ -2,8 +2,8 @@
 
 use crate::chance::Chance;
 use crate::clock::WallClock;
+use crate::fault::Fault;
 use crate::flash::{Image, SimulatedFlash};
-use crate::trouble::Trouble;
 use edge_agent::machine::{
     AgentEvent, BootCheck, Command, Machine, Now, RequestId, Settings, Standing, Transmit,
 };
@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The last faults that are kept for a terminal.
-const STORY_KEPT: usize = 24;
+const STORY_FAULTS_MAX: usize = 24;
 
 /// How often a customer types a code until the next boot.
 const PATIENCE: u32 = 4;
@@ -33,15 +33,15 @@ pub(crate) struct Place {
 
 /// A terminal that is switched off.
 #[derive(Clone)]
-pub(crate) struct SwitchedOff {
+pub(crate) struct StoredTerminal {
     flash: Image,
     firmware: u32,
 }
 
-impl SwitchedOff {
+impl StoredTerminal {
     /// A terminal that was never switched on.
     pub fn new(firmware: u32) -> Self {
-        SwitchedOff { flash: Image::new(), firmware }
+        StoredTerminal { flash: Image::new(), firmware }
     }
 }
 
@@ -67,12 +67,12 @@ pub(crate) struct Terminal {
     /// How often a code was typed since the last boot.
     typed: u32,
     flash: SimulatedFlash,
-    running: Option<Running>,
+    running: Option<RunningAgent>,
     boots: u32,
-    story: VecDeque<(u64, Trouble)>,
+    story: VecDeque<(u64, Fault)>,
 }
 
-struct Running {
+struct RunningAgent {
     machine: Machine,
     state: StateFile<SimulatedFlash>,
     since: u64,
@@ -87,7 +87,7 @@ pub(crate) enum Power {
 }
 
 impl Terminal {
-    pub fn new(device: DeviceId, check: BootCheck, home: Place, switched_off: &SwitchedOff) -> Self {
+    pub fn new(device: DeviceId, check: BootCheck, home: Place, switched_off: &StoredTerminal) -> Self {
         Terminal {
             device,
             check,
@@ -118,14 +118,14 @@ impl Terminal {
         self.boots
     }
 
-    pub fn note(&mut self, millis: u64, trouble: Trouble) {
-        if self.story.len() == STORY_KEPT {
+    pub fn note(&mut self, millis: u64, fault: Fault) {
+        if self.story.len() == STORY_FAULTS_MAX {
             self.story.pop_front();
         }
-        self.story.push_back((millis, trouble));
+        self.story.push_back((millis, fault));
     }
 
-    pub fn story(&self) -> impl Iterator<Item = (u64, Trouble)> + '_ {
+    pub fn story(&self) -> impl Iterator<Item = (u64, Fault)> + '_ {
         self.story.iter().copied()
     }
 
@@ -150,7 +150,7 @@ impl Terminal {
         });
         let mut machine = restored.unwrap_or_else(blank);
         machine.handle_started(Now { monotonic_millis: 0, wall: self.clock.now(millis) }, chance);
-        self.running = Some(Running { machine, state, since: millis });
+        self.running = Some(RunningAgent { machine, state, since: millis });
         Power::On
     }
 
@@ -185,7 +185,7 @@ impl Terminal {
     /// Carries out the machine's effects in the order of the agent's shell: store, send, report.
     pub fn settle(&mut self, millis: u64, sent: &mut Vec<Transmit>, chance: &mut Chance) -> Power {
         let now = self.now(millis);
-        let Some(Running { machine, state, .. }) = &mut self.running else { return Power::On };
+        let Some(RunningAgent { machine, state, .. }) = &mut self.running else { return Power::On };
         loop {
             while let Some(snapshot) = machine.poll_persist() {
                 if state.save(&snapshot.bytes).is_err() {
@@ -237,8 +237,8 @@ impl Terminal {
         self.flash = SimulatedFlash::default();
     }
 
-    pub fn stored(&self) -> SwitchedOff {
-        SwitchedOff { flash: self.flash.image(), firmware: self.firmware }
+    pub fn stored(&self) -> StoredTerminal {
+        StoredTerminal { flash: self.flash.image(), firmware: self.firmware }
     }
 
     pub fn standing(&self) -> Option<(Standing, Legitimacy)> {

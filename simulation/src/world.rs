@@ -11,47 +11,47 @@
 
 mod days;
 mod first_day;
-mod nodes_at_work;
+mod harm;
+mod node_work;
 mod packets;
-mod watch;
 
 use crate::chance::Chance;
 use crate::clock::WorldClock;
 use crate::cluster::{Cluster, NODES};
-use crate::fleet::{Base, Start};
+use crate::fault::{Fault, FaultCounts};
+use crate::fleet::{InitialState, SharedSetup};
 use crate::terminal::{Power, Terminal};
-use crate::trouble::{Trouble, Troubles};
 use ::nodes::bus::Message;
 use ::nodes::ingress::stepped::BatchUnderWay;
 use bytes::Bytes;
-use days::Happening;
+use days::Incident;
 use edge_agent::machine::RequestId;
+pub(crate) use harm::HarmRecord;
 use packets::PacketFaults;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
-pub(crate) use watch::Harmed;
 
 /// The result of one world.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcome {
-    pub troubles: Troubles,
+    pub faults: FaultCounts,
     pub terminals: u64,
     pub millis: u64,
     pub heartbeats: u64,
-    pub harmed: Vec<Harmed>,
+    pub harmed: Vec<HarmRecord>,
     /// The digest of the state, which is the same for each run of a seed.
     pub digest: [u8; 32],
 }
 
 pub(crate) struct World<'a> {
-    base: &'a Base,
+    base: &'a SharedSetup,
     clock: Arc<WorldClock>,
     chance: Chance,
     cluster: Cluster,
-    at_work: [AtWork; NODES],
+    schedules: [NodeSchedule; NODES],
     terminals: Vec<Terminal>,
-    queue: BinaryHeap<Reverse<Planned>>,
+    queue: BinaryHeap<Reverse<QueueEntry>>,
     /// The number of events planned so far. Events of one moment happen in the order in which they were planned.
     planned: u64,
     packet_faults: PacketFaults,
@@ -59,15 +59,15 @@ pub(crate) struct World<'a> {
     cut_off: [bool; NODES],
     /// The leader fails with the next batch.
     leader_fails: bool,
-    troubles: Troubles,
-    harmed: Vec<Harmed>,
+    faults: FaultCounts,
+    harmed: Vec<HarmRecord>,
     /// Heartbeats in the log before this world began.
     heartbeats_before: u64,
 }
 
 /// The planned work of a node.
 #[derive(Clone, Copy, Default)]
-struct AtWork {
+struct NodeSchedule {
     /// Counts its restarts. Work that was planned before a restart is dropped.
     life: u32,
     works_at: Option<u64>,
@@ -75,7 +75,7 @@ struct AtWork {
     closes_window: bool,
 }
 
-struct Planned {
+struct QueueEntry {
     at: u64,
     number: u64,
     event: Event,
@@ -85,7 +85,7 @@ enum Event {
     SwitchOn(usize),
     SwitchOff(usize),
     Wake(usize),
-    Happens(Happening),
+    Incident(Incident),
     /// A message reaches the NATS servers of a region.
     Up {
         region: usize,
@@ -121,7 +121,7 @@ struct Proposal {
 
 impl<'a> World<'a> {
     /// All terminals are switched off.
-    pub fn new(base: &'a Base, start: &Start, seed: u64) -> Self {
+    pub fn new(base: &'a SharedSetup, start: &InitialState, seed: u64) -> Self {
         let mut chance = Chance::new(seed, 1);
         // In most clusters terminals log in with their burned key; in some they use a shop's password.
         let gate = !chance.happens(250);
@@ -131,7 +131,7 @@ impl<'a> World<'a> {
             base,
             clock,
             cluster,
-            at_work: [AtWork::default(); NODES],
+            schedules: [NodeSchedule::default(); NODES],
             terminals: start.terminals(base, gate, &mut chance),
             chance,
             queue: BinaryHeap::new(),
@@ -139,7 +139,7 @@ impl<'a> World<'a> {
             packet_faults: PacketFaults::none(),
             cut_off: [false; NODES],
             leader_fails: false,
-            troubles: Troubles::default(),
+            faults: FaultCounts::default(),
             harmed: Vec::new(),
             heartbeats_before: start.fold.counts().heartbeats,
         };
@@ -154,7 +154,7 @@ impl<'a> World<'a> {
     fn plan(&mut self, after: u64, event: Event) {
         self.planned += 1;
         let (at, number) = (self.now() + after, self.planned);
-        self.queue.push(Reverse(Planned { at, number, event }));
+        self.queue.push(Reverse(QueueEntry { at, number, event }));
     }
 
     /// Lets time pass up to `until`.
@@ -172,7 +172,7 @@ impl<'a> World<'a> {
             Event::SwitchOn(terminal) => self.switch_on(terminal),
             Event::SwitchOff(terminal) => self.switch_off(terminal),
             Event::Wake(terminal) => self.wake(terminal),
-            Event::Happens(what) => self.happens(what),
+            Event::Incident(what) => self.happens(what),
             Event::Up { region, message } => self.arrives(region, message),
             Event::Down { terminal, boot, request, answer } => {
                 self.answered(terminal, boot, request, &answer);
@@ -219,28 +219,28 @@ impl<'a> World<'a> {
     }
 
     /// Counts a fault of one terminal.
-    fn trouble(&mut self, terminal: usize, trouble: Trouble) {
-        self.troubles.count(trouble);
+    fn fault(&mut self, terminal: usize, fault: Fault) {
+        self.faults.count(fault);
         let now = self.now();
-        self.terminals[terminal].note(now, trouble);
+        self.terminals[terminal].note(now, fault);
     }
 }
 
-impl PartialEq for Planned {
+impl PartialEq for QueueEntry {
     fn eq(&self, other: &Self) -> bool {
         self.number == other.number
     }
 }
 
-impl Eq for Planned {}
+impl Eq for QueueEntry {}
 
-impl PartialOrd for Planned {
+impl PartialOrd for QueueEntry {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Planned {
+impl Ord for QueueEntry {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.at, self.number).cmp(&(other.at, other.number))
     }

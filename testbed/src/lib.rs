@@ -9,7 +9,16 @@
 
 #![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
 
+pub mod agents;
+pub mod attacker;
+pub mod chance;
+pub mod children;
+pub mod cluster;
 pub mod dev;
+pub mod factory;
 pub mod fleet;
-pub mod made;
+pub mod generated;
+pub mod load;
+pub mod ports;
+pub mod programs;
 pub mod redteam;

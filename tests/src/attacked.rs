@@ -8,19 +8,19 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::dev::children::{Child, spawn};
-use testbed::dev::ports;
+use testbed::children::{Child, spawn};
+use testbed::ports;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The node ends when it is dropped.
-pub struct Attacked {
+pub struct AttackedCluster {
     pub api: Api,
     pub context_file: PathBuf,
     _node: Child,
 }
 
-impl Attacked {
+impl AttackedCluster {
     /// Makes the log in `dir`, starts the node, and waits until automation restricted as many as it may.
     pub async fn start(dir: &Path, devices: u32, copied: u32) -> Result<Self> {
         lay_out(dir, devices, copied)?;
@@ -33,7 +33,7 @@ impl Attacked {
         loop {
             let status = api.get::<Status>("/v1/status").await;
             if status.as_ref().is_ok_and(|status| status.breaker.open && status.leader.is_some()) {
-                return Ok(Attacked { api, context_file, _node: node });
+                return Ok(AttackedCluster { api, context_file, _node: node });
             }
             if Instant::now() > deadline {
                 bail!("automation restricts nobody: {status:?}; see {}", node.log());

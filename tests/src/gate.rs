@@ -10,11 +10,12 @@ use nodes::gate::GatePublic;
 use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::path::Path;
-use testbed::dev::cluster::{DevCluster, DevClusterPlan};
-use testbed::dev::factory::{Burned, burn_lot};
-use testbed::dev::nats::{NatsServer, Permissions, User, start_with_gate};
+use testbed::cluster::members::{DevCluster, DevClusterPlan};
+use testbed::cluster::nats::{NatsServer, Permissions, User, start_with_gate};
+use testbed::cluster::sources;
 use testbed::dev::stage::import;
-use testbed::dev::{ports, sources};
+use testbed::factory::{BurnedLot, burn_lot};
+use testbed::ports;
 
 pub const REGION: &str = "home";
 
@@ -32,7 +33,7 @@ pub struct GateStage {
     pub cluster: DevCluster,
     pub nats: NatsServer,
     pub keyring: Keyring,
-    pub burned: Burned,
+    pub burned: BurnedLot,
     /// A source that the server knows by itself.
     pub shop: User,
 }

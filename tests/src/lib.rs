@@ -11,13 +11,13 @@ pub mod regions;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
+use testbed::cluster::nats::find_binary;
 use testbed::dev::DevPlan;
-use testbed::dev::nats::find_binary;
-use testbed::dev::programs::{Fetch, Programs};
 use testbed::dev::stage::{Stage, set_up};
+use testbed::programs::{Fetch, Programs};
 
 /// A stage with its directory. Dropping it kills the processes and deletes the directory.
-pub struct Staged {
+pub struct TemporaryStage {
     pub stage: Stage,
     pub dir: TempDir,
 }
@@ -59,7 +59,7 @@ pub fn programs() -> Programs {
 ///
 /// # Panics
 /// If the stage is not ready within half a minute.
-pub async fn staged(devices: u32) -> Staged {
+pub async fn staged(devices: u32) -> TemporaryStage {
     staged_with(&programs(), devices).await
 }
 
@@ -67,7 +67,7 @@ pub async fn staged(devices: u32) -> Staged {
 ///
 /// # Panics
 /// As [`staged`].
-pub async fn staged_with(programs: &Programs, devices: u32) -> Staged {
+pub async fn staged_with(programs: &Programs, devices: u32) -> TemporaryStage {
     let dir = tempfile::tempdir().unwrap_or_else(|error| panic!("making a directory: {error}"));
     let plan = DevPlan {
         devices,
@@ -85,5 +85,5 @@ pub async fn staged_with(programs: &Programs, devices: u32) -> Staged {
         Ok::<_, anyhow::Error>(stage)
     };
     let stage = stand.await.unwrap_or_else(|error| panic!("the stage is not ready: {error:#}"));
-    Staged { stage, dir }
+    TemporaryStage { stage, dir }
 }

@@ -6,8 +6,8 @@ use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use std::path::PathBuf;
 use std::time::Duration;
-use testbed::dev::programs::Fetch;
 use testbed::dev::{DevPlan, live, scene};
+use testbed::programs::Fetch;
 
 /// A whole muster on this machine: nats-server, nodes as separate processes, an offline station that burns a lot,
 /// codes, three real agents and a fleet for the rest.

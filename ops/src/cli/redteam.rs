@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::output::Table;
 use std::path::PathBuf;
-use testbed::dev::programs::Fetch;
+use testbed::programs::Fetch;
 use testbed::redteam::{self, Attack, ClusterPlan, attacks, delay, farms};
 
 #[derive(Subcommand)]

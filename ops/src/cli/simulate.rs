@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use control::exit;
 use control::output::Table;
-use simulation::{Report, Trouble};
+use simulation::{Fault, Report};
 use std::fmt::Write as _;
 use std::time::Instant;
 
@@ -59,7 +59,7 @@ pub(super) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
 
 fn in_words(report: &Report, seconds: f64) -> String {
     let mut table = Table::default();
-    for kind in Trouble::ALL {
+    for kind in Fault::ALL {
         table.row([kind.as_str().replace('_', " "), report.faults.of(*kind).to_string()]);
     }
     let Report { seed, worlds, faults_total, terminals, hours, .. } = report;

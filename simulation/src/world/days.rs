@@ -5,9 +5,9 @@ use super::packets::PacketFaults;
 use super::{Event, Outcome, World};
 use crate::clock::{DAY, HOUR, MINUTE, SECOND, WallClock};
 use crate::cluster::{LAG_USUAL, NODES};
+use crate::fault::Fault;
 use crate::fleet::{self, Size};
 use crate::terminal::{Place, Power};
-use crate::trouble::Trouble;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const EVENINGS: u64 = 3;
@@ -43,7 +43,7 @@ mod of_evenings {
 
 /// Something that is planned to happen.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Happening {
+pub(super) enum Incident {
     Restart(usize),
     PowerCut(usize),
     Roams(usize),
@@ -76,7 +76,7 @@ impl World<'_> {
             }
         }
         self.pass(began + EVENINGS * DAY);
-        self.end_troubles();
+        self.end_faults();
         self.recover();
         self.judge_all();
         Some(self.outcome(began))
@@ -98,15 +98,15 @@ impl World<'_> {
         }
         for _ in 0..self.chance.between(1, 4) {
             let at = self.chance.below(EVENING);
-            self.plan(at, Event::Happens(Happening::LeaderFails));
+            self.plan(at, Event::Incident(Incident::LeaderFails));
         }
         for _ in 0..self.chance.between(0, 3) {
             let (at, node) = (self.chance.below(EVENING), self.chance.index(NODES));
-            self.plan(at, Event::Happens(Happening::NodeLags(node)));
+            self.plan(at, Event::Incident(Incident::NodeLags(node)));
         }
         if self.chance.happens(500) {
             let (at, region) = (self.chance.below(EVENING / 2), self.chance.index(NODES));
-            self.plan(at, Event::Happens(Happening::RegionIsCutOff(region)));
+            self.plan(at, Event::Incident(Incident::RegionIsCutOff(region)));
         }
     }
 
@@ -118,7 +118,7 @@ impl World<'_> {
                 let other = self.chance.index(terminals - new);
                 let code = self.base.codes[other].clone();
                 self.terminals[terminal].codes.push(code);
-                self.trouble(terminal, Trouble::WrongCode);
+                self.fault(terminal, Fault::WrongCode);
             }
         }
     }
@@ -130,14 +130,14 @@ impl World<'_> {
         self.plan(on, Event::SwitchOn(terminal));
         self.plan(on + lasts, Event::SwitchOff(terminal));
         let chances = [
-            (of_evenings::RESTARTS, Happening::Restart(terminal)),
-            (of_evenings::POWER_CUTS, Happening::PowerCut(terminal)),
-            (of_evenings::ROAMS, Happening::Roams(terminal)),
+            (of_evenings::RESTARTS, Incident::Restart(terminal)),
+            (of_evenings::POWER_CUTS, Incident::PowerCut(terminal)),
+            (of_evenings::ROAMS, Incident::Roams(terminal)),
         ];
         for (permille, what) in chances {
             if self.chance.happens(permille) {
                 let at = on + self.chance.below(lasts);
-                self.plan(at, Event::Happens(what));
+                self.plan(at, Event::Incident(what));
             }
         }
     }
@@ -170,22 +170,22 @@ impl World<'_> {
                 reset => RESET_CLOCKS[reset],
             };
             self.terminals[terminal].clock = WallClock::set(said, now);
-            self.trouble(terminal, Trouble::WrongClock);
+            self.fault(terminal, Fault::WrongClock);
         }
         self.terminals[terminal].firmware = fleet::FIRMWARE;
         if self.chance.happens(of_boots::FELL_BACK) {
             self.terminals[terminal].firmware = fleet::FIRMWARE - 1;
-            self.trouble(terminal, Trouble::UpdateFellBack);
+            self.fault(terminal, Fault::UpdateFellBack);
         }
         if self.chance.happens(of_boots::LOST_STATE) {
             self.terminals[terminal].forget_state();
-            self.trouble(terminal, Trouble::LostState);
+            self.fault(terminal, Fault::LostState);
         }
         if self.chance.happens(of_boots::REPAIRED) {
             let emmc = format!("spare-{}", self.chance.below(1 << 20));
             self.terminals[terminal].check = self.base.repaired(terminal, &emmc);
             self.terminals[terminal].forget_state();
-            self.trouble(terminal, Trouble::HardwareExchanged);
+            self.fault(terminal, Fault::HardwareExchanged);
         }
     }
 
@@ -200,62 +200,62 @@ impl World<'_> {
             self.terminals[terminal].stop(now, &mut self.chance);
         } else {
             self.terminals[terminal].lose_power(&mut self.chance);
-            self.trouble(terminal, Trouble::PowerCut);
+            self.fault(terminal, Fault::PowerCut);
         }
     }
 
     /// The power failed while the terminal wrote or sent. It is switched on again later.
     pub(super) fn power_failed(&mut self, terminal: usize) {
         self.terminals[terminal].lose_power(&mut self.chance);
-        self.trouble(terminal, Trouble::PowerCutWhileWriting);
+        self.fault(terminal, Fault::PowerCutWhileWriting);
         let back = self.chance.spread(2 * SECOND, 4 * MINUTE);
         self.plan(back, Event::SwitchOn(terminal));
     }
 
-    pub(super) fn happens(&mut self, what: Happening) {
+    pub(super) fn happens(&mut self, what: Incident) {
         match what {
-            Happening::Restart(terminal) if self.terminals[terminal].is_on() => {
+            Incident::Restart(terminal) if self.terminals[terminal].is_on() => {
                 let now = self.now();
                 self.terminals[terminal].stop(now, &mut self.chance);
-                self.trouble(terminal, Trouble::Restart);
+                self.fault(terminal, Fault::Restart);
                 self.plan(20 * SECOND, Event::SwitchOn(terminal));
             }
-            Happening::PowerCut(terminal) if self.terminals[terminal].is_on() => {
+            Incident::PowerCut(terminal) if self.terminals[terminal].is_on() => {
                 self.terminals[terminal].lose_power(&mut self.chance);
-                self.trouble(terminal, Trouble::PowerCut);
+                self.fault(terminal, Fault::PowerCut);
                 let back = self.chance.spread(2 * SECOND, 10 * MINUTE);
                 self.plan(back, Event::SwitchOn(terminal));
             }
-            Happening::Restart(_) | Happening::PowerCut(_) => {}
-            Happening::Roams(terminal) => {
-                self.trouble(terminal, Trouble::Roaming);
+            Incident::Restart(_) | Incident::PowerCut(_) => {}
+            Incident::Roams(terminal) => {
+                self.fault(terminal, Fault::Roaming);
                 let region = self.chance.index(NODES);
                 let elsewhere = fleet::place_of_a_guest(region, terminal, &self.terminals[terminal].home);
                 self.moves(terminal, elsewhere);
                 let back = self.chance.between(HOUR, 30 * HOUR);
-                self.plan(back, Event::Happens(Happening::ReturnsHome(terminal)));
+                self.plan(back, Event::Incident(Incident::ReturnsHome(terminal)));
             }
-            Happening::FailsOver(terminal) => {
+            Incident::FailsOver(terminal) => {
                 let home = self.terminals[terminal].home.clone();
                 if self.cut_off[home.region] {
                     self.moves(terminal, Place { region: (home.region + 1) % NODES, ..home });
                 }
             }
-            Happening::ReturnsHome(terminal) => {
+            Incident::ReturnsHome(terminal) => {
                 let home = self.terminals[terminal].home.clone();
                 self.moves(terminal, home);
             }
-            Happening::LeaderFails => self.leader_fails = !self.cut_off.contains(&true),
-            Happening::NodeIsBack(node) => self.cluster.nodes[node].serves = !self.cut_off[node],
-            Happening::NodeLags(node) => {
-                self.troubles.count(Trouble::LaggingNode);
+            Incident::LeaderFails => self.leader_fails = !self.cut_off.contains(&true),
+            Incident::NodeIsBack(node) => self.cluster.nodes[node].serves = !self.cut_off[node],
+            Incident::NodeLags(node) => {
+                self.faults.count(Fault::LaggingNode);
                 self.cluster.nodes[node].lag = self.chance.spread(200, 20 * SECOND);
                 let ends = self.chance.spread(30 * SECOND, 20 * MINUTE);
-                self.plan(ends, Event::Happens(Happening::NodeLagsNoMore(node)));
+                self.plan(ends, Event::Incident(Incident::NodeLagsNoMore(node)));
             }
-            Happening::NodeLagsNoMore(node) => self.cluster.nodes[node].lag = LAG_USUAL,
-            Happening::RegionIsCutOff(region) => self.cut_off(region),
-            Happening::RegionIsBack(region) => self.region_is_back(region),
+            Incident::NodeLagsNoMore(node) => self.cluster.nodes[node].lag = LAG_USUAL,
+            Incident::RegionIsCutOff(region) => self.cut_off(region),
+            Incident::RegionIsBack(region) => self.region_is_back(region),
         }
     }
 
@@ -273,18 +273,18 @@ impl World<'_> {
         if self.cluster.leader.is_none() || self.cluster.nodes.iter().any(|node| !node.serves) {
             return;
         }
-        self.troubles.count(Trouble::RegionOutage);
+        self.faults.count(Fault::RegionOutage);
         self.cut_off[region] = true;
         self.stop_node(region);
         let lasts = self.chance.spread(2 * MINUTE, 90 * MINUTE);
-        self.plan(lasts, Event::Happens(Happening::RegionIsBack(region)));
+        self.plan(lasts, Event::Incident(Incident::RegionIsBack(region)));
         let know_others = self.chance.below(1_000);
         for terminal in 0..self.terminals.len() {
             if self.terminals[terminal].place.region == region && self.chance.happens(know_others) {
                 let after = self.chance.between(5 * SECOND, 3 * MINUTE);
-                self.plan(after, Event::Happens(Happening::FailsOver(terminal)));
+                self.plan(after, Event::Incident(Incident::FailsOver(terminal)));
                 let home = lasts + self.chance.below(20 * MINUTE);
-                self.plan(home, Event::Happens(Happening::ReturnsHome(terminal)));
+                self.plan(home, Event::Incident(Incident::ReturnsHome(terminal)));
             }
         }
     }
@@ -295,7 +295,7 @@ impl World<'_> {
         self.follow(region);
     }
 
-    fn end_troubles(&mut self) {
+    fn end_faults(&mut self) {
         self.packet_faults = PacketFaults::none();
         self.leader_fails = false;
         for region in 0..NODES {

@@ -5,7 +5,7 @@ use super::World;
 use super::packets::read_inbox;
 use crate::chance::Chance;
 use crate::clock::{DAY, HOUR, MINUTE};
-use crate::fleet::Start;
+use crate::fleet::InitialState;
 use crate::terminal::Terminal;
 use bytes::Bytes;
 use edge_agent::machine::{RequestId, Transmit};
@@ -17,11 +17,11 @@ use std::thread;
 const STREAM: u64 = 1 << 34;
 
 /// The answer to a terminal, if there is one.
-type Heard = Option<(RequestId, Bytes)>;
+type Reply = Option<(RequestId, Bytes)>;
 
 impl World<'_> {
     /// Activates the first `count` terminals, waits for a heartbeat of each, and switches them off.
-    pub fn activate(mut self, count: usize) -> Start {
+    pub fn activate(mut self, count: usize) -> InitialState {
         let (public, began) = (self.cluster.public.clone(), self.now());
         for one in &self.terminals[..count] {
             self.cluster.note_login(one.device, one.place.network);
@@ -51,7 +51,7 @@ impl World<'_> {
             self.terminals[terminal].stop(now, &mut self.chance);
         }
         let fold = self.cluster.read(Projector::clone);
-        Start {
+        InitialState {
             fold,
             millis: now + HOUR,
             switched_off: self.terminals.iter().map(Terminal::stored).collect(),
@@ -90,7 +90,7 @@ impl World<'_> {
     }
 
     /// Sends the messages one by one to the first node, and returns its answer to each terminal.
-    fn ask_first_node(&mut self, said: Vec<(usize, Transmit)>) -> Vec<Heard> {
+    fn ask_first_node(&mut self, said: Vec<(usize, Transmit)>) -> Vec<Reply> {
         let mut heard = vec![None; self.terminals.len()];
         for (terminal, transmit) in said {
             let message = self.message(terminal, &transmit);

@@ -3,7 +3,7 @@
 use super::{Event, World};
 use crate::clock::{MINUTE, SECOND};
 use crate::cluster::NODES;
-use crate::trouble::Trouble;
+use crate::fault::Fault;
 use ::nodes::bus::{Message, Outgoing};
 use edge_agent::machine::{RequestId, Transmit};
 
@@ -51,13 +51,13 @@ impl World<'_> {
         let usual = self.chance.between(USUAL[0], USUAL[1]);
         let fate = self.chance.below(1_000);
         if fate < lost {
-            self.trouble(terminal, Trouble::LostPacket);
+            self.fault(terminal, Fault::LostPacket);
             [None, None]
         } else if fate < lost + late {
-            self.trouble(terminal, Trouble::LatePacket);
+            self.fault(terminal, Fault::LatePacket);
             [Some(self.chance.spread(LATE[0], LATE[1])), None]
         } else if fate < lost + late + doubled {
-            self.trouble(terminal, Trouble::DoubledPacket);
+            self.fault(terminal, Fault::DoubledPacket);
             let second = match self.chance.happens(500) {
                 true => self.chance.between(0, USUAL[1]),
                 false => self.chance.spread(LATE[0], LATE[1]),

@@ -1,9 +1,9 @@
 //! The development cluster that runs until Ctrl-C, with a live view and commands to try.
 
 use super::DevPlan;
-use super::programs::Programs;
 use super::ready::PATIENCE;
 use super::stage::{Stage, set_up};
+use crate::programs::Programs;
 use anyhow::{Context as _, Result};
 use control::top::InlineScreen;
 use control::views::overview::OverviewReader;
@@ -128,7 +128,7 @@ fn how_to_look_around(stage: &Stage) -> String {
 
 /// How this program is called here: by its name if that finds it.
 fn called(program: &Path) -> String {
-    let found = super::programs::on_path("muster").into_iter().find(|path| path.is_file());
+    let found = crate::programs::on_path("muster").into_iter().find(|path| path.is_file());
     let is_found = found.and_then(|path| path.canonicalize().ok()) == program.canonicalize().ok();
     if is_found { "muster".to_owned() } else { shown(program) }
 }

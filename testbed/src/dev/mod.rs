@@ -15,28 +15,13 @@
 //!   scene.rs   runs red_team.rs (attack/) and kills the leader, then checks evidence.rs and writes report.rs
 //! ```
 
-pub mod agents;
-pub mod attack;
-pub mod cast;
-pub mod chance;
-pub mod children;
-pub mod cluster;
-pub mod evidence;
-pub mod factory;
+pub mod attacks;
 pub mod live;
-pub mod load;
-pub mod local_cluster;
-pub mod nats;
-pub mod ports;
-pub mod programs;
 pub mod ready;
-pub mod red_team;
 pub mod report;
+pub mod roles;
 pub mod scene;
-pub mod simulated_fleet;
-pub mod sources;
 pub mod stage;
-pub mod tap;
 
 use anyhow::{Context as _, Result};
 use std::path::PathBuf;
@@ -54,7 +39,7 @@ pub struct DevPlan {
     /// None for a new directory below `.dev`.
     pub dir: Option<PathBuf>,
     /// Whether a missing nats-server may be downloaded.
-    pub fetch: programs::Fetch,
+    pub fetch: crate::programs::Fetch,
 }
 
 impl DevPlan {

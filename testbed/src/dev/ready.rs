@@ -1,10 +1,10 @@
 //! Waits until every terminal of a stage is legitimate, for as long as something goes on. If nothing does, the error names
 //! what holds the others up.
 
-use super::agents::Said;
-use super::load;
 use super::stage::Stage;
+use crate::agents::ReportedEvent;
 use crate::fleet::Counters;
+use crate::load;
 use anyhow::{Context as _, Result, bail};
 use control::output::counted;
 use events::vocabulary::shared::Legitimacy;
@@ -66,7 +66,7 @@ impl Stage {
     fn causes(&self, statuses: &[Status], counters: &Counters) -> Result<Vec<String>> {
         let mut causes = of_nodes(statuses, self.cluster.ids().count());
         for (home, agent) in &self.agents {
-            if !agent.said()?.iter().any(|said| matches!(said, Said::Granted { .. })) {
+            if !agent.said()?.iter().any(|said| matches!(said, ReportedEvent::Granted { .. })) {
                 causes.push(format!("{} was not activated; see {}", home.device, agent.log()));
             }
         }

@@ -65,13 +65,13 @@ pub struct FlagCounts {
 /// One check of the scene, and whether it passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
-    pub held: bool,
+    pub passed: bool,
     pub what: String,
 }
 
 impl Check {
-    pub fn new(held: bool, what: impl Into<String>) -> Self {
-        Check { held, what: what.into() }
+    pub fn new(passed: bool, what: impl Into<String>) -> Self {
+        Check { passed, what: what.into() }
     }
 }
 
@@ -108,7 +108,7 @@ impl Report {
             Check::new(self.leader_kills == 1, "the leader was killed once"),
         ];
         let all = own.into_iter().chain(self.checks.iter().cloned());
-        self.not_held = all.filter(|check| !check.held).map(|check| check.what).collect();
+        self.not_held = all.filter(|check| !check.passed).map(|check| check.what).collect();
         self.ok = self.not_held.is_empty();
     }
 }
@@ -116,9 +116,9 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (d, h, flags) = (&self.devices, &self.heartbeats, &self.flags);
-        writeln!(f, "{}", if self.ok { "It held." } else { "It did not hold:" })?;
+        writeln!(f, "{}", if self.ok { "Success." } else { "Failure:" })?;
         for what in &self.not_held {
-            writeln!(f, "  not held: {what}")?;
+            writeln!(f, "  failed: {what}")?;
         }
         writeln!(
             f,
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scene_that_held_says_so() {
+    fn a_scene_that_passed_says_so() {
         let mut report = good();
         report.judge(10);
         assert!(report.ok, "{:?}", report.not_held);

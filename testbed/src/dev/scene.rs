@@ -1,14 +1,15 @@
 //! The scene: honest terminals send heartbeats, attacks run, the leader is killed, and then the logs are checked.
 
-use super::cluster::DevCluster;
-use super::evidence::{self, Evidence};
-use super::programs::Programs;
+use super::DevPlan;
+use super::attacks::{Attacks, RedTeam};
 use super::ready::PATIENCE;
-use super::red_team::{Attacks, RedTeam};
 use super::report::{Check, DeviceCounts, FlagCounts, HeartbeatCounts, LicenseCounts, Report};
 use super::stage::{Stage, set_up};
-use super::tap::HeartbeatName;
-use super::{DevPlan, sources};
+use crate::cluster::evidence::{self, Evidence};
+use crate::cluster::members::DevCluster;
+use crate::cluster::sources;
+use crate::cluster::tap::HeartbeatName;
+use crate::programs::Programs;
 use anyhow::{Context as _, Result, bail};
 use control::api::Api;
 use control::listing::pages;
@@ -16,7 +17,7 @@ use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes::api::shapes::DevicePage;
 use nodes::api::shapes::FlagPage;
-use projector::view::{DeviceSummary, FlagSubject, FlagView, LicenseState};
+use projector::view::{DeviceSummary, FlagSubject, Flag, LicenseState};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,7 @@ const LEADER_AWAY: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 
 /// How the leader was killed.
-struct Death {
+struct LeaderKill {
     at: Instant,
     /// The term that ended with it.
     term: u64,
@@ -57,10 +58,10 @@ async fn perform(
     beating: Instant,
     beat_for: Duration,
     say: &dyn Fn(&str),
-) -> Result<(Attacks, Death)> {
-    let dies_at = beating + beat_for.mul_f64(stage.cast.leader_dies_at);
+) -> Result<(Attacks, LeaderKill)> {
+    let dies_at = beating + beat_for.mul_f64(stage.roles.leader_dies_at);
     let red_team = RedTeam {
-        cast: &stage.cast,
+        roles: &stage.roles,
         dir: &stage.dir,
         region: &stage.region,
         burned: &stage.burned,
@@ -75,7 +76,7 @@ async fn perform(
 }
 
 /// Kills the leader at `dies_at`, and starts it again later.
-async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&str)) -> Result<Death> {
+async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&str)) -> Result<LeaderKill> {
     tokio::time::sleep_until(dies_at.into()).await;
     let leader = wait_for_leader(cluster).await?;
     // The term in which it was the leader. Another node may already be a candidate for the next one.
@@ -88,7 +89,7 @@ async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&s
     tokio::time::sleep(LEADER_AWAY).await;
     cluster.start(leader)?;
     say(&format!("node {leader} was started again"));
-    Ok(Death { at, term })
+    Ok(LeaderKill { at, term })
 }
 
 async fn wait_for_leader(cluster: &DevCluster) -> Result<u64> {
@@ -105,7 +106,12 @@ async fn wait_for_leader(cluster: &DevCluster) -> Result<u64> {
 }
 
 /// Stops all terminals, then checks the nodes.
-async fn conclude(stage: &mut Stage, mut attacks: Attacks, death: &Death, plan: &DevPlan) -> Result<Report> {
+async fn conclude(
+    stage: &mut Stage,
+    mut attacks: Attacks,
+    death: &LeaderKill,
+    plan: &DevPlan,
+) -> Result<Report> {
     let mut acknowledged = BTreeSet::new();
     for (home, agent) in &mut stage.agents {
         agent.stop().await?;
@@ -158,7 +164,7 @@ async fn devices(stage: &Stage) -> Result<Vec<DeviceSummary>> {
 
 /// Devices that an attacker has, or has a copy of.
 fn dishonest(stage: &Stage, attacks: &Attacks) -> BTreeSet<DeviceId> {
-    let owned = stage.cast.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
+    let owned = stage.roles.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
     owned.map(|terminal| terminal.device).chain([attacks.copied]).collect()
 }
 
@@ -193,7 +199,7 @@ fn count_heartbeats(
     }
 }
 
-fn count_flags(flags: &[FlagView]) -> FlagCounts {
+fn count_flags(flags: &[Flag]) -> FlagCounts {
     let of =
         |wanted| u32::try_from(flags.iter().filter(|flag| flag.kind == wanted).count()).unwrap_or(u32::MAX);
     FlagCounts {
@@ -212,8 +218,8 @@ fn count_wrongly_flagged(devices: &[DeviceSummary], dishonest: &BTreeSet<DeviceI
 }
 
 /// No source of honest terminals may have a flag, except the one that a copy uses, too.
-fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
-    let shared = stage.cast.copy_shares_connection.then_some(stage.cast.copied);
+fn flags_of_honest_sources(stage: &Stage, flags: &[Flag]) -> Check {
+    let shared = stage.roles.copy_shares_connection.then_some(stage.roles.copied);
     let honest = stage.agents.iter().enumerate().filter(|(number, _)| Some(*number) != shared);
     let honest = honest.map(|(_, (home, _))| format!("{GATE}.{}", home.device));
     let in_log = |name: String| format!("{}.{name}", stage.region);
@@ -230,10 +236,10 @@ fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
 
 /// Terminals whose record was copied or whose heartbeats were replayed must still be legitimate.
 fn victims_unharmed(stage: &Stage, devices: &[DeviceSummary]) -> Vec<Check> {
-    let cast = &stage.cast;
-    let victims = [(cast.replayed, "heartbeats were replayed"), (cast.record_of, "OTP record was copied")];
+    let roles = &stage.roles;
+    let victims = [(roles.replayed, "heartbeats were replayed"), (roles.record_of, "OTP record was copied")];
     let victims =
-        victims.into_iter().filter(|(index, _)| *index != cast.copied && !cast.guessers.contains(index));
+        victims.into_iter().filter(|(index, _)| *index != roles.copied && !roles.guessers.contains(index));
     victims
         .map(|(index, what)| {
             let device = stage.burned.terminals.get(index).map(|terminal| terminal.device);
@@ -246,7 +252,7 @@ fn victims_unharmed(stage: &Stage, devices: &[DeviceSummary]) -> Vec<Check> {
 }
 
 /// The open flags, in the order in which they were raised.
-pub(super) async fn open_flags(api: &Api) -> Result<Vec<FlagView>> {
+pub(super) async fn open_flags(api: &Api) -> Result<Vec<Flag>> {
     let mut flags = pages::all::<FlagPage>(api, "/v1/flags", &[("open", "true".to_owned())]).await?;
     flags.reverse();
     Ok(flags)

@@ -4,18 +4,20 @@
 //!   a cluster on this machine ─▶ burn the lot (offline) ─▶ import, codes ─▶ agents and fleet
 //! ```
 
-use super::agents::{AgentHome, AgentPlan, RunningAgent, Said};
-use super::attack;
-use super::cast::Players;
-use super::cluster::DevCluster;
-use super::factory::{Burned, BurnedTerminal, burn_lot};
-use super::local_cluster::{Hosts, LocalCluster, LocalPlan};
-use super::nats::{NatsServer, User};
-use super::programs::Programs;
+use super::DevPlan;
 use super::ready::PATIENCE;
-use super::simulated_fleet::{CrowdPlan, SimulatedFleet};
-use super::tap::Tap;
-use super::{DevPlan, load, sources};
+use super::roles::Roles;
+use crate::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
+use crate::attacker;
+use crate::cluster::members::DevCluster;
+use crate::cluster::nats::{NatsServer, User};
+use crate::cluster::sources;
+use crate::cluster::tap::Tap;
+use crate::cluster::{Hosts, LocalCluster, LocalPlan};
+use crate::factory::{BurnedLot, BurnedTerminal, burn_lot};
+use crate::fleet::task::{CrowdPlan, SimulatedFleet};
+use crate::load;
+use crate::programs::Programs;
 use anyhow::{Context as _, Result, ensure};
 use control::api::Api;
 use control::api::uploads::{import_manifest, register_codes};
@@ -47,10 +49,10 @@ pub const AGENTS: usize = 3;
 /// Everything that was started. Dropping it kills the processes.
 pub struct Stage {
     pub dir: PathBuf,
-    pub cast: Players,
+    pub roles: Roles,
     pub region: RegionName,
     pub context_file: PathBuf,
-    pub burned: Burned,
+    pub burned: BurnedLot,
     pub public: ClusterPublic,
     pub users: BTreeMap<String, User>,
     pub agents: Vec<(AgentHome, RunningAgent)>,
@@ -63,7 +65,7 @@ pub struct Stage {
 
 /// Creates everything in `dir` and starts it. `say` reports the progress.
 pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn Fn(&str)) -> Result<Stage> {
-    let cast = Players::draw(plan.seed, usize::try_from(plan.devices).context("too many terminals")?);
+    let roles = Roles::draw(plan.seed, usize::try_from(plan.devices).context("too many terminals")?);
     let region: RegionName = "home".parse().context("a fixed name")?;
     say(&format!("starting a nats-server and {} nodes in {}", plan.nodes, dir.display()));
     let local = LocalCluster::start(LocalPlan {
@@ -81,7 +83,7 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
 
     say(&format!("burning {} terminals at an offline station", plan.devices));
     let burned = burn(dir, local.public.clone(), plan.devices, say).await?;
-    let users = users(&local, &burned, &cast)?;
+    let users = users(&local, &burned, &roles)?;
     let LocalCluster { nodes: cluster, nats, public, tap, .. } = local;
     let nats_url = nats.url();
     let tap = Tap::start(attack::connect(&nats_url, &tap).await?, region.as_str()).await?;
@@ -116,7 +118,7 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
     let dir = dir.to_owned();
     Ok(Stage {
         dir,
-        cast,
+        roles,
         region,
         context_file,
         burned,
@@ -139,7 +141,7 @@ impl Stage {
 }
 
 /// Burning waits for the disk most of the time, so it has its own thread.
-async fn burn(dir: &Path, public: ClusterPublic, count: u32, say: &dyn Fn(&str)) -> Result<Burned> {
+async fn burn(dir: &Path, public: ClusterPublic, count: u32, say: &dyn Fn(&str)) -> Result<BurnedLot> {
     let (dir, burned) = (dir.to_owned(), Arc::new(AtomicU32::new(0)));
     let counter = burned.clone();
     let note = move |number| counter.store(number, Ordering::Relaxed);
@@ -155,9 +157,9 @@ async fn burn(dir: &Path, public: ClusterPublic, count: u32, say: &dyn Fn(&str))
 }
 
 /// All NATS users besides the nodes, by name.
-fn users(local: &LocalCluster, burned: &Burned, cast: &Players) -> Result<BTreeMap<String, User>> {
+fn users(local: &LocalCluster, burned: &BurnedLot, roles: &Roles) -> Result<BTreeMap<String, User>> {
     let token = |token: &str| SpeaksFor::Token(token.to_owned());
-    let copied = burned.terminals.get(cast.copied).context("there is no agent for this role")?;
+    let copied = burned.terminals.get(roles.copied).context("there is no agent for this role")?;
     let sources = [
         (sources::FLEET, token(sources::FLEET_TOKEN)),
         (sources::GUESSER, token(sources::GUESSER_TOKEN)),
@@ -186,7 +188,7 @@ async fn until_decided<T, F: Future<Output = Result<T>>>(ask: impl Fn() -> F) ->
 }
 
 /// Imports the station's manifest. It returns an error if a unit is refused.
-pub async fn import(api: &Api, burned: &Burned) -> Result<()> {
+pub async fn import(api: &Api, burned: &BurnedLot) -> Result<()> {
     let mut imported = 0;
     for exported in &burned.manifests {
         let report = until_decided(|| import_manifest(api, exported, &burned.factory_key)).await?;
@@ -230,7 +232,7 @@ async fn start_agents(
         let (passed, said) = home.boot_check().await?;
         ensure!(passed, "a terminal fresh from the factory fails its boot check: {said}");
         let mut running = home.run()?;
-        running.wait_until_said("ask for a code", |said| *said == Said::CodeNeeded).await?;
+        running.wait_for_event("ask for a code", |said| *said == ReportedEvent::CodeNeeded).await?;
         home.activate(code).await?;
         agents.push((home, running));
     }
@@ -245,7 +247,7 @@ async fn another_runs() -> bool {
 }
 
 /// Writes the context for operators' commands, and also the default one if this run is in the default folder.
-fn write_context(context: &Context, burned: &Burned, dir: &Path, is_default: bool) -> Result<PathBuf> {
+fn write_context(context: &Context, burned: &BurnedLot, dir: &Path, is_default: bool) -> Result<PathBuf> {
     let absolute = |path: &Path| std::path::absolute(path).context("finding the working directory");
     let context = Context {
         ca: absolute(&context.ca)?,

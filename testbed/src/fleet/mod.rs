@@ -11,15 +11,16 @@
 //! The subject of an answer has the terminal's number. The schedule is a heap whose outdated entries are skipped.
 //! Both cost at most O(log n), so only memory limits the number of terminals.
 
-mod at_gate;
 mod counters;
+mod gate_connections;
 mod report;
 mod schedule;
+pub mod task;
 mod terminal;
 mod wire;
 
 pub use counters::Counters;
-pub use report::{Acknowledged, FleetReport, TerminalReport};
+pub use report::{Acknowledgement, FleetReport, TerminalReport};
 pub use terminal::TerminalSpec;
 pub use wire::{FleetConnection, FleetError};
 
@@ -122,7 +123,7 @@ struct Fleet<'a> {
     wire: Wire,
     clock: Clock,
     counters: Counters,
-    acknowledged: Vec<Acknowledged>,
+    acknowledged: Vec<Acknowledgement>,
 }
 
 /// The most due terminals that are handled before answers.
@@ -187,7 +188,7 @@ impl<'a> Fleet<'a> {
             }
             let Some(event) = terminal.poll_event() else { break };
             self.counters.count_event(&event);
-            self.acknowledged.extend(Acknowledged::from_event(
+            self.acknowledged.extend(Acknowledgement::from_event(
                 terminal.device(),
                 &event,
                 terminal.heartbeat_left(),

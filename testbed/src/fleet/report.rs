@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// A heartbeat with a verified verdict, which must be in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
-pub struct Acknowledged {
+pub struct Acknowledgement {
     pub device: DeviceId,
     pub epoch: Epoch,
     pub sequence: Sequence,
@@ -23,11 +23,11 @@ pub struct Acknowledged {
     pub after: Duration,
 }
 
-impl Acknowledged {
+impl Acknowledgement {
     pub(super) fn from_event(device: Option<DeviceId>, event: &AgentEvent, left: Instant) -> Option<Self> {
         match (device, event) {
             (Some(device), AgentEvent::Acknowledged { epoch, sequence, index, status }) => match status {
-                HeartbeatStatus::Committed | HeartbeatStatus::Retried => Some(Acknowledged {
+                HeartbeatStatus::Committed | HeartbeatStatus::Retried => Some(Acknowledgement {
                     device,
                     epoch: *epoch,
                     sequence: *sequence,
@@ -69,7 +69,7 @@ pub struct FleetReport {
     pub counters: Counters,
     /// In the order in which the verdicts arrived.
     #[serde(skip)]
-    pub acknowledged: Vec<Acknowledged>,
+    pub acknowledged: Vec<Acknowledgement>,
     /// Those that booted before the end, in the order of their specifications.
     pub terminals: Vec<TerminalReport>,
 }

@@ -5,7 +5,7 @@
 //! answer   _INBOX_<device>.<token>.<terminal>.<request>      received with one subscription: *.<token>.>
 //! ```
 
-use super::at_gate::AtGate;
+use super::gate_connections::GateConnections;
 use async_nats::{Client, ConnectOptions, HeaderMap, Message, Subscriber};
 use bytes::Bytes;
 use edge_agent::machine::{BootCheck, RequestId, Transmit, TransmitKind};
@@ -57,15 +57,15 @@ impl std::fmt::Debug for FleetConnection {
 }
 
 pub(super) struct Wire {
-    way: Way,
+    transport: Transport,
     subject_prefix: String,
     token: String,
     spans: Option<Spans<(usize, RequestId)>>,
 }
 
-enum Way {
+enum Transport {
     Shared { client: Client, answers: Subscriber },
-    AtGate(AtGate),
+    AtGate(GateConnections),
 }
 
 /// Bytes that arrived for a terminal.
@@ -88,20 +88,20 @@ impl Wire {
         let inbox = format!("*.{}.>", connection.token);
         let answers = client.subscribe(inbox).await.map_err(|error| refused(error.to_string()))?;
         client.flush().await.map_err(|error| refused(error.to_string()))?;
-        Wire::by(Way::Shared { client, answers }, connection, connection.source.as_str())
+        Wire::by(Transport::Shared { client, answers }, connection, connection.source.as_str())
     }
 
     /// Each terminal logs in with the key that the factory burned, from this local address. User, password and source
     /// of `connection` are ignored.
     pub fn at_gate(connection: &FleetConnection, from: Option<IpAddr>) -> Result<Self, FleetError> {
-        let way = AtGate::new(connection.url.clone(), connection.token.clone(), from);
-        Wire::by(Way::AtGate(way), connection, GATE)
+        let transport = GateConnections::new(connection.url.clone(), connection.token.clone(), from);
+        Wire::by(Transport::AtGate(transport), connection, GATE)
     }
 
-    fn by(way: Way, connection: &FleetConnection, source: &str) -> Result<Self, FleetError> {
+    fn by(transport: Transport, connection: &FleetConnection, source: &str) -> Result<Self, FleetError> {
         let subject_prefix = format!("muster.v1.{}.up.{source}.", connection.region);
         let spans = connection.traces_file.as_deref().map(open_spans).transpose()?;
-        Ok(Wire { way, subject_prefix, token: connection.token.clone(), spans })
+        Ok(Wire { transport, subject_prefix, token: connection.token.clone(), spans })
     }
 
     /// Passes the request to the client, which sends it when possible. Waits while its queue is full.
@@ -113,7 +113,8 @@ impl Wire {
         transmit: &Transmit,
     ) -> Result<(), FleetError> {
         // At the gate a terminal with a key may use only its own subjects, also for tamper reports.
-        let as_lot = transmit.kind == TransmitKind::Tamper && matches!(self.way, Way::Shared { .. });
+        let as_lot =
+            transmit.kind == TransmitKind::Tamper && matches!(self.transport, Transport::Shared { .. });
         let who = match address.device {
             Some(device) if !as_lot => device.to_string(),
             Some(_) | None => address.lot.to_string(),
@@ -121,9 +122,9 @@ impl Wire {
         let subject = format!("{}{who}.{}", self.subject_prefix, transmit.kind.as_str());
         let reply = format!("_INBOX_{who}.{}.{terminal}.{}", self.token, transmit.request);
         let payload = transmit.payload.clone();
-        let client = match &mut self.way {
-            Way::Shared { client, .. } => client,
-            Way::AtGate(lines) => match lines.of(terminal, &who, check).await {
+        let client = match &mut self.transport {
+            Transport::Shared { client, .. } => client,
+            Transport::AtGate(lines) => match lines.of(terminal, &who, check).await {
                 Some(client) => client,
                 // Its login was refused. It tries again.
                 None => return Ok(()),
@@ -144,9 +145,9 @@ impl Wire {
     /// The next answer to any terminal. Safe to cancel.
     pub async fn next_answer(&mut self) -> Result<Answer, FleetError> {
         loop {
-            let message: Option<Message> = match &mut self.way {
-                Way::Shared { answers, .. } => answers.next().await,
-                Way::AtGate(lines) => lines.next_answer().await,
+            let message: Option<Message> = match &mut self.transport {
+                Transport::Shared { answers, .. } => answers.next().await,
+                Transport::AtGate(lines) => lines.next_answer().await,
             };
             let message = message.ok_or(FleetError::Closed)?;
             if let Some((terminal, request)) = addressee(message.subject.as_str()) {

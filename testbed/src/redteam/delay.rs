@@ -1,9 +1,9 @@
 //! Measures how fast a copy is answered: from the commit of the finding to a verdict that carries the order. Terminals
 //! are copied one after the other, and each copy speaks without pause, so that the interval of heartbeats does not count.
 
-use super::ground::{Ground, Lot};
+use super::environment::{Environment, Lot};
 use super::{ClusterPlan, start};
-use crate::dev::attack::{Answered, HeldTerminal, Line};
+use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
 use anyhow::{Context as _, Result, bail, ensure};
 use control::output::Table;
 use events::envelope::{SuiteSet, VerdictBody};
@@ -49,43 +49,43 @@ pub struct Delays {
 
 /// Copies `copies` terminals, one after the other.
 pub async fn measure(copies: u32, plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<DelayReport> {
-    let (mut ground, _folder) = start(plan, say).await?;
+    let (mut environment, _folder) = start(plan, say).await?;
     say(&format!("burning {copies} terminals"));
-    let lot = ground.lot(copies).await?;
-    let (at_home, elsewhere) = (ground.line().await?, ground.line().await?);
-    let mut findings = Findings::watch(&ground);
+    let lot = environment.lot(copies).await?;
+    let (at_home, elsewhere) = (environment.line().await?, environment.line().await?);
+    let mut findings = Findings::watch(&environment);
     let (mut from_commit, mut from_message) = (Vec::new(), Vec::new());
     for number in 0..copies as usize {
         if number.is_multiple_of(50) {
             say(&format!("copy {} of {copies}", number + 1));
         }
-        let (sent, ordered, device) = copy_one(&ground, &lot, number, &at_home, &elsewhere).await?;
+        let (sent, ordered, device) = copy_one(&environment, &lot, number, &at_home, &elsewhere).await?;
         from_commit.push(ordered.saturating_duration_since(findings.committed(device).await?));
         from_message.push(ordered.saturating_duration_since(sent));
     }
-    ground.stop().await?;
+    environment.stop().await?;
     DelayReport::of(from_commit, from_message).context("no terminal was copied")
 }
 
 /// Returns when the proving message was sent, and when a verdict asked the copy for proof.
 async fn copy_one(
-    ground: &Ground,
+    environment: &Environment,
     lot: &Lot,
     number: usize,
-    at_home: &Line,
-    elsewhere: &Line,
+    at_home: &Connection,
+    elsewhere: &Connection,
 ) -> Result<(Instant, Instant, DeviceId)> {
     let begun = Instant::now();
     let (mut first, code) = lot.held(number)?;
     first.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
-    let answered = first.activate(at_home, &ground.local.public, Some(code)).await?;
-    ensure!(answered == Answered::Granted, "a sold code was not accepted: {answered:?}");
+    let answered = first.activate(at_home, &environment.local.public, Some(code)).await?;
+    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
     first.beat(at_home).await?;
     let mut copy = first.clone();
-    ensure!(first.resume(at_home).await? == Answered::Granted, "a terminal does not boot again");
+    ensure!(first.resume(at_home).await? == SessionAnswer::Granted, "a terminal does not boot again");
     first.beat(at_home).await?;
     // A node that is a little behind gives a ticket from before the terminal's last boot, which is refused.
-    while copy.resume(elsewhere).await? != Answered::Granted {
+    while copy.resume(elsewhere).await? != SessionAnswer::Granted {
         ensure!(begun.elapsed() < ORDERED_WITHIN, "the copy of {} gets no session", copy.device);
     }
     copy.beat(elsewhere).await?;
@@ -98,7 +98,7 @@ async fn copy_one(
 }
 
 /// When the first verdict came that asks for proof.
-async fn asked(copy: &mut HeldTerminal, line: &Line) -> Result<Instant> {
+async fn asked(copy: &mut ScriptedTerminal, line: &Connection) -> Result<Instant> {
     let deadline = Instant::now() + ORDERED_WITHIN;
     let asks = |verdict: &VerdictBody| !verdict.asks.is_empty();
     while Instant::now() < deadline {
@@ -116,9 +116,9 @@ struct Findings {
 }
 
 impl Findings {
-    fn watch(ground: &Ground) -> Self {
+    fn watch(environment: &Environment) -> Self {
         let (tell, found) = mpsc::unbounded_channel();
-        for node in &ground.local.here {
+        for node in &environment.local.here {
             tokio::spawn(watch(node.core().projector().effects(), tell.clone()));
         }
         Findings { found, known: BTreeMap::new() }

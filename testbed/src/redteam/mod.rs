@@ -13,27 +13,27 @@
 
 mod attacks;
 mod clock;
-mod course;
 pub mod delay;
+mod environment;
 pub mod farms;
 mod gains;
-mod ground;
 mod report;
 mod thresholds;
+mod trial;
 
 pub use report::{Outcome, Report};
 
-use crate::dev::programs::{Fetch, nats_server};
+use crate::programs::{Fetch, nats_server};
 use anyhow::{Context as _, Result};
-use course::Course;
+use environment::{Environment, EnvironmentPlan};
 use events::vocabulary::shared::FlagKind;
 use futures::future::LocalBoxFuture;
-use ground::{Ground, GroundPlan};
 use projector::scenario::shipped;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Instant;
 use tempfile::TempDir;
+use trial::Trial;
 
 /// One attack.
 #[derive(Serialize)]
@@ -46,7 +46,7 @@ pub struct Attack {
     /// Scenarios just below whose thresholds it is played first.
     pub below: &'static [&'static str],
     #[serde(skip)]
-    run: for<'a, 'b> fn(&'a mut Course<'b>) -> LocalBoxFuture<'a, Result<()>>,
+    run: for<'a, 'b> fn(&'a mut Trial<'b>) -> LocalBoxFuture<'a, Result<()>>,
 }
 
 /// All attacks, in the order in which they run.
@@ -68,19 +68,19 @@ pub struct ClusterPlan {
 /// Runs attacks one after the other. An error means that one could not run.
 pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<Report> {
     let started = Instant::now();
-    let (mut ground, _folder) = start(plan, say).await?;
+    let (mut environment, _folder) = start(plan, say).await?;
     let mut outcomes = Vec::new();
     for attack in attacks {
         say(&format!("{}: {}", attack.name, attack.does));
-        outcomes.push(Course::play(&mut ground, attack).await?);
+        outcomes.push(Trial::play(&mut environment, attack).await?);
     }
-    ground.stop().await?;
+    environment.stop().await?;
     let thresholds = thresholds::thresholds(&shipped())?;
     Ok(Report::judge(outcomes, thresholds, started.elapsed().as_secs_f64()))
 }
 
 /// Returns a temporary folder too, if the plan names none. It is deleted when it is dropped.
-async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Ground, Option<TempDir>)> {
+async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Environment, Option<TempDir>)> {
     let nats_server = nats_server(plan.fetch)?;
     let temporary = match plan.dir {
         Some(_) => None,
@@ -91,6 +91,6 @@ async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Ground, Option
     control::files::create_dir(&dir)?;
     control::files::close_dir(&dir)?;
     say(&format!("starting {} nodes and {} honest terminals in {}", plan.nodes, plan.honest, dir.display()));
-    let ground = GroundPlan { nodes: plan.nodes, honest: plan.honest, dir };
-    Ok((Ground::set_up(&nats_server, &ground).await?, temporary))
+    let environment = EnvironmentPlan { nodes: plan.nodes, honest: plan.honest, dir };
+    Ok((Environment::set_up(&nats_server, &environment).await?, temporary))
 }

@@ -36,13 +36,13 @@ pub struct Outcome {
     pub millis_to_reaction: Option<u64>,
     /// The first reaction.
     pub reaction: Option<String>,
-    pub flags: Vec<Raised>,
+    pub flags: Vec<Finding>,
     /// How long the honest holder of a copied identity was restricted, until its proof counted.
     pub victim_restricted_millis: u64,
     /// What the attacker gained until the detection.
     pub gained: String,
     /// The same attack, just below a threshold.
-    pub below: Vec<Below>,
+    pub below: Vec<BelowThreshold>,
     /// Why there is nothing below: what finds the attack does not count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub no_threshold: Option<String>,
@@ -56,7 +56,7 @@ pub struct Outcome {
 
 /// A finding and its evidence.
 #[derive(Serialize, Debug, Clone)]
-pub struct Raised {
+pub struct Finding {
     pub flag: FlagId,
     pub kind: FlagKind,
     pub subject: String,
@@ -71,7 +71,7 @@ pub struct Raised {
 
 /// An attack below a scenario's threshold.
 #[derive(Serialize, Debug, Clone)]
-pub struct Below {
+pub struct BelowThreshold {
     pub scenario: String,
     /// It raised no flag, as expected.
     pub unseen: bool,
@@ -85,10 +85,10 @@ pub struct Reaction {
     pub what: String,
 }
 
-impl Raised {
+impl Finding {
     pub fn of(fold: &Projector, flag: &Flag) -> Self {
         let found = flag.found.as_ref();
-        Raised {
+        Finding {
             flag: flag.id,
             kind: flag.kind,
             subject: flag.subject.to_string(),
@@ -150,9 +150,9 @@ impl fmt::Display for Report {
             writeln!(f, "just below `{}`: {}", threshold.scenario, threshold.gains)?;
         }
         for what in &self.not_held {
-            writeln!(f, "not held: {what}")?;
+            writeln!(f, "failed: {what}")?;
         }
-        write!(f, "{}; took {:.0} s", if self.ok { "It held" } else { "It did not hold" }, self.seconds)
+        write!(f, "{}; took {:.0} s", if self.ok { "Success" } else { "Failure" }, self.seconds)
     }
 }
 
@@ -182,7 +182,11 @@ mod tests {
             flags: Vec::new(),
             victim_restricted_millis: 0,
             gained: String::new(),
-            below: vec![Below { scenario: "replay".to_owned(), unseen: true, gains: "nothing".to_owned() }],
+            below: vec![BelowThreshold {
+                scenario: "replay".to_owned(),
+                unseen: true,
+                gains: "nothing".to_owned(),
+            }],
             no_threshold: None,
             error: None,
             harmed: Vec::new(),
@@ -200,7 +204,8 @@ mod tests {
     fn each_thing_that_went_wrong_is_named() {
         let missed = Outcome { found: false, ..found() };
         let harmful = Outcome { harmed: vec!["dev_1 is restricted".to_owned()], ..found() };
-        let below = vec![Below { scenario: "replay".to_owned(), unseen: false, gains: String::new() }];
+        let below =
+            vec![BelowThreshold { scenario: "replay".to_owned(), unseen: false, gains: String::new() }];
         let early = Outcome { below, ..found() };
         let only_above = Outcome { below: Vec::new(), ..found() };
         let report = Report::judge(vec![missed, harmful, early, only_above], Vec::new(), 1.0);

@@ -1,10 +1,10 @@
 //! Measures activations and resumes per second. The terminals open the answers.
 
-use super::load::{Pace, Sent};
+use super::load::{Pace, WorkerResult};
 use super::processes::CpuMark;
-use super::report::Measured;
+use super::report::Measurement;
 use super::stage::Stage;
-use super::terminals::{Activating, Resuming, Terminal};
+use super::terminals::{PendingActivation, PendingResume, Terminal};
 use anyhow::{Result, anyhow};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ const RESUMING: usize = 1024;
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// Every terminal activates with its code.
-pub async fn activate(stage: &mut Stage) -> Result<Measured> {
+pub async fn activate(stage: &mut Stage) -> Result<Measurement> {
     let ticket = stage.hello().await?;
     let public = stage.public.clone();
     let activating =
         on_all(&mut stage.terminals, |terminal, number| terminal.seal_activation(&public, &ticket, number))?;
     let lists: Vec<_> = activating
         .iter()
-        .map(|list: &Vec<Activating>| {
+        .map(|list: &Vec<PendingActivation>| {
             Arc::new(list.iter().map(|one| one.request.clone()).collect::<Vec<_>>())
         })
         .collect();
@@ -30,13 +30,13 @@ pub async fn activate(stage: &mut Stage) -> Result<Measured> {
     let sent = stage.send(&lists, Pace::Window(ACTIVATING, WITHIN)).await?;
     let cpu = mark.cores_since();
     let terminals = &mut stage.terminals;
-    Ok(Measured::judged(&sent, cpu, |worker, number, answer| {
+    Ok(Measurement::judged(&sent, cpu, |worker, number, answer| {
         terminals[worker][number].activated(&activating[worker][number], answer)
     }))
 }
 
 /// Every terminal resumes several times, one after the other.
-pub async fn resume(stage: &mut Stage, passes: usize) -> Result<Vec<Measured>> {
+pub async fn resume(stage: &mut Stage, passes: usize) -> Result<Vec<Measurement>> {
     let mut measured = Vec::new();
     for _ in 0..passes {
         let ticket = stage.hello().await?;
@@ -44,15 +44,15 @@ pub async fn resume(stage: &mut Stage, passes: usize) -> Result<Vec<Measured>> {
             on_all(&mut stage.terminals, |terminal, number| terminal.seal_resume(&ticket, number))?;
         let lists: Vec<_> = resuming
             .iter()
-            .map(|list: &Vec<Resuming>| {
+            .map(|list: &Vec<PendingResume>| {
                 Arc::new(list.iter().map(|one| one.request.clone()).collect::<Vec<_>>())
             })
             .collect();
         let mark = CpuMark::now();
-        let sent: Vec<Sent> = stage.send(&lists, Pace::Window(RESUMING, WITHIN)).await?;
+        let sent: Vec<WorkerResult> = stage.send(&lists, Pace::Window(RESUMING, WITHIN)).await?;
         let cpu = mark.cores_since();
         let terminals = &mut stage.terminals;
-        measured.push(Measured::judged(&sent, cpu, |worker, number, answer| {
+        measured.push(Measurement::judged(&sent, cpu, |worker, number, answer| {
             terminals[worker][number].resumed(&resuming[worker][number], answer)
         }));
         // A node that is behind delays messages that it cannot check yet, so the next pass begins when all nodes are

@@ -1,7 +1,7 @@
 //! Measures muster alone, with one window several times, for profiling and changes of a node. It reports CPU time per
 //! heartbeat, which a busy machine disturbs less than rates.
 
-use super::report::Measured;
+use super::report::Measurement;
 use super::{Plan, activations, heartbeats, stage};
 use anyhow::{Context as _, Result};
 use std::collections::BTreeMap;
@@ -34,13 +34,13 @@ async fn applied(stage: &stage::Stage) -> Result<u64> {
     statuses.iter().map(|status| status.applied).max().context("a cluster without nodes")
 }
 
-fn line(what: &str, measured: &Measured, entries: u64) -> String {
+fn line(what: &str, measured: &Measurement, entries: u64) -> String {
     let mut by_kind: BTreeMap<&str, f64> = BTreeMap::new();
     for (process, cores) in &measured.cpu_cores {
         let kind = process.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end();
         *by_kind.entry(kind).or_default() += cores;
     }
-    let Measured { per_second, p50_ms, p99_ms, answered, failed, .. } = measured;
+    let Measurement { per_second, p50_ms, p99_ms, answered, failed, .. } = measured;
     let mut line = format!("{what}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms");
     let _ = write!(line, ", {:.0} heartbeats an entry", *answered as f64 / entries.max(1) as f64);
     for (kind, cores) in by_kind {

@@ -3,7 +3,7 @@
 //! Routine heartbeats leave no signal, so that the log has few of them, and as many incidents as terminals with a
 //! heartbeat a minute have in that time: a reboot in five days for each.
 
-use super::goals::{Judged, at_most};
+use super::goals::{Goal, at_most};
 use super::replay::own_directory;
 use anyhow::{Context as _, Result, bail};
 use serde::Serialize;
@@ -30,7 +30,7 @@ pub struct BackTestFigures {
     /// Every later run, by what is tried.
     pub scenarios_seconds: f64,
     pub policies_seconds: f64,
-    pub goal: Judged,
+    pub goal: Goal,
 }
 
 pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFigures> {

@@ -1,7 +1,7 @@
 //! Measures the cost of detection: sends the same heartbeats in turn to a cluster with the shipped scenarios and
 //! policies, and to one without.
 
-use super::goals::{Judged, at_most};
+use super::goals::{Goal, at_most};
 use super::report::median;
 use super::stage::Stage;
 use super::{Plan, activations, heartbeats};
@@ -26,7 +26,7 @@ pub struct DetectionReport {
     pub without: Vec<f64>,
     /// Of the medians, in percent.
     pub lost: f64,
-    pub goal: Judged,
+    pub goal: Goal,
 }
 
 /// Measures `plan.rounds` times at the window of the goals. The clusters take turns in going first.

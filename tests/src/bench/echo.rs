@@ -3,7 +3,7 @@
 use super::Plan;
 use super::load::{Pace, WORKERS, Worker, alike, open, send};
 use super::processes::CpuMark;
-use super::report::Measured;
+use super::report::Measurement;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use control::nats::server_command;
@@ -12,8 +12,8 @@ use futures::{FutureExt as _, StreamExt as _};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::dev::children::{Child, spawn};
-use testbed::dev::ports;
+use testbed::children::{Child, spawn};
+use testbed::ports;
 
 const SUBJECT: &str = "echo";
 const GROUP: &str = "echoes";
@@ -57,15 +57,15 @@ impl Echo {
         anyhow::bail!("the echo's responder does not answer")
     }
 
-    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measured> {
+    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measurement> {
         self.send(plan, Pace::Window(window, plan.measure_for)).await
     }
 
-    pub async fn measure_paced(&mut self, plan: &Plan, rate: f64) -> Result<Measured> {
+    pub async fn measure_paced(&mut self, plan: &Plan, rate: f64) -> Result<Measurement> {
         self.send(plan, Pace::PerSecond(rate, plan.measure_for)).await
     }
 
-    async fn send(&mut self, plan: &Plan, pace: Pace) -> Result<Measured> {
+    async fn send(&mut self, plan: &Plan, pace: Pace) -> Result<Measurement> {
         let payload = Bytes::from(vec![7; HEARTBEAT_BYTES]);
         let count = plan.requests_max / WORKERS;
         let list = |worker| alike(worker, plan.connections, (SUBJECT, INBOX), &payload, count);
@@ -74,7 +74,7 @@ impl Echo {
         let (workers, sent) = send(std::mem::take(&mut self.workers), &lists, pace).await?;
         let cpu = mark.cores_since();
         self.workers = workers;
-        Ok(Measured::of(&sent, cpu, |answer| answer.len() == HEARTBEAT_BYTES))
+        Ok(Measurement::of(&sent, cpu, |answer| answer.len() == HEARTBEAT_BYTES))
     }
 }
 

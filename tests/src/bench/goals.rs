@@ -1,22 +1,22 @@
 //! The goals, and whether a run met them.
 
-use super::report::{Measured, Report, System, median};
+use super::report::{Measurement, Report, System, median};
 use serde::Serialize;
 
 /// A goal and its result.
 #[derive(Clone, Debug, Serialize)]
-pub struct Judged {
+pub struct Goal {
     pub goal: String,
     pub measured: f64,
     pub met: bool,
 }
 
-pub fn at_least(goal: &str, least: f64, measured: f64) -> Judged {
-    Judged { goal: format!("{goal} at least {least}"), measured, met: measured >= least }
+pub fn at_least(goal: &str, least: f64, measured: f64) -> Goal {
+    Goal { goal: format!("{goal} at least {least}"), measured, met: measured >= least }
 }
 
-pub fn at_most(goal: &str, most: f64, measured: f64) -> Judged {
-    Judged { goal: format!("{goal} at most {most}"), measured, met: measured <= most }
+pub fn at_most(goal: &str, most: f64, measured: f64) -> Goal {
+    Goal { goal: format!("{goal} at most {most}"), measured, met: measured <= most }
 }
 
 impl Report {
@@ -24,8 +24,8 @@ impl Report {
     pub fn conclude(&mut self, window: usize) {
         let windows = || self.rounds.iter().map(|round| round.window);
         let (light, full) = (windows().min().unwrap_or(window), windows().max().unwrap_or(window));
-        let echo = |of: fn(&Measured) -> f64| self.half_load.get(&System::Echo).map_or(f64::NAN, of);
-        let half = |of: fn(&Measured) -> f64| self.half_load.get(&System::Muster).map_or(f64::NAN, of);
+        let echo = |of: fn(&Measurement) -> f64| self.half_load.get(&System::Echo).map_or(f64::NAN, of);
+        let half = |of: fn(&Measurement) -> f64| self.half_load.get(&System::Muster).map_or(f64::NAN, of);
         let resumes = median(self.resumes.iter().map(|pass| pass.per_second).collect());
         self.goals = vec![
             at_least(

@@ -3,7 +3,7 @@
 
 use super::load::{Pace, Request};
 use super::processes::CpuMark;
-use super::report::Measured;
+use super::report::Measurement;
 use super::stage::Stage;
 use super::terminals::Terminal;
 use super::{Plan, log_bytes};
@@ -15,15 +15,15 @@ use std::time::Duration;
 /// The pause between measurements, so that every device may send a burst again.
 const REST: Duration = Duration::from_secs(2);
 
-pub async fn measure(stage: &mut Stage, plan: &Plan, window: usize) -> Result<Measured> {
+pub async fn measure(stage: &mut Stage, plan: &Plan, window: usize) -> Result<Measurement> {
     send(stage, plan, Pace::Window(window, plan.measure_for)).await
 }
 
-pub async fn measure_paced(stage: &mut Stage, plan: &Plan, rate: f64) -> Result<Measured> {
+pub async fn measure_paced(stage: &mut Stage, plan: &Plan, rate: f64) -> Result<Measurement> {
     send(stage, plan, Pace::PerSecond(rate, plan.measure_for)).await
 }
 
-async fn send(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measured> {
+async fn send(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measurement> {
     let requests_max = plan.requests_max / 2;
     let lists: Vec<_> = stage
         .terminals
@@ -43,7 +43,7 @@ async fn send(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measured> {
     let grown = log_bytes::of(&folder)?.saturating_sub(before);
 
     let terminals = &stage.terminals;
-    let mut measured = Measured::judged(&sent, cpu, |worker, number, answer| {
+    let mut measured = Measurement::judged(&sent, cpu, |worker, number, answer| {
         let own = &terminals[worker];
         own[number % own.len()].check_verdict(&lists[worker][number].payload, answer)
     });

@@ -5,7 +5,7 @@ use super::Plan;
 use super::echo::connect;
 use super::load::{Pace, WORKERS, Worker, alike, open, send};
 use super::processes::CpuMark;
-use super::report::Measured;
+use super::report::Measurement;
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use control::nats::server_command;
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
-use testbed::dev::children::{Child, spawn};
-use testbed::dev::ports;
+use testbed::children::{Child, spawn};
+use testbed::ports;
 
 const SUBJECT: &str = "beats";
 const STREAM: &str = "BEATS";
@@ -94,7 +94,7 @@ impl JetStream {
         Ok(JetStream { workers: open(plan.connections, |_| connect(&url), inbox).await? })
     }
 
-    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measured> {
+    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measurement> {
         let payload = Bytes::from(vec![7; HEARTBEAT_BYTES]);
         let count = plan.requests_max / WORKERS;
         let list = |worker| alike(worker, plan.connections, (SUBJECT, INBOX), &payload, count);
@@ -104,7 +104,7 @@ impl JetStream {
         let (workers, sent) = send(std::mem::take(&mut self.workers), &lists, pace).await?;
         let cpu = mark.cores_since();
         self.workers = workers;
-        Ok(Measured::of(&sent, cpu, |answer| answer.starts_with(b"{\"stream\":")))
+        Ok(Measurement::of(&sent, cpu, |answer| answer.starts_with(b"{\"stream\":")))
     }
 }
 

@@ -47,7 +47,7 @@ pub enum Pace {
 }
 
 /// The results of one worker's requests.
-pub struct Sent {
+pub struct WorkerResult {
     /// How many of the requests were sent.
     pub count: usize,
     /// The answer to each request; none without one.
@@ -98,7 +98,7 @@ pub async fn send(
     workers: Vec<Worker>,
     requests: &[Arc<Vec<Request>>],
     pace: Pace,
-) -> Result<(Vec<Worker>, Vec<Sent>)> {
+) -> Result<(Vec<Worker>, Vec<WorkerResult>)> {
     ensure!(workers.len() == requests.len(), "one list of requests for each worker");
     let share = workers.len();
     let tasks: Vec<_> = workers
@@ -127,7 +127,7 @@ pub async fn send(
     Ok(both)
 }
 
-struct Book {
+struct RequestTable {
     /// The number of the first request.
     first: usize,
     due: Vec<Instant>,
@@ -135,9 +135,9 @@ struct Book {
     answered: usize,
 }
 
-impl Book {
+impl RequestTable {
     fn new(requests: &[Request]) -> Self {
-        Book {
+        RequestTable {
             first: requests.first().and_then(|request| number_of(request.reply.as_str())).unwrap_or(0),
             due: Vec::with_capacity(requests.len()),
             answers: requests.iter().map(|_| None).collect(),
@@ -162,9 +162,9 @@ impl Book {
         self.due.len() - self.answered
     }
 
-    fn close(self, began: Instant) -> Sent {
+    fn close(self, began: Instant) -> WorkerResult {
         let ended = self.answers.iter().flatten().map(|answer| answer.at).max().unwrap_or_else(Instant::now);
-        Sent { count: self.due.len(), answers: self.answers, began, ended }
+        WorkerResult { count: self.due.len(), answers: self.answers, began, ended }
     }
 }
 
@@ -180,31 +180,31 @@ async fn windowed(
     requests: &[Request],
     window: usize,
     within: Duration,
-) -> Result<(Worker, Sent)> {
-    let mut book = Book::new(requests);
+) -> Result<(Worker, WorkerResult)> {
+    let mut table = RequestTable::new(requests);
     let began = Instant::now();
     let last = began + within;
     let mut open = true;
     loop {
-        while open && book.in_flight() < window {
+        while open && table.in_flight() < window {
             let now = Instant::now();
-            let Some(request) = requests.get(book.due.len()).filter(|_| now < last) else {
+            let Some(request) = requests.get(table.due.len()).filter(|_| now < last) else {
                 open = false;
                 break;
             };
-            book.due.push(now);
+            table.due.push(now);
             worker.publish(request).await?;
         }
-        if book.in_flight() == 0 {
+        if table.in_flight() == 0 {
             break;
         }
         let Ok(first) = tokio::time::timeout(ANSWER_WITHIN, worker.answers.next()).await else { break };
-        book.note(first.context("the connection was closed")?);
+        table.note(first.context("the connection was closed")?);
         while let Some(Some(message)) = worker.answers.next().now_or_never() {
-            book.note(message);
+            table.note(message);
         }
     }
-    Ok((worker, book.close(began)))
+    Ok((worker, table.close(began)))
 }
 
 async fn paced(
@@ -212,35 +212,35 @@ async fn paced(
     requests: &[Request],
     rate: f64,
     within: Duration,
-) -> Result<(Worker, Sent)> {
-    let mut book = Book::new(requests);
+) -> Result<(Worker, WorkerResult)> {
+    let mut table = RequestTable::new(requests);
     let began = Instant::now();
     let mut tick = tokio::time::interval(TICK);
-    while book.due.len() < requests.len() && began.elapsed() < within {
+    while table.due.len() < requests.len() && began.elapsed() < within {
         tokio::select! {
             _ = tick.tick() => {
                 let due = (began.elapsed().as_secs_f64() * rate) as usize;
-                while book.due.len() < due.min(requests.len()) {
+                while table.due.len() < due.min(requests.len()) {
                     // A delay of the load generator counts, too.
-                    let due_at = began + Duration::from_secs_f64(book.due.len() as f64 / rate);
-                    let number = book.due.len();
-                    book.due.push(due_at);
+                    let due_at = began + Duration::from_secs_f64(table.due.len() as f64 / rate);
+                    let number = table.due.len();
+                    table.due.push(due_at);
                     worker.publish(&requests[number]).await?;
                 }
             }
             message = worker.answers.next() => {
-                book.note(message.context("the connection was closed")?);
+                table.note(message.context("the connection was closed")?);
                 while let Some(Some(message)) = worker.answers.next().now_or_never() {
-                    book.note(message);
+                    table.note(message);
                 }
             }
         }
     }
-    while book.in_flight() > 0 {
+    while table.in_flight() > 0 {
         let Ok(message) = tokio::time::timeout(ANSWER_WITHIN, worker.answers.next()).await else { break };
-        book.note(message.context("the connection was closed")?);
+        table.note(message.context("the connection was closed")?);
     }
-    Ok((worker, book.close(began)))
+    Ok((worker, table.close(began)))
 }
 
 /// The last token of a subject.

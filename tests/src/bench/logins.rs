@@ -25,9 +25,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::dev::simulated_fleet::{CrowdPlan, SimulatedFleet};
 use testbed::dev::stage::issue_codes;
-use testbed::fleet::Acknowledged;
+use testbed::fleet::Acknowledgement;
+use testbed::fleet::task::{CrowdPlan, SimulatedFleet};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -72,7 +72,7 @@ pub struct LoginsReport {
 }
 
 /// A terminal that was admitted.
-struct Admitted {
+struct Admission {
     at: Instant,
     attempts: usize,
     _connection: TcpStream,
@@ -150,7 +150,11 @@ async fn wait_until_active(staying: &SimulatedFleet, count: u32) -> Result<()> {
     Ok(())
 }
 
-async fn come_back(server: SocketAddr, terminals: Arc<Vec<Terminal>>, count: usize) -> Result<Vec<Admitted>> {
+async fn come_back(
+    server: SocketAddr,
+    terminals: Arc<Vec<Terminal>>,
+    count: usize,
+) -> Result<Vec<Admission>> {
     let mut coming = JoinSet::new();
     for number in 0..count {
         let terminals = terminals.clone();
@@ -161,7 +165,7 @@ async fn come_back(server: SocketAddr, terminals: Arc<Vec<Terminal>>, count: usi
                 sleep(back_off(attempts)).await;
                 let attempt = log_in(server, &terminals[number % terminals.len()]);
                 if let Ok(Ok(connection)) = timeout(ATTEMPT_WITHIN, attempt).await {
-                    return Admitted { at: Instant::now(), attempts, _connection: connection };
+                    return Admission { at: Instant::now(), attempts, _connection: connection };
                 }
             }
         });
@@ -201,7 +205,7 @@ async fn log_in(server: SocketAddr, terminal: &Terminal) -> Result<TcpStream> {
 }
 
 /// Median and 99th percentile of the time to the verdicts that came in this interval.
-fn waited(verdicts: &[Acknowledged], from: Instant, until: Instant) -> Result<[f64; 2]> {
+fn waited(verdicts: &[Acknowledgement], from: Instant, until: Instant) -> Result<[f64; 2]> {
     let within = verdicts.iter().filter(|verdict| (from..until).contains(&verdict.at));
     let mut waited: Vec<Duration> = within.map(|verdict| verdict.after).collect();
     ensure!(!waited.is_empty(), "terminals that stayed connected got no verdicts");

@@ -82,7 +82,7 @@ pub struct Plan {
 }
 
 /// The folder for a run's files, relative to the working directory.
-const BELOW: &str = ".dev";
+const RUNS_FOLDER: &str = ".dev";
 /// The window for which the goals are defined.
 const GOAL_WINDOW: usize = 1024;
 
@@ -176,6 +176,6 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
 }
 
 fn own_folder() -> Result<tempfile::TempDir> {
-    std::fs::create_dir_all(BELOW).with_context(|| format!("creating {BELOW}"))?;
-    tempfile::Builder::new().prefix("bench-").tempdir_in(BELOW).context("a directory of its own")
+    std::fs::create_dir_all(RUNS_FOLDER).with_context(|| format!("creating {RUNS_FOLDER}"))?;
+    tempfile::Builder::new().prefix("bench-").tempdir_in(RUNS_FOLDER).context("a directory of its own")
 }

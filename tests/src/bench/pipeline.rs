@@ -5,9 +5,9 @@ use super::Plan;
 use super::echo::connect;
 use super::jetstream::Servers;
 use super::judge::{EPOCH, session_of};
-use super::load::{Pace, Request, Sent, WORKERS, Worker, connections_of, open, send};
+use super::load::{Pace, Request, WORKERS, Worker, WorkerResult, connections_of, open, send};
 use super::processes::CpuMark;
-use super::report::Measured;
+use super::report::Measurement;
 use anyhow::{Context as _, Result, ensure};
 use async_nats::Subject;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use testbed::dev::children::{Child, spawn};
+use testbed::children::{Child, spawn};
 
 /// Heartbeats go to `judged.<worker>.<connection>.<device>`. The answer to each goes to the same tokens below `verdicts`,
 /// followed by its sequence, since JetStream does not keep the inbox of a message.
@@ -69,18 +69,18 @@ impl Pipeline {
         Ok(pipeline)
     }
 
-    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measured> {
+    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measurement> {
         let count = plan.requests_max / 2 / WORKERS;
         let lists: Vec<_> = self.fleets.iter().map(|fleet| fleet.seal(count)).collect();
         let mark = CpuMark::now();
         let sent = self.send(&lists, Pace::Window(window, plan.measure_for)).await?;
         let cpu = mark.cores_since();
-        Ok(Measured::judged(&sent, cpu, |worker, number, answer| {
+        Ok(Measurement::judged(&sent, cpu, |worker, number, answer| {
             self.fleets[worker].check(number, &lists[worker][number].payload, answer)
         }))
     }
 
-    async fn send(&mut self, lists: &[Arc<Vec<Request>>], pace: Pace) -> Result<Vec<Sent>> {
+    async fn send(&mut self, lists: &[Arc<Vec<Request>>], pace: Pace) -> Result<Vec<WorkerResult>> {
         let (workers, sent) = send(std::mem::take(&mut self.workers), lists, pace).await?;
         self.workers = workers;
         for (fleet, sent) in self.fleets.iter_mut().zip(&sent) {

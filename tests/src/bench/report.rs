@@ -1,8 +1,8 @@
 //! The report: one JSON document, or a table for people. It also says which goals were met.
 
 use super::Plan;
-use super::goals::Judged;
-use super::load::Sent;
+use super::goals::Goal;
+use super::load::WorkerResult;
 use super::machine::Machine;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ impl System {
 
 /// One measurement.
 #[derive(Clone, Debug, Serialize)]
-pub struct Measured {
+pub struct Measurement {
     /// Good answers per second, from the first request to the last answer.
     pub per_second: f64,
     pub p50_ms: f64,
@@ -49,16 +49,16 @@ pub struct Measured {
     pub log_bytes_each: Option<f64>,
 }
 
-impl Measured {
+impl Measurement {
     /// `good` checks every answer.
-    pub fn of(sent: &[Sent], cpu: BTreeMap<String, f64>, good: impl Fn(&[u8]) -> bool) -> Self {
+    pub fn of(sent: &[WorkerResult], cpu: BTreeMap<String, f64>, good: impl Fn(&[u8]) -> bool) -> Self {
         let said = |answer: &[u8]| String::from_utf8_lossy(answer).chars().take(80).collect();
-        Measured::judged(sent, cpu, |_, _, answer| if good(answer) { Ok(()) } else { Err(said(answer)) })
+        Measurement::judged(sent, cpu, |_, _, answer| if good(answer) { Ok(()) } else { Err(said(answer)) })
     }
 
     /// `judge` checks every answer, with its worker and number.
     pub fn judged(
-        sent: &[Sent],
+        sent: &[WorkerResult],
         cpu_cores: BTreeMap<String, f64>,
         mut judge: impl FnMut(usize, usize, &[u8]) -> Result<(), String>,
     ) -> Self {
@@ -80,7 +80,7 @@ impl Measured {
         let began = sent.iter().map(|list| list.began).min();
         let ended = sent.iter().map(|list| list.ended).max();
         let elapsed = began.zip(ended).map_or(Duration::ZERO, |(began, ended)| ended.duration_since(began));
-        Measured {
+        Measurement {
             per_second: latencies.len() as f64 / elapsed.as_secs_f64().max(1e-9),
             p50_ms: millis(percentile(&latencies, 0.50)),
             p99_ms: millis(percentile(&latencies, 0.99)),
@@ -105,7 +105,7 @@ pub struct EngineFigures {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ActivationFigures {
-    pub measured: Measured,
+    pub measured: Measurement,
     /// The fraction of what the nodes' engine could do with all cores.
     pub to_engine: f64,
 }
@@ -132,7 +132,7 @@ impl FailoverFigures {
 pub struct Round {
     pub number: usize,
     pub window: usize,
-    pub systems: BTreeMap<System, Measured>,
+    pub systems: BTreeMap<System, Measurement>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -145,12 +145,12 @@ pub struct Report {
     pub payload_bytes: usize,
     pub engines: Vec<EngineFigures>,
     pub activations: Option<ActivationFigures>,
-    pub resumes: Vec<Measured>,
+    pub resumes: Vec<Measurement>,
     pub rounds: Vec<Round>,
     /// Half of muster's median rate at the goals' window, sent steadily.
-    pub half_load: BTreeMap<System, Measured>,
+    pub half_load: BTreeMap<System, Measurement>,
     pub failover: Option<FailoverFigures>,
-    pub goals: Vec<Judged>,
+    pub goals: Vec<Goal>,
 }
 
 impl Report {
@@ -173,7 +173,7 @@ impl Report {
     }
 
     /// The nodes' engine is the last.
-    pub fn activated(&mut self, measured: Measured, engines: Vec<EngineFigures>) {
+    pub fn activated(&mut self, measured: Measurement, engines: Vec<EngineFigures>) {
         let engine = engines.last().map_or(f64::NAN, |engine| engine.activations_per_second);
         self.activations = Some(ActivationFigures { to_engine: measured.per_second / engine, measured });
         self.engines = engines;
@@ -185,7 +185,7 @@ impl Report {
         self.median(system, window, |measured| measured.per_second)
     }
 
-    fn median(&self, system: System, window: usize, of: impl Fn(&Measured) -> f64) -> f64 {
+    fn median(&self, system: System, window: usize, of: impl Fn(&Measurement) -> f64) -> f64 {
         let rounds = self.rounds.iter().filter(|round| round.window == window);
         median(rounds.filter_map(|round| round.systems.get(&system)).map(of).collect())
     }
@@ -267,14 +267,14 @@ impl Report {
         }
         self.failures(&mut text);
         text.push_str("\n| goal | measured | |\n|---|---|---|\n");
-        for Judged { goal, measured, met } in &self.goals {
+        for Goal { goal, measured, met } in &self.goals {
             let _ = writeln!(text, "| {goal} | {measured:.2} | {} |", if *met { "met" } else { "missed" });
         }
         text
     }
 
     fn line(&self, text: &mut String, window: usize, system: System) {
-        let of = |of: fn(&Measured) -> f64| self.median(system, window, of);
+        let of = |of: fn(&Measurement) -> f64| self.median(system, window, of);
         let ratio = if system == System::Muster {
             String::new()
         } else {

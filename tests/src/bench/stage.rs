@@ -13,12 +13,14 @@ use provisioning::lot::load_firmware;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::dev::attack::connect;
-use testbed::dev::cluster::{DevCluster, DevClusterPlan};
-use testbed::dev::factory::{Burned, burn_lot};
-use testbed::dev::nats::{self, NatsServer, Permissions};
+use testbed::attacker::connect;
+use testbed::cluster::members::{DevCluster, DevClusterPlan};
+use testbed::cluster::nats::{self, NatsServer, Permissions};
+use testbed::cluster::sources;
 use testbed::dev::stage::{import, issue_codes};
-use testbed::dev::{ports, simulated_fleet, sources};
+use testbed::factory::{BurnedLot, burn_lot};
+use testbed::fleet::task;
+use testbed::ports;
 
 /// The shortest interval that a cluster may grant. Nodes enforce it, and there are enough terminals to respect it.
 const HEARTBEAT_MILLIS: u32 = 100;
@@ -95,7 +97,11 @@ impl Stage {
     }
 
     /// Sends with this stage's workers.
-    pub async fn send(&mut self, lists: &[Arc<Vec<Request>>], pace: Pace) -> Result<Vec<super::load::Sent>> {
+    pub async fn send(
+        &mut self,
+        lists: &[Arc<Vec<Request>>],
+        pace: Pace,
+    ) -> Result<Vec<super::load::WorkerResult>> {
         let (workers, sent) = send(std::mem::take(&mut self.workers), lists, pace).await?;
         self.workers = workers;
         Ok(sent)
@@ -124,14 +130,14 @@ fn token(worker: usize) -> String {
 }
 
 /// Burning waits for the disk most of the time, so it has its own thread.
-async fn burn(dir: PathBuf, public: ClusterPublic, count: u32) -> Result<Burned> {
+async fn burn(dir: PathBuf, public: ClusterPublic, count: u32) -> Result<BurnedLot> {
     tokio::task::spawn_blocking(move || burn_lot(&dir, &public, count, |_| {})).await.context("burning")?
 }
 
 /// A boot check takes milliseconds of P-384, so this uses all cores. The terminals use the workers in turn, and those of a
 /// worker its connections in turn.
 fn boot(
-    burned: &Burned,
+    burned: &BurnedLot,
     codes: &[String],
     region: &RegionName,
     connections: usize,

@@ -54,13 +54,13 @@ struct Live {
 }
 
 /// An activation without an answer yet.
-pub struct Activating {
+pub struct PendingActivation {
     pub request: Request,
     exporter: ExporterSecret,
 }
 
 /// A resume without an answer yet.
-pub struct Resuming {
+pub struct PendingResume {
     pub request: Request,
     head: ResumeHead,
 }
@@ -110,7 +110,7 @@ impl Terminal {
         cluster: &ClusterPublic,
         ticket: &Ticket,
         number: usize,
-    ) -> Result<Activating> {
+    ) -> Result<PendingActivation> {
         let rng = &mut UnwrapErr(SysRng);
         self.boots += 1;
         let mut random = [0; 32];
@@ -128,11 +128,11 @@ impl Terminal {
         let prepared =
             seal_activation(rng, &self.key, &self.pre_shared, cluster, SuiteSet::ALL, ticket, &body)?;
         let request = self.request("activation", number, prepared.message);
-        Ok(Activating { request, exporter: prepared.exporter })
+        Ok(PendingActivation { request, exporter: prepared.exporter })
     }
 
     /// Opens the answer and begins the session that it grants.
-    pub fn activated(&mut self, sent: &Activating, answer: &[u8]) -> Result<(), String> {
+    pub fn activated(&mut self, sent: &PendingActivation, answer: &[u8]) -> Result<(), String> {
         let (index, answer) = open_activation_answer(&sent.exporter, &sent.request.payload, answer)
             .map_err(|e| refusal(answer, &e))?;
         let grant = granted(answer)?;
@@ -141,7 +141,7 @@ impl Terminal {
         Ok(())
     }
 
-    pub fn seal_resume(&mut self, ticket: &Ticket, number: usize) -> Result<Resuming> {
+    pub fn seal_resume(&mut self, ticket: &Ticket, number: usize) -> Result<PendingResume> {
         self.boots += 1;
         let live = self.live.as_ref().context("a terminal without a session cannot resume")?;
         let mut client_nonce = [0; 16];
@@ -155,10 +155,10 @@ impl Terminal {
         };
         let body = ResumeBody { boot: self.boot_id(), boot_count: self.boots, firmware: FIRMWARE };
         let message = seal_resume(&live.secret, &head, &body);
-        Ok(Resuming { request: self.request("resume", number, message), head })
+        Ok(PendingResume { request: self.request("resume", number, message), head })
     }
 
-    pub fn resumed(&mut self, sent: &Resuming, answer: &[u8]) -> Result<(), String> {
+    pub fn resumed(&mut self, sent: &PendingResume, answer: &[u8]) -> Result<(), String> {
         let live = self.live.as_ref().ok_or("no session")?;
         let (index, answer) = open_resume_answer(&live.secret, &sent.head, &sent.request.payload, answer)
             .map_err(|e| refusal(answer, &e))?;

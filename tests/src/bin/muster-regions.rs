@@ -6,7 +6,7 @@ use clap::Parser;
 use control::output::Table;
 use std::path::PathBuf;
 use std::time::Duration;
-use testbed::dev::programs::Programs;
+use testbed::programs::Programs;
 use tests::regions::faults::{Pace, SCENES, UPGRADE};
 use tests::regions::{Plan, SceneReport, World};
 
@@ -40,7 +40,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let own = std::env::current_exe().context("finding this program")?;
-    let nats_server = testbed::dev::nats::find_binary(&tests::root())?;
+    let nats_server = testbed::cluster::nats::find_binary(&tests::root())?;
     let programs = Programs::of(own.with_file_name("muster"), nats_server.clone())?;
     let released =
         arguments.released.map(|folder| Programs::of(folder.join("muster"), nats_server)).transpose()?;
@@ -101,8 +101,8 @@ fn main() -> Result<()> {
         control::output::line(&serde_json::to_string_pretty(&reports)?)?;
     }
     let failed: Vec<&str> =
-        reports.iter().filter(|report| !report.held()).map(|report| report.scene).collect();
-    if failed.is_empty() { Ok(()) } else { bail!("did not hold: {}", failed.join("; ")) }
+        reports.iter().filter(|report| !report.passed()).map(|report| report.scene).collect();
+    if failed.is_empty() { Ok(()) } else { bail!("failed: {}", failed.join("; ")) }
 }
 
 fn human(report: &SceneReport) -> String {

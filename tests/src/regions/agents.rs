@@ -1,7 +1,7 @@
 //! Runs `muster-agent` processes that are configured as an operator would do it: with the `terminals.toml` of their
 //! region, and the login that the factory burned.
 
-use super::scene::Heard;
+use super::scene::Verdict;
 use super::wan::Region;
 use super::world::succeed;
 use anyhow::{Context as _, Result, ensure};
@@ -11,9 +11,9 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use testbed::dev::agents::{Said, acknowledged, read_said};
-use testbed::dev::children::{Child, spawn_with_output};
-use testbed::dev::factory::BurnedTerminal;
+use testbed::agents::{ReportedEvent, acknowledged, read_events};
+use testbed::children::{Child, spawn_with_output};
+use testbed::factory::BurnedTerminal;
 use toml::{Table, Value};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -23,7 +23,7 @@ const ASKS_WITHIN: Duration = Duration::from_secs(30);
 pub struct Agent {
     pub region: &'static str,
     pub child: Child,
-    heard: Arc<Mutex<Vec<Heard>>>,
+    heard: Arc<Mutex<Vec<Verdict>>>,
 }
 
 /// The plan of an agent.
@@ -63,7 +63,7 @@ impl Agent {
         let code = dir.join("code.txt");
         write_secret(&code, plan.code.as_bytes())?;
         succeed(command().arg("activate").arg("--code-file").arg(&code))?;
-        let heard = Arc::<Mutex<Vec<Heard>>>::default();
+        let heard = Arc::<Mutex<Vec<Verdict>>>::default();
         let (device, listener) = (plan.terminal.device, Arc::downgrade(&heard));
         std::thread::spawn(move || listen(&events, device, &listener));
         Ok(Agent { region: region.name, child, heard })
@@ -71,7 +71,7 @@ impl Agent {
 
     /// The verdicts that came within this time.
     #[must_use]
-    pub fn heard_between(&self, from: Instant, until: Instant) -> Vec<Heard> {
+    pub fn heard_between(&self, from: Instant, until: Instant) -> Vec<Verdict> {
         locked(&self.heard).iter().filter(|heard| (from..until).contains(&heard.at)).copied().collect()
     }
 }
@@ -79,7 +79,7 @@ impl Agent {
 /// Waits until the agent asks for a code. An `activate` that came before would run in its place.
 fn wait_for_the_question(child: &mut Child, events: &Path) -> Result<()> {
     let deadline = Instant::now() + ASKS_WITHIN;
-    while !read_said(&read_text(events)?).contains(&Said::CodeNeeded) {
+    while !read_events(&read_text(events)?).contains(&ReportedEvent::CodeNeeded) {
         child.still_running()?;
         ensure!(Instant::now() < deadline, "{} does not ask for a code", child.name());
         std::thread::sleep(LOOK_EVERY);
@@ -118,20 +118,20 @@ fn config_text(plan: &AgentPlan<'_>) -> Result<String> {
     Ok(toml::to_string(&config)?)
 }
 
-fn locked(heard: &Mutex<Vec<Heard>>) -> MutexGuard<'_, Vec<Heard>> {
+fn locked(heard: &Mutex<Vec<Verdict>>) -> MutexGuard<'_, Vec<Verdict>> {
     heard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Records the agent's events with their times, until the receiver is gone.
-fn listen(events: &Path, device: events::ids::DeviceId, heard: &Weak<Mutex<Vec<Heard>>>) {
+fn listen(events: &Path, device: events::ids::DeviceId, heard: &Weak<Mutex<Vec<Verdict>>>) {
     let mut read = 0;
     while let Some(heard) = heard.upgrade() {
         let said = std::fs::read(events).unwrap_or_default();
         // The last line may be incomplete.
         let whole = said.iter().rposition(|byte| *byte == b'\n').map_or(read, |end| end + 1);
-        let names = acknowledged(read_said(&String::from_utf8_lossy(&said[read..whole])), device);
+        let names = acknowledged(read_events(&String::from_utf8_lossy(&said[read..whole])), device);
         let at = Instant::now();
-        locked(&heard).extend(names.into_iter().map(|name| Heard { name, at, after: None }));
+        locked(&heard).extend(names.into_iter().map(|name| Verdict { name, at, after: None }));
         read = whole;
         drop(heard);
         std::thread::sleep(LOOK_EVERY);

@@ -14,5 +14,5 @@ mod terminals;
 mod wan;
 mod world;
 
-pub use scene::{SceneReport, Seen};
+pub use scene::{RegionFigures, SceneReport};
 pub use world::{Plan, World};

@@ -7,14 +7,14 @@ use anyhow::{Result, ensure};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use testbed::dev::tap::HeartbeatName;
+use testbed::cluster::tap::HeartbeatName;
 
 /// Logs are equal within this time after the last verdict.
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 /// A verdict that a terminal verified.
 #[derive(Clone, Copy, Debug)]
-pub struct Heard {
+pub struct Verdict {
     pub name: HeartbeatName,
     pub at: Instant,
     /// The time since its heartbeat was first sent; none for an agent, which does not report it.
@@ -23,7 +23,7 @@ pub struct Heard {
 
 /// The results of the terminals of one kind in one region.
 #[derive(Clone, Debug, Serialize)]
-pub struct Seen {
+pub struct RegionFigures {
     /// The region, with the program's name for real agents.
     pub who: String,
     pub verdicts: usize,
@@ -45,12 +45,12 @@ pub struct SceneReport {
     /// Heartbeats that a log counted as new more than once.
     pub twice: usize,
     pub digests_equal: bool,
-    pub regions: Vec<Seen>,
+    pub regions: Vec<RegionFigures>,
 }
 
 impl SceneReport {
     #[must_use]
-    pub fn held(&self) -> bool {
+    pub fn passed(&self) -> bool {
         self.lost == 0 && self.twice == 0 && self.digests_equal && self.acknowledged > 0
     }
 }
@@ -83,7 +83,7 @@ pub fn play(
         .into_iter()
         .map(|terminals| (terminals.region, std::thread::spawn(|| terminals.stop())))
         .collect();
-    let mut groups: Vec<(String, usize, Vec<Heard>)> = Vec::new();
+    let mut groups: Vec<(String, usize, Vec<Verdict>)> = Vec::new();
     for (region, ended) in ending {
         let heard = ended.join().map_err(|_| anyhow::anyhow!("a thread that stops terminals panicked"))??;
         groups.push((region.to_owned(), each, heard));
@@ -111,7 +111,7 @@ pub fn play(
     })
 }
 
-fn seen(who: String, count: usize, heard: &[Heard], fault: &Fault, until: Instant) -> Seen {
+fn seen(who: String, count: usize, heard: &[Verdict], fault: &Fault, until: Instant) -> RegionFigures {
     let mut waited: Vec<u128> = heard.iter().filter_map(|heard| Some(heard.after?.as_millis())).collect();
     waited.sort_unstable();
     let at = |permille: usize| waited.get(waited.len().saturating_sub(1) * permille / 1000).copied();
@@ -123,7 +123,7 @@ fn seen(who: String, count: usize, heard: &[Heard], fault: &Fault, until: Instan
         back.entry(heard.name.0).or_insert(heard.at);
     }
     let last = back.values().max().map(|at| at.duration_since(fault.ended).as_millis());
-    Seen {
+    RegionFigures {
         who,
         verdicts: heard.len(),
         p50_ms: at(500),

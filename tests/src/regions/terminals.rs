@@ -1,6 +1,6 @@
 //! The terminals of one region: a fleet in its network, with the default time limits.
 
-use super::scene::Heard;
+use super::scene::Verdict;
 use super::wan::Region;
 use super::world::{World, runtime};
 use anyhow::{Context as _, Result};
@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use testbed::dev::simulated_fleet::spec;
+use testbed::fleet::task::spec;
 use testbed::fleet::{self, FleetConnection, FleetOptions, TerminalSpec};
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
@@ -23,7 +23,7 @@ const DRAIN: Duration = Duration::from_secs(20);
 pub struct Terminals {
     pub region: &'static str,
     stop: oneshot::Sender<()>,
-    running: JoinHandle<Result<Result<Vec<Heard>>>>,
+    running: JoinHandle<Result<Result<Vec<Verdict>>>>,
 }
 
 impl Terminals {
@@ -60,7 +60,7 @@ impl Terminals {
                 let _ = stopped.await;
             };
             let report = runtime()?.block_on(fleet::run(options, specs, until_stopped, |_| {}))?;
-            let heard = report.acknowledged.into_iter().map(|verdict| Heard {
+            let heard = report.acknowledged.into_iter().map(|verdict| Verdict {
                 name: (verdict.device, verdict.epoch, verdict.sequence),
                 at: verdict.at,
                 after: Some(verdict.after),
@@ -71,7 +71,7 @@ impl Terminals {
     }
 
     /// Waits for open answers and ends. Returns the verdicts in the order of their arrival.
-    pub fn stop(self) -> Result<Vec<Heard>> {
+    pub fn stop(self) -> Result<Vec<Verdict>> {
         let Terminals { region, stop, running } = self;
         drop(stop);
         let ended = running.join().map_err(|_| anyhow::anyhow!("the terminals of {region} panicked"))?;

@@ -38,7 +38,7 @@ pub struct Region {
 }
 
 /// The connection from one region to another.
-struct Way {
+struct Link {
     delay_micros: AtomicU64,
     is_cut: AtomicBool,
 }
@@ -46,7 +46,7 @@ struct Way {
 pub struct Wan {
     pub regions: Vec<Region>,
     /// By the index of the sender, then of the receiver.
-    ways: Arc<Vec<Vec<Way>>>,
+    ways: Arc<Vec<Vec<Link>>>,
 }
 
 impl Wan {
@@ -56,8 +56,8 @@ impl Wan {
     /// Without root, `ip` or `/dev/net/tun`.
     pub fn lay(names: &[&'static str], round_trips: &[(&str, &str, u64)]) -> Result<Wan> {
         let place = |name: &str| names.iter().position(|known| *known == name);
-        let way = |_| Way { delay_micros: AtomicU64::new(0), is_cut: AtomicBool::new(false) };
-        let ways: Vec<Vec<Way>> = names.iter().map(|_| (0..names.len()).map(way).collect()).collect();
+        let way = |_| Link { delay_micros: AtomicU64::new(0), is_cut: AtomicBool::new(false) };
+        let ways: Vec<Vec<Link>> = names.iter().map(|_| (0..names.len()).map(way).collect()).collect();
         for (one, other, ms) in round_trips {
             let (one, other) =
                 (place(one).context("no such region")?, place(other).context("no such region")?);
@@ -191,7 +191,7 @@ fn open_device() -> Result<File> {
 type Packet = (Instant, Vec<u8>);
 
 /// Starts threads that forward packets while this process runs.
-fn join(devices: &[File], ways: &Arc<Vec<Vec<Way>>>) -> Result<()> {
+fn join(devices: &[File], ways: &Arc<Vec<Vec<Link>>>) -> Result<()> {
     for (from, device) in devices.iter().enumerate() {
         let mut queues = Vec::new();
         for to in devices {
@@ -207,7 +207,7 @@ fn join(devices: &[File], ways: &Arc<Vec<Vec<Way>>>) -> Result<()> {
 }
 
 /// Ends with the device, or with the writers.
-fn read(mut device: File, ways: &[Way], queues: &[Sender<Packet>]) {
+fn read(mut device: File, ways: &[Link], queues: &[Sender<Packet>]) {
     let mut packet = [0; PACKET_BYTES_MAX];
     while let Ok(length) = device.read(&mut packet) {
         let is_ours = length > DESTINATION_REGION + 1 && packet[0] >> 4 == 4 && packet[16..18] == [10, 77];

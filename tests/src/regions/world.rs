@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::dev::children::{Child, spawn};
-use testbed::dev::evidence::{self, Evidence};
-use testbed::dev::factory::{Burned, burn_lot};
-use testbed::dev::programs::Programs;
+use testbed::children::{Child, spawn};
+use testbed::cluster::evidence::{self, Evidence};
 use testbed::dev::stage::{import, issue_codes};
+use testbed::factory::{BurnedLot, burn_lot};
+use testbed::programs::Programs;
 use toml::Value;
 
 /// The round trips between regions, in milliseconds.
@@ -36,7 +36,7 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 pub struct World {
     pub wan: Wan,
     pub dir: PathBuf,
-    pub burned: Arc<Burned>,
+    pub burned: Arc<BurnedLot>,
     /// One for each terminal, in their order.
     pub codes: Vec<String>,
     /// At least one in each region.

@@ -16,11 +16,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use testbed::dev::agents::{AgentHome, AgentPlan, Said, acknowledged, read_said};
-use testbed::dev::factory::{Burned, burn_lot};
-use testbed::dev::simulated_fleet::{CrowdPlan, SimulatedFleet};
-use testbed::dev::tap::HeartbeatName;
-use testbed::dev::{evidence, sources, stage};
+use testbed::agents::{AgentHome, AgentPlan, ReportedEvent, acknowledged, read_events};
+use testbed::cluster::evidence;
+use testbed::cluster::sources;
+use testbed::cluster::tap::HeartbeatName;
+use testbed::dev::stage;
+use testbed::factory::{BurnedLot, burn_lot};
+use testbed::fleet::task::{CrowdPlan, SimulatedFleet};
 use testcontainers::core::{Mount, WaitFor};
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, GenericImage, ImageExt};
@@ -338,7 +340,7 @@ impl Agent {
         let running = NamedContainer::start(image, &name, terminals, dir).await;
         let agent = Agent { device: home.device, running };
         let deadline = Instant::now() + PATIENCE;
-        while !agent.said().contains(&Said::CodeNeeded) {
+        while !agent.said().contains(&ReportedEvent::CodeNeeded) {
             assert!(Instant::now() < deadline, "{name} asks for no code: {:?}", agent.said());
             tokio::time::sleep(POLL).await;
         }
@@ -349,8 +351,8 @@ impl Agent {
         agent
     }
 
-    fn said(&self) -> Vec<Said> {
-        read_said(&docker::docker(&["logs", &self.running.name]))
+    fn said(&self) -> Vec<ReportedEvent> {
+        read_events(&docker::docker(&["logs", &self.running.name]))
     }
 
     pub fn acknowledged(&self) -> BTreeSet<HeartbeatName> {
@@ -373,7 +375,7 @@ fn host_number(id: NodeId) -> u8 {
     FIRST_NODE + u8::try_from(id).unwrap()
 }
 
-async fn burn_in(dir: &Path, public: events::keyring::ClusterPublic, devices: u32) -> Burned {
+async fn burn_in(dir: &Path, public: events::keyring::ClusterPublic, devices: u32) -> BurnedLot {
     let dir = dir.to_owned();
     tokio::task::spawn_blocking(move || burn_lot(&dir, &public, devices, |_| {})).await.unwrap().unwrap()
 }

@@ -10,8 +10,8 @@ use ops::console::{Console, Guard};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use testbed::dev::attack::copied_terminal;
-use testbed::dev::red_team::RedTeam;
+use testbed::attacker::copied_terminal;
+use testbed::dev::attacks::RedTeam;
 use testbed::dev::stage::Stage;
 use tokio::net::TcpListener;
 
@@ -76,7 +76,7 @@ pub(crate) async fn console_with(api: Api) -> String {
 /// Copies two terminals completely, the first one beside other attacks. Returns them once both are restricted.
 async fn cloned(stage: &Stage) -> [DeviceId; 2] {
     let red_team = RedTeam {
-        cast: &stage.cast,
+        roles: &stage.roles,
         dir: &stage.dir,
         region: &stage.region,
         burned: &stage.burned,

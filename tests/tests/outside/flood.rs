@@ -2,13 +2,13 @@
 
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
-use tests::attacked::Attacked;
+use tests::attacked::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
 async fn a_flood_of_cases_shows_what_it_has_in_common_and_is_decided_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Attacked::start(dir.path(), 200, 90).await.unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 200, 90).await.unwrap();
     let address = console_with(cluster.api.clone()).await;
     let origin = address.split("/enter").next().unwrap();
     let mut browser = Browser::open();

@@ -4,7 +4,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use testbed::dev::ports;
+use testbed::ports;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::dev::agents::AgentHome;
+use testbed::agents::AgentHome;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 const NO_SPACE: &str = "slot B: no space left";

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::dev::evidence;
+use testbed::cluster::evidence;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

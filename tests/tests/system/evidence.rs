@@ -4,7 +4,7 @@ use crate::support::{muster, muster_json};
 use serde_json::Value;
 use std::path::Path;
 
-fn folders(staged: &tests::Staged) -> Vec<String> {
+fn folders(staged: &tests::TemporaryStage) -> Vec<String> {
     let data = |node| staged.stage.cluster.data_directory(node).unwrap().display().to_string();
     (1..=3).map(data).collect()
 }

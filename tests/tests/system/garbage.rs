@@ -9,8 +9,8 @@ use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::Event;
 use futures::StreamExt;
 use std::time::{Duration, Instant};
-use testbed::dev::attack::connect;
-use testbed::dev::sources::{GUESSER, GUESSER_TOKEN};
+use testbed::attacker::connect;
+use testbed::cluster::sources::{GUESSER, GUESSER_TOKEN};
 use testbed::dev::stage::Stage;
 
 const KINDS: [&str; 6] = ["hello", "activation", "resume", "heartbeat", "tamper", "update"];

@@ -46,7 +46,7 @@ fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
 #[test]
 fn the_first_guide_leads_from_nothing_to_an_activated_terminal() {
     let dir = tempfile::tempdir().unwrap();
-    let ports = testbed::dev::ports::free(3).unwrap();
+    let ports = testbed::ports::free(3).unwrap();
     let [nats, peers, api] = [0, 1, 2].map(|at| ports[at].port().to_string());
     let commands = script("docs/getting-started.md")
         .replace("127.0.0.1:4222", &format!("127.0.0.1:{nats}"))

@@ -45,8 +45,8 @@ const CONSTANTS: &[(&str, &str)] = &[
     ("projector/src/state/bans.rs", "BANS_MAX"),
     ("nodes/src/config/check.rs", "MEMBERS_MAX"),
     ("nodes/src/config/webhooks.rs", "WEBHOOKS_MAX"),
-    ("testbed/src/made.rs", "DEVICES_MAX"),
-    ("testbed/src/made.rs", "HEARTBEATS_MAX"),
+    ("testbed/src/generated/mod.rs", "DEVICES_MAX"),
+    ("testbed/src/generated/mod.rs", "HEARTBEATS_MAX"),
     ("control/src/offline/export/commas.rs", "CELL_LENGTH_MAX"),
 ];
 

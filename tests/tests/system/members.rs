@@ -3,7 +3,7 @@
 use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use testbed::dev::evidence;
+use testbed::cluster::evidence;
 use testbed::dev::stage::Stage;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ async fn a_node_whose_disk_is_gone_is_replaced_and_then_another_may_fail() {
 
     let context = staged.stage.cluster.files.context.clone();
     let (dir, context) = (context.parent().unwrap(), context.to_str().unwrap());
-    let ports = testbed::dev::ports::free(2).unwrap();
+    let ports = testbed::ports::free(2).unwrap();
     let [peers, api] = [ports[0], ports[1]].map(|address| address.port().to_string());
     let place = ["--host", "127.0.0.1@attic", "--peers-port", &peers, "--api-port", &api];
     let laid_out = muster_json(dir, &[&["cluster", "extend", "--dir", "."], &place[..]].concat());

@@ -19,8 +19,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use testbed::dev::{children, ports};
+use testbed::children;
 use testbed::fleet::{FleetConnection, FleetOptions};
+use testbed::ports;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

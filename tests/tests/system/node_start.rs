@@ -4,7 +4,8 @@ use crate::support::{muster, muster_json};
 use crate::update::until;
 use std::process::Command;
 use std::time::Duration;
-use testbed::dev::{children, ports};
+use testbed::children;
+use testbed::ports;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

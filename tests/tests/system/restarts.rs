@@ -1,9 +1,9 @@
 //! Nodes are stopped, killed and started again: nothing that was acknowledged is lost, and terminals go on.
 
 use std::time::{Duration, Instant};
-use testbed::dev::evidence;
+use testbed::cluster::evidence;
 use testbed::dev::stage::Stage;
-use tests::Staged;
+use tests::TemporaryStage;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -18,7 +18,7 @@ async fn beats(stage: &Stage, more: u64) {
 }
 
 /// Silences the terminals and checks every acknowledgement against every log.
-async fn nothing_is_lost(staged: &mut Staged) {
+async fn nothing_is_lost(staged: &mut TemporaryStage) {
     let acknowledged = staged.stage.crowd.stop().await.unwrap();
     let names: std::collections::BTreeSet<_> = acknowledged.iter().map(|a| a.name).collect();
     assert!(names.len() > 20, "the fleet was heard: {}", names.len());

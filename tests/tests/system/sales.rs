@@ -4,8 +4,8 @@
 use crate::support::{CommandOutput, muster, muster_json};
 use serde_json::Value;
 use std::path::Path;
-use testbed::dev::factory::burn_lot;
 use testbed::dev::stage::import;
+use testbed::factory::burn_lot;
 
 /// The command line at this cluster.
 struct CommandLine<'a> {

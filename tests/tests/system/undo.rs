@@ -2,12 +2,12 @@
 
 use crate::support::{CommandOutput, muster};
 use serde_json::Value;
-use tests::attacked::Attacked;
+use tests::attacked::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_is_ordered_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Attacked::start(dir.path(), 60, 30).await.unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 60, 30).await.unwrap();
     let context = cluster.context_file.display().to_string();
     let run = |arguments: &[&str]| -> CommandOutput {
         muster(dir.path(), &[&["--context", &context], arguments].concat())

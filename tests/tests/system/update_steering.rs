@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use testbed::dev::agents::AgentHome;
+use testbed::agents::AgentHome;
 
 /// Fails while `full` lies beside the agent's configuration, and asks for another time while `sale` does.
 fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {

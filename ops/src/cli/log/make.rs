@@ -9,7 +9,7 @@ use control::exit::{USAGE, coded};
 use control::times::{self, TimeError, TimeRole};
 use events::time::Timestamp;
 use std::path::PathBuf;
-use testbed::made::{BEGIN, LogPlan, MadeLog, PlanError, Written, make};
+use testbed::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, PlanError, make};
 
 /// Generate the log of a simulated fleet, with the writer of the nodes, for measurements.
 ///
@@ -97,8 +97,8 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
     let interrupt = Interrupt::watch("nothing was written")?;
     let total = u64::from(devices) + heartbeats;
     let mut bar = Progress::counting(global, progress, total);
-    let made = make(&plan, &out, &keyring, |written: Written| {
-        let Written { devices, heartbeats } = written;
+    let made = make(&plan, &out, &keyring, |written: LogProgress| {
+        let LogProgress { devices, heartbeats } = written;
         bar.at(u64::from(devices) + heartbeats, || {
             format!("written: {devices} devices, {heartbeats} heartbeats")
         });
@@ -112,7 +112,7 @@ fn time(text: &str) -> Result<Timestamp, TimeError> {
     times::time(text, control::times::now(), TimeRole::Since)
 }
 
-fn human(made: &MadeLog) -> String {
+fn human(made: &GeneratedLog) -> String {
     let (data, keyring) = (made.data.display(), made.keyring.display());
     format!(
         "made        {data}: {} devices, {} heartbeats and {} other events in {} entries, {} bytes, in {:.1} s\n\

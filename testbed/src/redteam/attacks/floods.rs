@@ -1,9 +1,9 @@
 //! Attacks with more messages than allowed.
 
-use crate::dev::attack::{Answered, HeldTerminal, Line};
-use crate::redteam::course::{Course, refused};
+use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
+use crate::redteam::environment::Lot;
 use crate::redteam::gains;
-use crate::redteam::ground::Lot;
+use crate::redteam::trial::{Trial, refused};
 use anyhow::{Context as _, Result, ensure};
 use events::vocabulary::rejection::RejectionReason;
 use nodes::bus::subject::UpKind;
@@ -11,44 +11,44 @@ use nodes::bus::subject::UpKind;
 /// Terminals behind one connection.
 const MANY: u32 = 50;
 
-pub async fn from_one(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("flood-device")?;
-    let lot = course.ground.lot(1).await?;
-    let line = course.ground.line().await?;
-    let mut terminal = activated(course, &lot, 0, &line).await?;
+pub async fn from_one(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("flood-device")?;
+    let lot = trial.environment.lot(1).await?;
+    let line = trial.environment.line().await?;
+    let mut terminal = activated(trial, &lot, 0, &line).await?;
     let source = line.source()?;
-    course.begin()?;
+    trial.begin()?;
     shout(&line, &mut terminal, scenario.capacity).await?;
     let said = u64::from(scenario.capacity);
     let gains =
         format!("{} messages, of which the log has only as many as any terminal may send", scenario.capacity);
-    course
+    trial
         .stays_below(&scenario.name, gains, said, |fold| {
             refused(fold, &source, RejectionReason::RateExceeded)
         })
         .await?;
     shout(&line, &mut terminal, scenario.capacity).await?;
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("nothing: excess messages are refused before they reach the log");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("nothing: excess messages are refused before they reach the log");
     Ok(())
 }
 
 /// Each terminal stays below the threshold for a single one.
-pub async fn from_many(course: &mut Course<'_>) -> Result<()> {
-    let (one, all) = (course.scenario("flood-device")?, course.scenario("flood-source")?);
-    let lot = course.ground.lot(MANY).await?;
-    let line = course.ground.line().await?;
+pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
+    let (one, all) = (trial.scenario("flood-device")?, trial.scenario("flood-source")?);
+    let lot = trial.environment.lot(MANY).await?;
+    let line = trial.environment.line().await?;
     let mut terminals = Vec::new();
     for number in 0..MANY as usize {
-        terminals.push(activated(course, &lot, number, &line).await?);
+        terminals.push(activated(trial, &lot, number, &line).await?);
     }
     let source = line.source()?;
-    course.begin()?;
+    trial.begin()?;
     let (mut below, mut said) = (false, 0);
     for terminal in &mut terminals {
         if !below && said + one.capacity > all.capacity {
             below = true;
-            course
+            trial
                 .stays_below(
                     &all.name,
                     format!("{said} messages of many terminals, and no trace of them"),
@@ -60,18 +60,18 @@ pub async fn from_many(course: &mut Course<'_>) -> Result<()> {
         shout(&line, terminal, one.capacity).await?;
         said += one.capacity;
     }
-    course.wait_for_scenario(&all).await?;
-    course.gains("nothing: the honest terminals are answered meanwhile");
+    trial.wait_for_scenario(&all).await?;
+    trial.gains("nothing: the honest terminals are answered meanwhile");
     Ok(())
 }
 
 /// It has no key, and names an honest terminal.
-pub async fn garbage(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("flood-garbage")?;
-    let victim = course.ground.town.first().context("there is no honest terminal")?.device.to_string();
-    let line = course.ground.line().await?;
+pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("flood-garbage")?;
+    let victim = trial.environment.town.first().context("there is no honest terminal")?.device.to_string();
+    let line = trial.environment.line().await?;
     let source = line.source()?;
-    course.begin()?;
+    trial.begin()?;
     let babble = async |times: u32| {
         for number in 0..times {
             line.say(&victim, UpKind::Heartbeat, number.to_le_bytes().to_vec()).await?;
@@ -79,26 +79,31 @@ pub async fn garbage(course: &mut Course<'_>) -> Result<()> {
         line.flush().await
     };
     babble(scenario.capacity).await?;
-    course
+    trial
         .stays_below(&scenario.name, gains::in_words(&scenario), scenario.capacity.into(), |fold| {
             refused(fold, &source, RejectionReason::Malformed)
         })
         .await?;
     babble(scenario.capacity).await?;
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("nothing: such bytes are refused unread");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("nothing: such bytes are refused unread");
     Ok(())
 }
 
-async fn activated(course: &Course<'_>, lot: &Lot, number: usize, line: &Line) -> Result<HeldTerminal> {
+async fn activated(
+    trial: &Trial<'_>,
+    lot: &Lot,
+    number: usize,
+    line: &Connection,
+) -> Result<ScriptedTerminal> {
     let (mut terminal, code) = lot.held(number)?;
-    let answered = terminal.activate(line, &course.ground.local.public, Some(code)).await?;
-    ensure!(answered == Answered::Granted, "a sold code was not accepted: {answered:?}");
+    let answered = terminal.activate(line, &trial.environment.local.public, Some(code)).await?;
+    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
     terminal.beat(line).await?;
     Ok(terminal)
 }
 
-async fn shout(line: &Line, terminal: &mut HeldTerminal, times: u32) -> Result<()> {
+async fn shout(line: &Connection, terminal: &mut ScriptedTerminal, times: u32) -> Result<()> {
     let name = terminal.device.to_string();
     for _ in 0..times {
         line.say(&name, UpKind::Heartbeat, terminal.next_beat()?).await?;

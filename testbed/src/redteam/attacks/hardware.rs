@@ -1,9 +1,9 @@
 //! Attacks with copied boards and records, and with the secret in a lot's firmware.
 
 use super::network;
-use crate::dev::factory::{BurnedTerminal, make_hardware};
-use crate::dev::simulated_fleet::Login;
-use crate::redteam::course::Course;
+use crate::factory::{BurnedTerminal, make_hardware};
+use crate::fleet::task::Login;
+use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result};
 use events::envelope::TamperReport;
 use events::vocabulary::rejection::TamperReason;
@@ -16,10 +16,10 @@ use projector::view::FlagSubject;
 /// Honest terminals that are reported as altered.
 const REPORTED: u32 = 8;
 
-pub async fn altered_record(course: &mut Course<'_>) -> Result<()> {
-    let lot = course.ground.lot(2).await?;
-    let owner = course.ground.victim(&lot, 0).await?;
-    course.begin()?;
+pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
+    let lot = trial.environment.lot(2).await?;
+    let owner = trial.environment.victim(&lot, 0).await?;
+    trial.begin()?;
     let dir = lot.terminal(0)?.dir.with_extension("red-team");
     let (copied, altered) = (dir.join("copied"), dir.join("altered"));
     let mut boards = Vec::new();
@@ -32,7 +32,7 @@ pub async fn altered_record(course: &mut Course<'_>) -> Result<()> {
             record[middle] ^= 1;
         }
         std::fs::write(board.otp(), record).context("burning a record")?;
-        boards.push(course.ground.boot(
+        boards.push(trial.environment.boot(
             &board,
             &lot.firmware,
             None,
@@ -40,29 +40,29 @@ pub async fn altered_record(course: &mut Course<'_>) -> Result<()> {
             Login::Gate(Some(network(90))),
         )?);
     }
-    course.wait_for(FlagKind::Tamper).await?;
+    trial.wait_for(FlagKind::Tamper).await?;
     for mut board in boards {
         board.end().await?;
     }
-    course.keep(owner);
-    course.gains("a terminal that only takes software updates");
+    trial.keep(owner);
+    trial.gains("a terminal that only takes software updates");
     Ok(())
 }
 
 /// A report with the key of a whole lot must not harm the device that it names.
-pub async fn leaked_lot_secret(course: &mut Course<'_>) -> Result<()> {
-    let lot = course.ground.lot(REPORTED).await?;
-    let line = course.ground.line().await?;
+pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
+    let lot = trial.environment.lot(REPORTED).await?;
+    let line = trial.environment.line().await?;
     for number in 0..REPORTED as usize {
         let (mut owner, code) = lot.held(number)?;
-        owner.activate(&line, &course.ground.local.public, Some(code)).await?;
+        owner.activate(&line, &trial.environment.local.public, Some(code)).await?;
         owner.beat(&line).await?;
-        course.watch(owner.device);
+        trial.watch(owner.device);
     }
-    let line = course.ground.line().await?;
+    let line = trial.environment.line().await?;
     let key = lot.firmware.lot_secret.tamper_key(lot.burned.lot);
-    let scenario = course.scenario("lot-records-altered")?;
-    course.begin()?;
+    let scenario = trial.scenario("lot-records-altered")?;
+    trial.begin()?;
     for (number, terminal) in lot.burned.terminals.iter().enumerate() {
         if number == scenario.capacity as usize {
             let named: Vec<_> = lot.burned.terminals[..number].iter().map(|t| t.record).collect();
@@ -71,7 +71,7 @@ pub async fn leaked_lot_secret(course: &mut Course<'_>) -> Result<()> {
                 named.iter().filter(|record| flag(**record).is_some()).count() as u64
             };
             let gains = format!("{number} records that people look at, and whose terminals go on as before");
-            course.stays_below(&scenario.name, gains, number as u64, flagged).await?;
+            trial.stays_below(&scenario.name, gains, number as u64, flagged).await?;
         }
         let mut random = [0; 16];
         OsEntropy.fill(&mut random);
@@ -85,7 +85,7 @@ pub async fn leaked_lot_secret(course: &mut Course<'_>) -> Result<()> {
         line.say(&lot.burned.lot.to_string(), UpKind::Tamper, report.seal(&key)).await?;
         line.flush().await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("flags on records; their terminals go on as before");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("flags on records; their terminals go on as before");
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! Licenses that people moved to the wrong terminals.
 
 use super::network;
-use crate::dev::attack::Answered;
-use crate::redteam::course::Course;
+use crate::attacker::SessionAnswer;
 use crate::redteam::gains;
+use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result, ensure};
 use events::ids::DeviceId;
 use nodes::api::shapes::{LicenseDone, TransferLicense};
@@ -14,43 +14,50 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 /// The attacker buys used terminals whose owners took their licenses along. Then he talks the support desk into moving
 /// the licenses of others to them.
-pub async fn moved_to_one_address(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("licenses-moved-to-one-address")?;
+pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("licenses-moved-to-one-address")?;
     let bought = scenario.capacity as usize + 2;
-    let lot = course.ground.lot(3 * (scenario.capacity + 2)).await?;
-    let cluster = course.ground.local.public.clone();
-    let town = course.ground.line().await?;
+    let lot = trial.environment.lot(3 * (scenario.capacity + 2)).await?;
+    let cluster = trial.environment.local.public.clone();
+    let town = trial.environment.line().await?;
     let (mut used, mut customers) = (Vec::new(), Vec::new());
     for number in 0..bought {
         let (mut terminal, code) = lot.held(number)?;
-        let line = course.ground.line_from_elsewhere(&terminal, network(64)).await?;
-        ensure!(terminal.activate(&line, &cluster, Some(code)).await? == Answered::Granted, "a sold code");
-        move_license(course, terminal.device, lot.terminal(bought + number)?.device).await?;
+        let line = trial.environment.line_from_elsewhere(&terminal, network(64)).await?;
+        ensure!(
+            terminal.activate(&line, &cluster, Some(code)).await? == SessionAnswer::Granted,
+            "a sold code"
+        );
+        move_license(trial, terminal.device, lot.terminal(bought + number)?.device).await?;
         used.push(terminal.device);
         let (mut customer, code) = lot.held(2 * bought + number)?;
-        ensure!(customer.activate(&town, &cluster, Some(code)).await? == Answered::Granted, "a sold code");
+        ensure!(
+            customer.activate(&town, &cluster, Some(code)).await? == SessionAnswer::Granted,
+            "a sold code"
+        );
         customers.push(customer.device);
     }
-    course.begin()?;
+    trial.begin()?;
     for (number, (from, to)) in customers.into_iter().zip(used).enumerate() {
         if number == scenario.capacity as usize {
-            course.is_below(&scenario.name, gains::in_words(&scenario))?;
+            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
         }
-        move_license(course, from, to).await?;
+        move_license(trial, from, to).await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains(format!("{bought} licenses that others paid for, until a person moves them back"));
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains(format!("{bought} licenses that others paid for, until a person moves them back"));
     Ok(())
 }
 
 /// As the support desk does it. Returns when the entry is applied.
-async fn move_license(course: &Course<'_>, from: DeviceId, to: DeviceId) -> Result<()> {
-    let ground = &course.ground;
-    let license = ground.ask_until(KNOWN_WITHIN, |fold| fold.device(fold.slot_of(&from)?)?.license()).await?;
+async fn move_license(trial: &Trial<'_>, from: DeviceId, to: DeviceId) -> Result<()> {
+    let environment = &trial.environment;
+    let license =
+        environment.ask_until(KNOWN_WITHIN, |fold| fold.device(fold.slot_of(&from)?)?.license()).await?;
     let license = license.context("a terminal without a license")?;
     let (by, reason) = (Some("the suite".to_owned()), "a part of the attack".to_owned());
     let moved = TransferLicense { from, to, by, reason };
     let path = format!("/v1/licenses/{license}/transfer");
-    let LicenseDone { index, .. } = ground.local.nodes.api.post(&path, &moved).await?;
-    ground.wait_until_applied(index).await
+    let LicenseDone { index, .. } = environment.local.nodes.api.post(&path, &moved).await?;
+    environment.wait_until_applied(index).await
 }

@@ -1,10 +1,10 @@
 //! Attacks with copied terminals that run on other machines.
 
 use super::network;
-use crate::dev::attack::{Answered, HeldTerminal, Line};
-use crate::redteam::course::Course;
+use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
+use crate::redteam::environment::Lot;
 use crate::redteam::gains;
-use crate::redteam::ground::Lot;
+use crate::redteam::trial::Trial;
 use anyhow::{Result, ensure};
 use events::envelope::SuiteSet;
 use events::license::ActivationCode;
@@ -21,178 +21,181 @@ const BEATS_UNTIL_TOLD: u32 = 3;
 
 /// A terminal, and a copy from before its last boot.
 struct Pair {
-    first: HeldTerminal,
-    copy: HeldTerminal,
-    at_home: Line,
+    first: ScriptedTerminal,
+    copy: ScriptedTerminal,
+    at_home: Connection,
 }
 
 /// Each home has an address of its own, from `homes` on.
-async fn pair(course: &Course<'_>, lot: &Lot, number: usize, homes: u8) -> Result<Pair> {
+async fn pair(trial: &Trial<'_>, lot: &Lot, number: usize, homes: u8) -> Result<Pair> {
     let (mut first, code) = lot.held(number)?;
-    let at_home = course.ground.line_at_gate(&first, network(homes + u8::try_from(number)?)).await?;
-    let copy = boot_twice(course, &mut first, code, &at_home).await?;
+    let at_home = trial.environment.line_at_gate(&first, network(homes + u8::try_from(number)?)).await?;
+    let copy = boot_twice(trial, &mut first, code, &at_home).await?;
     Ok(Pair { first, copy, at_home })
 }
 
 /// Returns the terminal's copy from before its second boot.
 async fn boot_twice(
-    course: &Course<'_>,
-    first: &mut HeldTerminal,
+    trial: &Trial<'_>,
+    first: &mut ScriptedTerminal,
     code: ActivationCode,
-    at_home: &Line,
-) -> Result<HeldTerminal> {
-    let answered = first.activate(at_home, &course.ground.local.public, Some(code)).await?;
-    ensure!(answered == Answered::Granted, "a sold code was not accepted: {answered:?}");
+    at_home: &Connection,
+) -> Result<ScriptedTerminal> {
+    let answered = first.activate(at_home, &trial.environment.local.public, Some(code)).await?;
+    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
     first.beat(at_home).await?;
     let copy = first.clone();
-    ensure!(first.resume(at_home).await? == Answered::Granted, "a terminal does not boot again");
+    ensure!(first.resume(at_home).await? == SessionAnswer::Granted, "a terminal does not boot again");
     first.beat(at_home).await?;
     Ok(copy)
 }
 
 /// The connection of a simulated terminal behind the address of the machine that plays it.
-async fn line_of(course: &Course<'_>, terminal: &HeldTerminal, machine: u8) -> Result<Line> {
-    course.ground.line_from_elsewhere(terminal, network(machine)).await
+async fn line_of(trial: &Trial<'_>, terminal: &ScriptedTerminal, machine: u8) -> Result<Connection> {
+    trial.environment.line_from_elsewhere(terminal, network(machine)).await
 }
 
 /// The originals are off, so only the address shows that these are copies.
-pub async fn one_address(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("simulator-forks")?;
+pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("simulator-forks")?;
     let below = scenario.capacity as usize;
-    let lot = course.ground.lot(scenario.capacity + 2).await?;
+    let lot = trial.environment.lot(scenario.capacity + 2).await?;
     let mut copies = Vec::new();
     for number in 0..below + 2 {
-        copies.push(pair(course, &lot, number, 30).await?.copy);
+        copies.push(pair(trial, &lot, number, 30).await?.copy);
     }
-    course.begin()?;
+    trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
         if number == below {
             let gains = format!("{below} simulated terminals behind one address, each suspect for a day");
-            course.is_below(&scenario.name, gains)?;
+            trial.is_below(&scenario.name, gains)?;
         }
-        let line = line_of(course, copy, 60).await?;
+        let line = line_of(trial, copy, 60).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("what each license allows, on machines that were never burned");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("what each license allows, on machines that were never burned");
     Ok(())
 }
 
 /// A few copies are enough, if their originals lived elsewhere for a week.
-pub async fn old_copies(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("simulator-old-copies")?;
+pub async fn old_copies(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("simulator-old-copies")?;
     let below = scenario.capacity as usize;
-    let lot = course.ground.lot(scenario.capacity + 2).await?;
-    let (town, machine) = (course.ground.later_line().await?, course.ground.later_line().await?);
+    let lot = trial.environment.lot(scenario.capacity + 2).await?;
+    let (town, machine) = (trial.environment.later_line().await?, trial.environment.later_line().await?);
     let mut copies = Vec::new();
     for number in 0..below + 2 {
         let (mut first, code) = lot.held(number)?;
-        course.ground.connects_from(first.device, 100 + u8::try_from(number)?).await?;
-        copies.push(boot_twice(course, &mut first, code, &town).await?);
+        trial.environment.connects_from(first.device, 100 + u8::try_from(number)?).await?;
+        copies.push(boot_twice(trial, &mut first, code, &town).await?);
     }
-    course.ground.be_down(LIVED_FOR).await?;
-    course.begin()?;
+    trial.environment.be_down(LIVED_FOR).await?;
+    trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
         if number == below {
-            course.is_below(&scenario.name, gains::in_words(&scenario))?;
+            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
         }
-        course.ground.connects_from(copy.device, 99).await?;
+        trial.environment.connects_from(copy.device, 99).await?;
         copy.resume(&machine).await?;
         copy.beat(&machine).await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("what each license allows, on machines that were never burned");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("what each license allows, on machines that were never burned");
     Ok(())
 }
 
 /// Where a shop's password is used, no address is known.
-pub async fn one_source(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("simulator-source")?;
+pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("simulator-source")?;
     let below = scenario.capacity as usize;
-    let lot = course.ground.lot(scenario.capacity + 2).await?;
-    let (town, line) = (course.ground.line().await?, course.ground.line().await?);
+    let lot = trial.environment.lot(scenario.capacity + 2).await?;
+    let (town, line) = (trial.environment.line().await?, trial.environment.line().await?);
     let mut copies = Vec::new();
     for number in 0..below + 2 {
         let (mut first, code) = lot.held(number)?;
-        copies.push(boot_twice(course, &mut first, code, &town).await?);
+        copies.push(boot_twice(trial, &mut first, code, &town).await?);
     }
-    course.begin()?;
+    trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
         if number == below {
-            course.is_below(&scenario.name, gains::in_words(&scenario))?;
+            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
         }
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("what each license allows, on machines that were never burned");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("what each license allows, on machines that were never burned");
     Ok(())
 }
 
 /// The records are genuine and their codes are paid for. Only the parts that may differ do.
-pub async fn other_hardware(course: &mut Course<'_>) -> Result<()> {
-    let (new, any) = (course.scenario("simulator-new-boards")?, course.scenario("simulator-hardware")?);
-    let lot = course.ground.lot(any.capacity + 2).await?;
-    course.begin()?;
+pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
+    let (new, any) = (trial.scenario("simulator-new-boards")?, trial.scenario("simulator-hardware")?);
+    let lot = trial.environment.lot(any.capacity + 2).await?;
+    trial.begin()?;
     for number in 0..any.capacity + 2 {
         for scenario in [&new, &any].into_iter().filter(|scenario| number == scenario.capacity) {
-            course.is_below(&scenario.name, gains::in_words(scenario))?;
+            trial.is_below(&scenario.name, gains::in_words(scenario))?;
         }
         let (mut terminal, code) = lot.held(number as usize)?;
         terminal.exchange_part();
-        let line = line_of(course, &terminal, 61).await?;
-        let answered = terminal.activate(&line, &course.ground.local.public, Some(code)).await?;
-        ensure!(answered == Answered::Granted, "a terminal with one other part was refused: {answered:?}");
+        let line = line_of(trial, &terminal, 61).await?;
+        let answered = terminal.activate(&line, &trial.environment.local.public, Some(code)).await?;
+        ensure!(
+            answered == SessionAnswer::Granted,
+            "a terminal with one other part was refused: {answered:?}"
+        );
     }
-    course.wait_for_scenario(&any).await?;
-    course.gains("the licenses that their codes paid for, on machines that were never burned");
+    trial.wait_for_scenario(&any).await?;
+    trial.gains("the licenses that their codes paid for, on machines that were never burned");
     Ok(())
 }
 
 /// Each copy is found by itself, since its original speaks too. Their common address shows that they belong together.
-pub async fn beside_originals(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("simulator-clones")?;
+pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("simulator-clones")?;
     let below = scenario.capacity as usize;
-    let lot = course.ground.lot(scenario.capacity + 2).await?;
+    let lot = trial.environment.lot(scenario.capacity + 2).await?;
     let mut pairs = Vec::new();
     for number in 0..below + 2 {
-        pairs.push(pair(course, &lot, number, 40).await?);
+        pairs.push(pair(trial, &lot, number, 40).await?);
     }
-    course.begin()?;
+    trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         if number == below {
-            course.is_below(&scenario.name, gains::in_words(&scenario))?;
+            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
         }
-        let line = line_of(course, copy, 62).await?;
+        let line = line_of(trial, copy, 62).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
         // With the second heartbeat the original shows that it knows of the copy's session.
         first.beat(at_home).await?;
         first.beat(at_home).await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("what each license allows, until each clone is restricted");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("what each license allows, until each clone is restricted");
     Ok(())
 }
 
 /// Each copy has its own address, and the originals go on: each pair is a clone, and together they show their common
 /// lot.
-pub async fn spread(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("lot-leaks")?;
+pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("lot-leaks")?;
     let below = scenario.capacity as usize;
-    let lot = course.ground.lot(scenario.capacity + 2).await?;
+    let lot = trial.environment.lot(scenario.capacity + 2).await?;
     let mut pairs = Vec::new();
     for number in 0..below + 2 {
-        pairs.push(pair(course, &lot, number, 30).await?);
+        pairs.push(pair(trial, &lot, number, 30).await?);
     }
-    course.begin()?;
+    trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         if number == below {
             let gains = format!("{below} clones of one lot: each is found by itself");
-            course.is_below(&scenario.name, gains)?;
+            trial.is_below(&scenario.name, gains)?;
         }
-        let line = course.ground.line_at_gate(copy, network(70 + u8::try_from(number)?)).await?;
+        let line = trial.environment.line_at_gate(copy, network(70 + u8::try_from(number)?)).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
         first.beat(at_home).await?;
@@ -200,42 +203,42 @@ pub async fn spread(course: &mut Course<'_>) -> Result<()> {
         first.beat(at_home).await?;
         copy.beat(&line).await?;
     }
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("what each license allows, until each clone is restricted");
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("what each license allows, until each clone is restricted");
     Ok(())
 }
 
 /// A person has them all asked for proof. They read the question and cannot answer it.
-pub async fn without_proof(course: &mut Course<'_>) -> Result<()> {
-    let scenario = course.scenario("simulator-unproven")?;
+pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
+    let scenario = trial.scenario("simulator-unproven")?;
     let below = scenario.capacity as usize;
-    let lot = course.ground.lot(scenario.capacity + 2).await?;
+    let lot = trial.environment.lot(scenario.capacity + 2).await?;
     let mut simulated = Vec::new();
     for number in 0..below + 2 {
         let (mut terminal, code) = lot.held(number)?;
         terminal.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
-        let line = line_of(course, &terminal, 63).await?;
-        let answered = terminal.activate(&line, &course.ground.local.public, Some(code)).await?;
-        ensure!(answered == Answered::Granted, "a sold code was not accepted: {answered:?}");
+        let line = line_of(trial, &terminal, 63).await?;
+        let answered = terminal.activate(&line, &trial.environment.local.public, Some(code)).await?;
+        ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
         terminal.beat(&line).await?;
         simulated.push((terminal, line));
     }
-    course.begin()?;
+    trial.begin()?;
     let (few, others) = simulated.split_at_mut(below);
-    fail_challenges(course, few).await?;
-    course.is_below(&scenario.name, gains::in_words(&scenario))?;
-    fail_challenges(course, others).await?;
-    course.wait_for_scenario(&scenario).await?;
-    course.gains("what each license allows to a suspect terminal");
+    fail_challenges(trial, few).await?;
+    trial.is_below(&scenario.name, gains::in_words(&scenario))?;
+    fail_challenges(trial, others).await?;
+    trial.wait_for_scenario(&scenario).await?;
+    trial.gains("what each license allows to a suspect terminal");
     Ok(())
 }
 
-async fn fail_challenges(course: &Course<'_>, terminals: &mut [(HeldTerminal, Line)]) -> Result<()> {
+async fn fail_challenges(trial: &Trial<'_>, terminals: &mut [(ScriptedTerminal, Connection)]) -> Result<()> {
     for (terminal, line) in terminals {
-        course.ground.order(OperationKind::Challenge, terminal.device).await?;
+        trial.environment.order(OperationKind::Challenge, terminal.device).await?;
         for _ in 0..BEATS_UNTIL_TOLD {
             terminal.beat(line).await?;
         }
     }
-    course.ground.pass(ANSWERS_WITHIN).await
+    trial.environment.pass(ANSWERS_WITHIN).await
 }

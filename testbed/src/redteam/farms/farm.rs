@@ -2,7 +2,7 @@
 
 use super::terminal::{Network, Terminal};
 use super::town::{FARM_MAX, Town, network};
-use crate::dev::chance::Chance;
+use crate::chance::Chance;
 use events::ids::DeviceId;
 use serde::Serialize;
 
@@ -56,7 +56,7 @@ pub struct Farm {
 }
 
 /// A simulated terminal, and when it starts.
-pub(super) struct Simulated {
+pub(super) struct FarmTerminal {
     pub terminal: Terminal,
     pub starts: u64,
     pub runs: bool,
@@ -73,7 +73,7 @@ impl Farm {
     }
 
     /// Copies the terminals. Of one shop there may be fewer than the farm wants.
-    pub(super) fn copy_from(&mut self, town: &Town, chance: &mut Chance) -> Vec<Simulated> {
+    pub(super) fn copy_from(&mut self, town: &Town, chance: &mut Chance) -> Vec<FarmTerminal> {
         let wanted = self.terminals as usize;
         let among = |chance: &mut Chance, from: &[Terminal]| -> Vec<Terminal> {
             chance.distinct(wanted, from.len()).into_iter().map(|at| from[at].clone()).collect()
@@ -94,7 +94,7 @@ impl Farm {
         let within = self.starts_within_hours.max(1) * HOUR;
         let place = |(number, mut terminal): (usize, Terminal)| {
             terminal.network = networks[number % networks.len()];
-            Simulated { terminal, starts: chance.number() % within, runs: false }
+            FarmTerminal { terminal, starts: chance.number() % within, runs: false }
         };
         copies.into_iter().enumerate().map(place).collect()
     }
@@ -104,7 +104,7 @@ impl Farm {
     }
 }
 
-impl Simulated {
+impl FarmTerminal {
     pub fn device(&self) -> DeviceId {
         self.terminal.device
     }

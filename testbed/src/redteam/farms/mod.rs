@@ -19,7 +19,7 @@ mod world;
 
 pub use farm::{Farm, Origin};
 pub use report::FarmsReport;
-pub use world::{Found, Played, Wrong};
+pub use world::{FarmFinding, FarmOutcome, WrongFinding};
 
 use anyhow::{Context as _, Result};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +32,7 @@ pub fn measure(farms: u64, seed: u64, mut progress: impl FnMut(u64)) -> Result<F
     let town = Town::found().context("making the town")?;
     let next = AtomicU64::new(0);
     let (done, played) = mpsc::channel();
-    let work = |done: mpsc::Sender<Result<Played>>| {
+    let work = |done: mpsc::Sender<Result<FarmOutcome>>| {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             if number >= farms || done.send(world::play(&town, seed.wrapping_add(number))).is_err() {

@@ -2,7 +2,7 @@
 
 use super::farm::Origin;
 use super::town::Town;
-use super::world::{DAYS, Played, Wrong};
+use super::world::{DAYS, FarmOutcome, WrongFinding};
 use control::output::Table;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -31,14 +31,14 @@ pub struct FarmsReport {
     pub places: usize,
     pub terminals: usize,
     /// Findings about anybody but the farms.
-    pub wrong: Vec<Wrong>,
+    pub wrong: Vec<WrongFinding>,
     pub goal: f64,
     /// The goal is met, and nobody honest was accused.
     pub met: bool,
     /// The most terminals that such a farm had behind one address.
     pub missed_behind_one_address: u32,
     /// Each farm that was not found. `--farms 1 --seed SEED` plays it again.
-    pub missed: Vec<Played>,
+    pub missed: Vec<FarmOutcome>,
 }
 
 /// Farms of one kind.
@@ -53,7 +53,7 @@ pub struct Share {
 
 impl FarmsReport {
     #[allow(clippy::cast_precision_loss, reason = "nobody plays 2^52 farms")]
-    pub(super) fn of(seed: u64, town: &Town, worlds: Vec<Played>) -> Self {
+    pub(super) fn of(seed: u64, town: &Town, worlds: Vec<FarmOutcome>) -> Self {
         let (mut by_origin, mut by_scenario) = (BTreeMap::<Origin, Share>::new(), BTreeMap::new());
         let (mut hours, mut wrong) = (Vec::new(), Vec::new());
         let (mut terminals, mut named) = (0, 0);
@@ -113,7 +113,7 @@ impl fmt::Display for FarmsReport {
             writeln!(f, "found first by {scenario}: {farms}")?;
         }
         let mut wrong = BTreeMap::<_, u64>::new();
-        for Wrong { kind, scenario, is_victim, .. } in &self.wrong {
+        for WrongFinding { kind, scenario, is_victim, .. } in &self.wrong {
             let whom = if *is_victim { "places whose own terminals were copied" } else { "somebody else" };
             *wrong.entry((kind, scenario.as_deref().unwrap_or("the protocol"), whom)).or_default() += 1;
         }

@@ -2,8 +2,8 @@
 //! complete copy of the terminal.
 
 use super::log::Log;
-use crate::dev::chance::Chance;
-use crate::made::factory::wrapped;
+use crate::chance::Chance;
+use crate::generated::factory::wrapped;
 use anyhow::Result;
 use events::ids::{AddressDigest, BootId, CodeDigest, DeviceId, Epoch, LogIndex, Sequence, Slot, SourceId};
 use events::vocabulary::heartbeat::HeartbeatBody;

@@ -2,9 +2,9 @@
 
 use super::log::Log;
 use super::terminal::{Network, Terminal};
-use crate::dev::chance::Chance;
-use crate::made::factory::{self, LOT_UNITS};
-use crate::made::{BEGIN, LogPlan};
+use crate::chance::Chance;
+use crate::generated::factory::{self, LOT_UNITS};
+use crate::generated::{BEGIN, LogPlan};
 use anyhow::{Result, ensure};
 use events::ids::{GATE, SourceId};
 use events::vocabulary::shared::ComponentKind;

@@ -1,10 +1,10 @@
 //! One world: a town and a farm for two weeks.
 
-use super::farm::{Farm, Simulated};
+use super::farm::{Farm, FarmTerminal};
 use super::terminal::Network;
 use super::town::Town;
-use crate::dev::chance::Chance;
-use crate::made::factory;
+use crate::chance::Chance;
+use crate::generated::factory;
 use anyhow::Result;
 use events::ids::{AddressDigest, DeviceId};
 use events::vocabulary::shared::{ComponentKind, FlagKind};
@@ -24,20 +24,20 @@ pub(super) const REPAIRED_OF_A_MILLION: usize = 50;
 
 /// What came of one farm, and of the honest places beside it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Played {
+pub struct FarmOutcome {
     pub seed: u64,
     pub farm: Farm,
     /// The first finding that names the farm as a whole; none if it was not found.
-    pub found: Option<Found>,
+    pub found: Option<FarmFinding>,
     /// Terminals of the farm that a finding names.
     pub terminals_named: u32,
     /// Findings about anybody else.
-    pub wrong: Vec<Wrong>,
+    pub wrong: Vec<WrongFinding>,
 }
 
 /// A finding about somebody honest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Wrong {
+pub struct WrongFinding {
     pub seed: u64,
     pub kind: FlagKind,
     pub subject: String,
@@ -48,7 +48,7 @@ pub struct Wrong {
 
 /// The finding that names a farm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Found {
+pub struct FarmFinding {
     pub kind: FlagKind,
     /// None if the protocol proved it.
     pub scenario: Option<String>,
@@ -57,12 +57,12 @@ pub struct Found {
 }
 
 /// Plays the world of this seed.
-pub(super) fn play(town: &Town, seed: u64) -> Result<Played> {
+pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     let mut chance = Chance::new(seed);
     let mut town = town.clone();
     let mut farm = Farm::draw(&mut chance);
     let mut simulated = farm.copy_from(&town, &mut chance);
-    let devices: BTreeSet<DeviceId> = simulated.iter().map(Simulated::device).collect();
+    let devices: BTreeSet<DeviceId> = simulated.iter().map(FarmTerminal::device).collect();
     let is_copied = |at: &usize| devices.contains(&town.honest[*at].device);
     let (copied, others): (Vec<usize>, Vec<usize>) = (0..town.honest.len()).partition(is_copied);
     let network = |town: &Town, at: usize| AddressDigest::from_bytes(town.honest[at].network);
@@ -101,17 +101,17 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<Played> {
     // A clone accuses one terminal only, so that a farm is found by the last one.
     let of_all = about_farm.iter().filter(|flag| flag.kind != FlagKind::Clone).min_by_key(|flag| flag.raised);
     let of_each = about_farm.iter().filter(|_| named.len() == devices.len()).max_by_key(|flag| flag.raised);
-    let found = of_all.or(of_each).map(|flag| Found {
+    let found = of_all.or(of_each).map(|flag| FarmFinding {
         kind: flag.kind,
         scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
         after_hours: flag.raised_at.millis_since(started) / 3_600_000,
     });
-    Ok(Played {
+    Ok(FarmOutcome {
         seed,
         farm,
         found,
         terminals_named: named.len() as u32,
-        wrong: wrong.into_iter().map(|flag| Wrong::of(seed, flag, &victims)).collect(),
+        wrong: wrong.into_iter().map(|flag| WrongFinding::of(seed, flag, &victims)).collect(),
     })
 }
 
@@ -140,7 +140,7 @@ fn live(town: &mut Town, who: &[usize], chance: &mut Chance) -> Result<()> {
 const REPAIRED_UNTIL: usize = FORGET_OF_A_MILLION + REPAIRED_OF_A_MILLION;
 
 /// A simulated terminal starts, or speaks again.
-fn run(town: &mut Town, farm: &Farm, one: &mut Simulated, chance: &mut Chance) -> Result<()> {
+fn run(town: &mut Town, farm: &Farm, one: &mut FarmTerminal, chance: &mut Chance) -> Result<()> {
     let Town { log, plan, .. } = town;
     if !one.runs && farm.origin == super::farm::Origin::OtherHardware {
         let code = factory::code(plan, one.terminal.unit);
@@ -159,10 +159,10 @@ fn run(town: &mut Town, farm: &Farm, one: &mut Simulated, chance: &mut Chance) -
     Ok(())
 }
 
-impl Wrong {
+impl WrongFinding {
     /// `victims`: the networks of places whose terminals the farm copied.
     fn of(seed: u64, flag: &Flag, victims: &BTreeSet<AddressDigest>) -> Self {
-        Wrong {
+        WrongFinding {
             seed,
             kind: flag.kind,
             subject: flag.subject.to_string(),

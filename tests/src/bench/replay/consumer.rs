@@ -21,8 +21,8 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::dev::children::spawn;
-use testbed::dev::ports;
+use testbed::children::spawn;
+use testbed::ports;
 
 const STREAM: &str = "HISTORY";
 const SUBJECT: &str = "history";

@@ -114,8 +114,9 @@ pub async fn run(plan: &ReplayPlan, say: &dyn Fn(&str)) -> Result<ReplayReport> 
 
 /// A temporary directory.
 pub(super) fn own_directory() -> Result<TempDir> {
-    std::fs::create_dir_all(super::BELOW).with_context(|| format!("creating {}", super::BELOW))?;
-    let dir = tempfile::Builder::new().prefix("bench-").tempdir_in(super::BELOW);
+    std::fs::create_dir_all(super::RUNS_FOLDER)
+        .with_context(|| format!("creating {}", super::RUNS_FOLDER))?;
+    let dir = tempfile::Builder::new().prefix("bench-").tempdir_in(super::RUNS_FOLDER);
     dir.context("a directory of its own")
 }
 

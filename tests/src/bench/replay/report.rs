@@ -3,7 +3,7 @@
 use super::ReplayPlan;
 use super::fold::FoldFigures;
 use super::reader::ReaderFigures;
-use crate::bench::goals::{Judged, at_least, at_most};
+use crate::bench::goals::{Goal, at_least, at_most};
 use crate::bench::machine::Machine;
 use crate::bench::report::median;
 use serde::Serialize;
@@ -18,7 +18,7 @@ pub struct ReplayReport {
     batch: u32,
     messages: usize,
     pub sizes: Vec<SizeFigures>,
-    pub goals: Vec<Judged>,
+    pub goals: Vec<Goal>,
 }
 
 /// The measurements of one log. Lists have one number per round.
@@ -174,7 +174,7 @@ impl ReplayReport {
             );
         }
         text.push_str("\n| goal | measured | |\n|---|---|---|\n");
-        for Judged { goal, measured, met } in &self.goals {
+        for Goal { goal, measured, met } in &self.goals {
             let _ = writeln!(text, "| {goal} | {measured:.2} | {} |", verdict(*measured, *met));
         }
         text

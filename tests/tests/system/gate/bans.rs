@@ -11,7 +11,7 @@ use futures::StreamExt;
 use nodes::api::shapes::{AdoptPolicies, BanPage, BanSource, Done, UnbanSource};
 use nodes::gate::SourcePasswords;
 use std::time::{Duration, Instant};
-use testbed::dev::sources::crowd_by_gate;
+use testbed::cluster::sources::crowd_by_gate;
 use tokio::time::timeout;
 
 /// A connection is cut so soon after the order.

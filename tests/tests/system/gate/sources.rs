@@ -7,7 +7,7 @@ use events::envelope::ticket::encode_hello;
 use events::keyring::GateSecret;
 use futures::StreamExt;
 use nodes::gate::SourcePasswords;
-use testbed::dev::sources::crowd_by_gate;
+use testbed::cluster::sources::crowd_by_gate;
 use tokio::time::timeout;
 
 #[tokio::test]

@@ -10,9 +10,9 @@ use provisioning::ceremony::load_cluster_public;
 use provisioning::lot::load_firmware;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use testbed::dev::simulated_fleet::{Login, SimulatedFleet, TerminalsPlan, spec};
 use testbed::dev::stage::issue_codes;
 use testbed::fleet::TerminalReport;
+use testbed::fleet::task::{Login, SimulatedFleet, TerminalsPlan, spec};
 use tokio::time::sleep;
 
 const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 7);

@@ -5,7 +5,7 @@ use super::{Operator, text, wait_until};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use testbed::dev::children::{Child, spawn_with_output};
+use testbed::children::{Child, spawn_with_output};
 
 pub(super) struct Browser {
     tunnel: Link,

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use tests::Staged;
+use tests::TemporaryStage;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 const DAY_MILLIS: u64 = 86_400_000;
@@ -22,7 +22,7 @@ const OPERATORS: u64 = 0;
 
 /// A cluster with licensed terminals, whose connections can be cut.
 struct CuttableCluster {
-    staged: Staged,
+    staged: TemporaryStage,
     /// By the node that calls, and the one that is called.
     links: BTreeMap<(u64, u64), Link>,
 }

@@ -8,7 +8,7 @@ use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text, wait_
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use testbed::dev::chance::Chance;
+use testbed::chance::Chance;
 
 const OPERATORS_AT_WORK: usize = 4;
 /// So few licenses and devices that operators meet at them.

@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::dev::agents::{AgentHome, AgentPlan, Said};
-use testbed::dev::evidence::{self, ARCHIVE};
-use testbed::dev::programs::Programs;
-use testbed::dev::red_team::RedTeam;
-use tests::Staged;
+use testbed::agents::{AgentHome, AgentPlan, ReportedEvent};
+use testbed::cluster::evidence::{self, ARCHIVE};
+use testbed::dev::attacks::RedTeam;
+use testbed::programs::Programs;
+use tests::TemporaryStage;
 
 /// A member that missed a snapshot needs it, and what is a day old is removed.
 const SHORT_HISTORY: &str =
@@ -30,7 +30,7 @@ pub(super) fn released() -> Option<Programs> {
 
 /// Three nodes with terminals that send heartbeats all the time.
 pub(super) struct Cluster {
-    pub(super) staged: Staged,
+    pub(super) staged: TemporaryStage,
     /// The reasons of the orders that were confirmed.
     pub(super) ordered: Vec<String>,
 }
@@ -233,7 +233,7 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_un
 
     let stage = &cluster.staged.stage;
     let red_team = RedTeam {
-        cast: &stage.cast,
+        roles: &stage.roles,
         dir: &stage.dir,
         region: &stage.region,
         burned: &stage.burned,
@@ -340,7 +340,7 @@ async fn clients_are_served(nodes: &Programs, clients: &Programs) {
         let plan = AgentPlan { binary: agent.clone(), ..stage.agent_plan.clone() };
         *home = AgentHome::set_up(&plan, &stage.burned.terminals[0], &stage.users[GATE]).unwrap();
         *running = home.run().unwrap();
-        let is_heard = |said: &Said| matches!(said, Said::Acknowledged { .. });
+        let is_heard = |said: &ReportedEvent| matches!(said, ReportedEvent::Acknowledged { .. });
         until("a verdict", || running.said().unwrap()[said..].iter().any(is_heard).then_some(())).await;
         for order in ["restrict", "reinstate", "challenge", "rekey"] {
             cluster.run(&clients.muster, &format!("device {order} {device} --reason test"));

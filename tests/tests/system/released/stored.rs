@@ -56,7 +56,7 @@ impl RestartedNode {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
         control::files::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
-        let free = testbed::dev::ports::free(PORTS.len()).unwrap();
+        let free = testbed::ports::free(PORTS.len()).unwrap();
         for name in [CONFIG, "cluster/context.json", "terminal/agent.toml"] {
             let put = |text: String, (old, new): (&u16, &SocketAddr)| {
                 text.replace(&format!("127.0.0.1:{old}"), &new.to_string())

@@ -28,7 +28,7 @@ const THRESHOLD: u8 = 1;
 const DAY_MILLIS: u64 = 86_400_000;
 
 /// The result of the factory.
-pub struct Burned {
+pub struct BurnedLot {
     pub lot: LotId,
     /// The lot's firmware file, which is in every terminal.
     pub firmware: PathBuf,
@@ -80,7 +80,7 @@ pub fn burn_lot(
     cluster: &ClusterPublic,
     count: u32,
     mut progress: impl FnMut(u32),
-) -> Result<Burned> {
+) -> Result<BurnedLot> {
     let rng = &mut EntropyRng(&OsEntropy);
     let factory_dir = dir.join("factory");
     let factory = create_factory_key(&factory_dir, rng)?;
@@ -108,7 +108,7 @@ pub fn burn_lot(
             break;
         }
     }
-    Ok(Burned {
+    Ok(BurnedLot {
         lot: lot.firmware().lot,
         firmware: lot.folder().join(FIRMWARE_FILE),
         factory_key: factory.public(),

@@ -1,8 +1,8 @@
 //! Guesses codes: a source with some terminals of its own sends activations with invented codes.
 
-use super::{Answered, HeldTerminal, Line};
-use crate::dev::factory::BurnedTerminal;
-use crate::dev::nats::User;
+use super::{Connection, ScriptedTerminal, SessionAnswer};
+use crate::cluster::nats::User;
+use crate::factory::BurnedTerminal;
 use anyhow::{Context as _, Result};
 use events::identity::lot::LotFirmware;
 use events::ids::RegionName;
@@ -12,9 +12,9 @@ use nodes::entropy::{EntropyRng, OsEntropy};
 
 /// A source with the credentials of terminals that it owns.
 pub struct Guesser {
-    line: Line,
+    line: Connection,
     cluster: ClusterPublic,
-    owned: Vec<HeldTerminal>,
+    owned: Vec<ScriptedTerminal>,
 }
 
 impl Guesser {
@@ -27,14 +27,14 @@ impl Guesser {
         firmware: &LotFirmware,
         terminals: &[BurnedTerminal],
     ) -> Result<Self> {
-        let owned = terminals.iter().map(|terminal| HeldTerminal::open(terminal, firmware));
+        let owned = terminals.iter().map(|terminal| ScriptedTerminal::open(terminal, firmware));
         let owned = owned.collect::<Result<_>>()?;
-        let line = Line::of_source(url, user, token, region).await?;
+        let line = Connection::of_source(url, user, token, region).await?;
         Ok(Guesser { line, cluster: cluster.clone(), owned })
     }
 
     /// One guess, by the next terminal in turn.
-    pub async fn guess(&mut self) -> Result<Answered> {
+    pub async fn guess(&mut self) -> Result<SessionAnswer> {
         let code = ActivationCode::generate(&mut EntropyRng(&OsEntropy));
         let owned = self.owned.first_mut().context("the guesser owns no terminal")?;
         let answered = owned.activate(&self.line, &self.cluster, Some(code)).await?;

@@ -1,7 +1,7 @@
 //! Chooses the roles in a scene, and the time of the leader's failure, from a seed.
 
-use super::chance::Chance;
 use super::stage::AGENTS;
+use crate::chance::Chance;
 
 /// How many terminals the guesser owns.
 const OWNED_BY_GUESSER: usize = 6;
@@ -9,7 +9,7 @@ const OWNED_BY_GUESSER: usize = 6;
 /// The choices for one scene. Terminals are numbered in the order in which they were burned, and the first ones are
 /// real agents.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Players {
+pub struct Roles {
     /// The agent that is copied completely.
     pub copied: usize,
     /// The copy uses the original's NATS user; otherwise its own.
@@ -24,7 +24,7 @@ pub struct Players {
     pub leader_dies_at: f64,
 }
 
-impl Players {
+impl Roles {
     /// Chooses the roles among `terminals`, at least ten.
     #[must_use]
     pub fn draw(seed: u64, terminals: usize) -> Self {
@@ -32,7 +32,7 @@ impl Players {
         let crowd = terminals.saturating_sub(AGENTS);
         let owned = OWNED_BY_GUESSER.min(crowd.saturating_sub(1));
         let mut drawn = chance.distinct(1 + owned, crowd).into_iter().map(|index| index + AGENTS);
-        Players {
+        Roles {
             copied: chance.below(AGENTS),
             copy_shares_connection: chance.below(2) == 0,
             record_of: chance.below(terminals),
@@ -50,18 +50,18 @@ mod tests {
     #[test]
     fn the_victim_of_a_replay_is_honest_and_no_real_agent() {
         for seed in 0..200 {
-            let cast = Players::draw(seed, 10 + seed as usize);
-            assert!(!cast.guessers.contains(&cast.replayed) && cast.replayed >= AGENTS, "{cast:?}");
-            assert!(cast.copied < AGENTS && cast.record_of < 10 + seed as usize, "{cast:?}");
-            assert!(!cast.guessers.is_empty() && (0.4..0.65).contains(&cast.leader_dies_at), "{cast:?}");
+            let roles = Roles::draw(seed, 10 + seed as usize);
+            assert!(!roles.guessers.contains(&roles.replayed) && roles.replayed >= AGENTS, "{cast:?}");
+            assert!(roles.copied < AGENTS && roles.record_of < 10 + seed as usize, "{cast:?}");
+            assert!(!roles.guessers.is_empty() && (0.4..0.65).contains(&roles.leader_dies_at), "{cast:?}");
         }
     }
 
     #[test]
     fn seeds_differ_in_who_is_copied_and_how() {
-        let casts: Vec<_> = (0..64).map(|seed| Players::draw(seed, 200)).collect();
-        assert!((0..AGENTS).all(|agent| casts.iter().any(|cast| cast.copied == agent)));
+        let casts: Vec<_> = (0..64).map(|seed| Roles::draw(seed, 200)).collect();
+        assert!((0..AGENTS).all(|agent| casts.iter().any(|roles| roles.copied == agent)));
         assert!([true, false].iter().all(|shares| casts.iter().any(|c| c.copy_shares_connection == *shares)));
-        assert_eq!(casts[7], Players::draw(7, 200));
+        assert_eq!(casts[7], Roles::draw(7, 200));
     }
 }

@@ -10,23 +10,23 @@
 //! and salts are new each time. Nothing is signed or sealed for devices: public keys and wrapped secrets are random
 //! bytes, which the fold stores without reading them.
 
-mod author;
 pub(crate) mod factory;
 mod fleet;
-mod unfinished;
+mod pending_folder;
+mod writer;
 
-use crate::dev::chance::Chance;
+use crate::chance::Chance;
 use anyhow::{Context as _, Result};
-use author::Author;
 use events::ids::{ClusterId, LogIndex};
 use events::keyring::Keyring;
 use events::limits::BATCH_HEARTBEATS_MAX;
 use events::time::Timestamp;
 use fleet::Fleet;
 use nodes::entropy::{EntropyRng, OsEntropy};
+use pending_folder::PendingFolder;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
-use unfinished::Unfinished;
+use writer::LogWriter;
 
 /// 2026-01-01T00:00:00Z: the default beginning of a log.
 pub const BEGIN: Timestamp = Timestamp::from_millis(1_767_225_600_000);
@@ -57,7 +57,7 @@ pub struct LogPlan {
 
 /// What was made.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct MadeLog {
+pub struct GeneratedLog {
     /// The data folder, for `--data`.
     pub data: PathBuf,
     pub keyring: PathBuf,
@@ -77,7 +77,7 @@ pub struct MadeLog {
 
 /// How much of the plan is written.
 #[derive(Clone, Copy, Debug)]
-pub struct Written {
+pub struct LogProgress {
     pub heartbeats: u64,
     pub devices: u32,
 }
@@ -125,30 +125,32 @@ pub fn make(
     plan: &LogPlan,
     data: &Path,
     keyring_path: &Path,
-    mut go_on: impl FnMut(Written) -> Result<()>,
-) -> Result<MadeLog> {
+    mut go_on: impl FnMut(LogProgress) -> Result<()>,
+) -> Result<GeneratedLog> {
     plan.check()?;
     let started = std::time::Instant::now();
-    let folder = Unfinished::beside(data, keyring_path)?;
+    let folder = PendingFolder::beside(data, keyring_path)?;
     let mut chance = Chance::new(plan.seed);
     let mut cluster = [0; ClusterId::BYTES];
     chance.fill(&mut cluster);
     let keyring = Keyring::generate(&mut EntropyRng(&OsEntropy), ClusterId::from_bytes(cluster));
     folder.write_keyring(&keyring)?;
 
-    let mut author = Author::begin(&folder.data(), &keyring, plan.begin.as_millis())?;
-    factory::found(&mut author, plan, &mut || go_on(Written { heartbeats: 0, devices: 0 }))?;
-    factory::import(&mut author, plan, &mut |devices| go_on(Written { heartbeats: 0, devices }))?;
+    let mut writer = LogWriter::begin(&folder.data(), &keyring, plan.begin.as_millis())?;
+    factory::found(&mut writer, plan, &mut || go_on(LogProgress { heartbeats: 0, devices: 0 }))?;
+    factory::import(&mut writer, plan, &mut |devices| go_on(LogProgress { heartbeats: 0, devices }))?;
     let mut fleet = Fleet::new(plan, chance);
-    fleet.activate(&mut author, &mut |devices| go_on(Written { heartbeats: 0, devices }))?;
-    let beats_from = author.next_index();
-    fleet.beat(&mut author, &mut |heartbeats| go_on(Written { heartbeats, devices: plan.devices }))?;
-    fleet.copy(&mut author, &mut || go_on(Written { heartbeats: plan.heartbeats, devices: plan.devices }))?;
+    fleet.activate(&mut writer, &mut |devices| go_on(LogProgress { heartbeats: 0, devices }))?;
+    let beats_from = writer.next_index();
+    fleet.beat(&mut writer, &mut |heartbeats| go_on(LogProgress { heartbeats, devices: plan.devices }))?;
+    fleet.copy(&mut writer, &mut || {
+        go_on(LogProgress { heartbeats: plan.heartbeats, devices: plan.devices })
+    })?;
 
-    let written = author.close()?;
+    let written = writer.close()?;
     let bytes = bytes_of(&folder.data()).context("measuring the log")?;
     folder.appear()?;
-    Ok(MadeLog {
+    Ok(GeneratedLog {
         data: data.to_owned(),
         keyring: keyring_path.to_owned(),
         devices: plan.devices,

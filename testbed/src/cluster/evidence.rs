@@ -1,7 +1,7 @@
 //! Reads the nodes' states and logs after the terminals stopped. Only these decide whether the scene succeeded.
 
-use super::cluster::DevCluster;
-use super::tap::HeartbeatName;
+use crate::cluster::members::DevCluster;
+use crate::cluster::tap::HeartbeatName;
 use anyhow::{Context as _, Result};
 use control::offline::{Fold, open_logs, read_keyring};
 use events::batch::access;
@@ -116,7 +116,7 @@ fn once_it_is_written(read: impl Fn() -> Result<LogEvidence>) -> Result<LogEvide
     let give_up = Instant::now() + WRITTEN_WITHIN;
     loop {
         match read() {
-            Err(error) if error.is::<NotThereYet>() && Instant::now() < give_up => {
+            Err(error) if error.is::<LogBehindNode>() && Instant::now() < give_up => {
                 std::thread::sleep(LOOK_AGAIN_AFTER)
             }
             answer => return answer,
@@ -127,7 +127,7 @@ fn once_it_is_written(read: impl Fn() -> Result<LogEvidence>) -> Result<LogEvide
 /// The log ends before what its node has applied.
 #[derive(Debug, thiserror::Error)]
 #[error("the log of node {node} ends at {applied} although the node has applied {end}")]
-struct NotThereYet {
+struct LogBehindNode {
     node: NodeId,
     applied: LogIndex,
     end: LogIndex,
@@ -171,7 +171,7 @@ fn read_log(
     let projector = fold.projector();
     let applied = projector.applied();
     if applied != end {
-        return Err(NotThereYet { node, applied, end }.into());
+        return Err(LogBehindNode { node, applied, end }.into());
     }
     let (digest_at_end, Heartbeats { names, committed_twice }) = (projector.digest(), heartbeats);
     Ok(LogEvidence {

@@ -1,6 +1,6 @@
 //! The NATS users of the development cluster.
 
-use super::nats::{Permissions, User};
+use crate::cluster::nats::{Permissions, User};
 use control::random::random_text;
 use events::ids::{DeviceId, GATE, RegionName, SourceName};
 use nodes::entropy::OsEntropy;

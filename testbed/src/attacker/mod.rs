@@ -2,25 +2,25 @@
 //!
 //! ```text
 //!   line.rs            a connection, as a source or at the gate
-//!   held_terminal.rs   a terminal whose holder runs his own protocol code
+//!   terminal.rs   a terminal whose holder runs his own protocol code
 //!   copy.rs            two copies: an OTP record on another board; a terminal with everything in it
 //!   replay.rs          captured sealed heartbeats, sent again over another connection
 //!   guess.rs           a source that owns some terminals and guesses activation codes
 //! ```
 
+mod connection;
 mod copy;
 mod guess;
-mod held_terminal;
-mod line;
 mod replay;
+mod terminal;
 
+pub use connection::Connection;
 pub use copy::{CopiedRecord, copied_terminal, copy_record};
 pub use guess::Guesser;
-pub use held_terminal::{Answered, HeldTerminal};
-pub use line::Line;
 pub use replay::Replayer;
+pub use terminal::{ScriptedTerminal, SessionAnswer};
 
-use super::nats::User;
+use crate::cluster::nats::User;
 use anyhow::{Context as _, Result};
 
 /// Connects as one of the server's users.

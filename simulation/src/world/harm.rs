@@ -17,7 +17,7 @@ const LINES: usize = 30;
 
 /// One harm, with its history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Harmed {
+pub(crate) struct HarmRecord {
     pub harm: Harm,
     /// A device, or another subject of a finding.
     pub whom: String,
@@ -78,7 +78,7 @@ impl World<'_> {
             _ => None,
         };
         let story = terminal.map_or_else(|| self.members(subject), |terminal| self.story(terminal));
-        self.harmed.push(Harmed { harm, whom, what, story });
+        self.harmed.push(HarmRecord { harm, whom, what, story });
     }
 
     /// The participants of findings about a shared subject, each with its last fault.
@@ -89,7 +89,7 @@ impl World<'_> {
             members.into_iter().flatten().map(|member| member.who).collect()
         };
         let told = |who: &String| {
-            let last = |one: &Terminal| one.story().last().map(|(_, trouble)| trouble.as_str());
+            let last = |one: &Terminal| one.story().last().map(|(_, fault)| fault.as_str());
             let one = self.terminals.iter().find(|one| who.contains(&one.name)).and_then(last);
             format!("{who}, last {}", one.unwrap_or("nothing"))
         };
@@ -99,10 +99,10 @@ impl World<'_> {
     /// The terminal's faults and its history in the log, by time.
     fn story(&self, terminal: usize) -> Vec<String> {
         let one = &self.terminals[terminal];
-        let troubles = one.story().map(|(millis, trouble)| (at(millis), trouble.as_str().replace('_', " ")));
+        let faults = one.story().map(|(millis, fault)| (at(millis), fault.as_str().replace('_', " ")));
         let told = self.cluster.read(|fold| fold.story(&one.device));
         let told = told.into_iter().rev().take(LINES).map(|line| (line.stamp, format!("log: {}", line.what)));
-        let mut lines: Vec<(Timestamp, String)> = troubles.chain(told).collect();
+        let mut lines: Vec<(Timestamp, String)> = faults.chain(told).collect();
         lines.sort();
         lines.into_iter().map(|(stamp, what)| format!("{stamp} {what}")).collect()
     }
@@ -137,7 +137,7 @@ impl World<'_> {
         let (heartbeats, digest) =
             self.cluster.read(|fold| (fold.counts().heartbeats, fold.clone().digest()));
         Outcome {
-            troubles: self.troubles.clone(),
+            faults: self.faults.clone(),
             terminals: self.terminals.len() as u64,
             millis: self.now() - began,
             heartbeats: heartbeats - self.heartbeats_before,

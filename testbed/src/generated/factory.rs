@@ -1,8 +1,8 @@
 //! The events of the factory and of sales. The seed and the unit's number determine them.
 
 use super::LogPlan;
-use super::author::Author;
-use crate::dev::chance::Chance;
+use super::writer::LogWriter;
+use crate::chance::Chance;
 use anyhow::Result;
 use events::ids::{ClusterId, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, SourceId, StationId};
 use events::limits::CODES_PER_EVENT_MAX;
@@ -27,20 +27,20 @@ const COMPONENTS: [ComponentKind; 4] =
 
 /// Cluster, lots, stations and codes.
 pub(super) fn found(
-    author: &mut Author,
+    writer: &mut LogWriter,
     plan: &LogPlan,
     go_on: &mut dyn FnMut() -> Result<()>,
 ) -> Result<()> {
-    author.tell([cluster(plan).into()])?;
+    writer.commit_events([cluster(plan).into()])?;
     for number in 0..plan.devices.div_ceil(LOT_UNITS) {
-        author.pass(1000);
-        author.tell(lot_and_station(plan, number))?;
+        writer.pass(1000);
+        writer.commit_events(lot_and_station(plan, number))?;
     }
     let mut first = 0;
     while first < plan.devices {
         let end = plan.devices.min(first + CODES_PER_EVENT_MAX as u32);
-        author.pass(1000);
-        author.tell([codes(plan, first..end).into()])?;
+        writer.pass(1000);
+        writer.commit_events([codes(plan, first..end).into()])?;
         first = end;
         go_on()?;
     }
@@ -72,16 +72,16 @@ pub(crate) fn codes(plan: &LogPlan, units: impl IntoIterator<Item = u32>) -> Cod
 
 /// Imports all units, in the order of their numbers: a unit's number is its slot.
 pub(super) fn import(
-    author: &mut Author,
+    writer: &mut LogWriter,
     plan: &LogPlan,
     go_on: &mut dyn FnMut(u32) -> Result<()>,
 ) -> Result<()> {
     let mut first = 0;
     while first < plan.devices {
         let end = plan.devices.min(first + IMPORTED_AT_ONCE);
-        author.pass(200);
-        let burned_at = author.now();
-        author.tell((first..end).map(|unit| provisioned(plan, unit, burned_at).into()))?;
+        writer.pass(200);
+        let burned_at = writer.now();
+        writer.commit_events((first..end).map(|unit| provisioned(plan, unit, burned_at).into()))?;
         first = end;
         go_on(0)?;
     }

@@ -1,8 +1,14 @@
 //! A complete cluster on this machine: keys, a nats-server with the gate, and nodes.
 
-use super::cluster::{DevCluster, DevClusterPlan};
-use super::nats::{self, NatsServer, Permissions, User};
-use super::{ports, sources};
+pub mod evidence;
+pub mod members;
+pub mod nats;
+pub mod sources;
+pub mod tap;
+
+use crate::cluster::members::{DevCluster, DevClusterPlan};
+use crate::cluster::nats::{NatsServer, Permissions, User};
+use crate::ports;
 use anyhow::{Context as _, Result};
 use control::offline::read_keyring;
 use events::ids::{RegionName, SourceName};
@@ -39,7 +45,7 @@ pub enum Hosts {
     /// Each node is a process, which can be killed.
     Processes,
     /// All nodes are in this process, and use this clock.
-    Here(Arc<dyn Clock>),
+    InProcess(Arc<dyn Clock>),
 }
 
 /// A running cluster, which ends when it is dropped.
@@ -89,7 +95,7 @@ impl LocalCluster {
         .await?;
         let here = match plan.hosts {
             Hosts::Processes => Vec::new(),
-            Hosts::Here(clock) => start_here(&nodes, &clock).await?,
+            Hosts::InProcess(clock) => start_here(&nodes, &clock).await?,
         };
         if here.is_empty() {
             nodes.launch().await?;

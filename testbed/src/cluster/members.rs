@@ -1,8 +1,9 @@
 //! The development cluster's nodes: separate `muster node` processes on loopback.
 
-use super::children::{Child, spawn};
-use super::nats::User;
-use super::{load, ports};
+use crate::children::{Child, spawn};
+use crate::cluster::nats::User;
+use crate::load;
+use crate::ports;
 use anyhow::{Context as _, Result, bail};
 use control::api::Api;
 use control::cluster::regions::Regions;

@@ -3,24 +3,24 @@
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
-macro_rules! troubles {
+macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident => $text:literal),+ $(,)?) => {
         /// One kind of fault. A fault counts once, however many terminals it affects.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Trouble { $($(#[$doc])* $name),+ }
+        pub enum Fault { $($(#[$doc])* $name),+ }
 
-        impl Trouble {
-            pub const ALL: &[Trouble] = &[$(Trouble::$name),+];
+        impl Fault {
+            pub const ALL: &[Fault] = &[$(Fault::$name),+];
 
             #[must_use]
             pub const fn as_str(self) -> &'static str {
-                match self { $(Trouble::$name => $text),+ }
+                match self { $(Fault::$name => $text),+ }
             }
         }
     };
 }
 
-troubles! {
+faults! {
     LostPacket => "lost_packet",
     /// It arrives seconds or minutes after it was sent.
     LatePacket => "late_packet",
@@ -54,22 +54,22 @@ troubles! {
 
 /// How often each kind happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Troubles([u64; Trouble::ALL.len()]);
+pub struct FaultCounts([u64; Fault::ALL.len()]);
 
-impl Troubles {
-    pub(crate) fn count(&mut self, trouble: Trouble) {
-        self.0[trouble as usize] += 1;
+impl FaultCounts {
+    pub(crate) fn count(&mut self, fault: Fault) {
+        self.0[fault as usize] += 1;
     }
 
-    pub(crate) fn add(&mut self, others: &Troubles) {
+    pub(crate) fn add(&mut self, others: &FaultCounts) {
         for (sum, other) in self.0.iter_mut().zip(others.0) {
             *sum += other;
         }
     }
 
     #[must_use]
-    pub fn of(&self, trouble: Trouble) -> u64 {
-        self.0[trouble as usize]
+    pub fn of(&self, fault: Fault) -> u64 {
+        self.0[fault as usize]
     }
 
     #[must_use]
@@ -78,10 +78,9 @@ impl Troubles {
     }
 }
 
-impl Serialize for Troubles {
+impl Serialize for FaultCounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let by_kind: BTreeMap<_, _> =
-            Trouble::ALL.iter().map(|kind| (kind.as_str(), self.of(*kind))).collect();
+        let by_kind: BTreeMap<_, _> = Fault::ALL.iter().map(|kind| (kind.as_str(), self.of(*kind))).collect();
         by_kind.serialize(serializer)
     }
 }

@@ -1,8 +1,8 @@
 //! Replay: publishes captured sealed heartbeats of a terminal again, over another connection.
 
 use super::connect;
-use crate::dev::nats::User;
-use crate::dev::tap::Tap;
+use crate::cluster::nats::User;
+use crate::cluster::tap::Tap;
 use anyhow::{Context as _, Result};
 use events::ids::{DeviceId, RegionName};
 

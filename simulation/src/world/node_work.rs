@@ -1,17 +1,17 @@
 //! The work of a world's nodes: P-384 operations, batches to the leader, followers, elections.
 
-use super::{AtWork, Event, Proposal, World};
+use super::{Event, NodeSchedule, Proposal, World};
 use crate::clock::{MINUTE, SECOND};
-use crate::trouble::Trouble;
+use crate::fault::Fault;
 use ::nodes::proposer::ProposeError;
 
 /// A node collects messages for this time before it works, in milliseconds.
-const GATHERS: u64 = 5;
+const GATHER_MILLIS: u64 = 5;
 /// The time from a batch to its outcomes, in milliseconds.
 const ROUND: [u64; 2] = [5, 90];
 /// Without a leader a proposer tries again after the first time, and gives up after the second.
-const PROPOSES_AGAIN: u64 = 250;
-const GIVES_UP: u64 = 5 * SECOND;
+const RETRY_MILLIS: u64 = 250;
+const GIVE_UP_MILLIS: u64 = 5 * SECOND;
 /// The window over which nodes count refusals.
 const WINDOW: u64 = 2 * SECOND;
 /// How often the leader commits the time.
@@ -22,28 +22,28 @@ impl World<'_> {
     pub(super) fn after_step(&mut self, node: usize) {
         let answers = self.cluster.nodes[node].ingress.take_answers();
         self.answer(answers);
-        let life = self.at_work[node].life;
-        if !std::mem::replace(&mut self.at_work[node].closes_window, true) {
+        let life = self.schedules[node].life;
+        if !std::mem::replace(&mut self.schedules[node].closes_window, true) {
             self.plan(WINDOW, Event::CloseWindow { node, life });
         }
-        self.work_within(node, GATHERS);
+        self.work_within(node, GATHER_MILLIS);
     }
 
     fn work_within(&mut self, node: usize, after: u64) {
-        let (at, AtWork { life, works_at, .. }) = (self.now() + after, self.at_work[node]);
+        let (at, NodeSchedule { life, works_at, .. }) = (self.now() + after, self.schedules[node]);
         if works_at.is_none_or(|works_at| at < works_at) {
-            self.at_work[node].works_at = Some(at);
+            self.schedules[node].works_at = Some(at);
             self.plan(after, Event::Work { node, life });
         }
     }
 
     pub(super) fn work(&mut self, node: usize, life: u32) {
         let now = self.now();
-        let AtWork { life: lives, works_at, .. } = self.at_work[node];
+        let NodeSchedule { life: lives, works_at, .. } = self.schedules[node];
         if life != lives || works_at.is_none_or(|at| at > now) {
             return;
         }
-        self.at_work[node].works_at = None;
+        self.schedules[node].works_at = None;
         let ingress = &mut self.cluster.nodes[node].ingress;
         if ingress.due_in_millis() == Some(0) {
             ingress.go_on();
@@ -63,12 +63,12 @@ impl World<'_> {
 
     /// Proposes a batch, which fails without a leader.
     pub(super) fn commit(&mut self, proposal: Proposal) {
-        if proposal.life != self.at_work[proposal.node].life {
+        if proposal.life != self.schedules[proposal.node].life {
             return;
         }
         if self.cluster.leader.is_none() || self.cut_off[proposal.node] {
-            if self.now() - proposal.begun < GIVES_UP {
-                return self.plan(PROPOSES_AGAIN, Event::Commit(Box::new(proposal)));
+            if self.now() - proposal.begun < GIVE_UP_MILLIS {
+                return self.plan(RETRY_MILLIS, Event::Commit(Box::new(proposal)));
             }
             let why = "nobody led in time".to_owned();
             return self.decided(proposal, Err(ProposeError::Unknown { why }));
@@ -80,7 +80,7 @@ impl World<'_> {
                 self.after_entry();
             }
             self.leader_failed();
-            return self.plan(PROPOSES_AGAIN, Event::Commit(Box::new(proposal)));
+            return self.plan(RETRY_MILLIS, Event::Commit(Box::new(proposal)));
         }
         let result = self.cluster.append(&proposal.batch.bytes);
         self.after_entry();
@@ -98,10 +98,10 @@ impl World<'_> {
         for node in 0..self.cluster.nodes.len() {
             if self.cluster.leader == Some(node) {
                 self.go_on(node);
-            } else if !self.at_work[node].follows
+            } else if !self.schedules[node].follows
                 && let Some(at) = self.cluster.follows_at(node)
             {
-                self.at_work[node].follows = true;
+                self.schedules[node].follows = true;
                 self.plan(at.saturating_sub(self.now()), Event::Follow(node));
             }
         }
@@ -109,7 +109,7 @@ impl World<'_> {
     }
 
     pub(super) fn follow(&mut self, node: usize) {
-        self.at_work[node].follows = false;
+        self.schedules[node].follows = false;
         if self.cut_off[node] {
             return;
         }
@@ -118,7 +118,7 @@ impl World<'_> {
             self.go_on(node);
         }
         if let Some(at) = self.cluster.follows_at(node) {
-            self.at_work[node].follows = true;
+            self.schedules[node].follows = true;
             self.plan(at.saturating_sub(self.now()).max(1), Event::Follow(node));
         }
     }
@@ -131,28 +131,29 @@ impl World<'_> {
     }
 
     pub(super) fn close_window(&mut self, node: usize, life: u32) {
-        if life != self.at_work[node].life {
+        if life != self.schedules[node].life {
             return;
         }
-        self.at_work[node].closes_window = false;
+        self.schedules[node].closes_window = false;
         self.cluster.nodes[node].ingress.close_window();
-        self.work_within(node, GATHERS);
+        self.work_within(node, GATHER_MILLIS);
     }
 
     /// The leader's process fails, and its requests stay unanswered. Another node leads after an election.
     pub(super) fn leader_failed(&mut self) {
         let Some(leader) = self.cluster.leader else { return };
-        self.troubles.count(Trouble::FailOver);
+        self.faults.count(Fault::FailOver);
         self.stop_node(leader);
         let back = self.chance.spread(3 * SECOND, 10 * MINUTE);
-        self.plan(back, Event::Happens(super::days::Happening::NodeIsBack(leader)));
+        self.plan(back, Event::Incident(super::days::Incident::NodeIsBack(leader)));
     }
 
     /// Stops a node: it serves and leads no more, and its requests stay unanswered.
     pub(super) fn stop_node(&mut self, node: usize) {
         self.cluster.nodes[node].serves = false;
         self.cluster.restart(node);
-        self.at_work[node] = AtWork { life: self.at_work[node].life + 1, ..AtWork::default() };
+        self.schedules[node] =
+            NodeSchedule { life: self.schedules[node].life + 1, ..NodeSchedule::default() };
         if self.cluster.leader == Some(node) {
             self.cluster.leader = None;
             let election = self.chance.between(SECOND / 2, 3 * SECOND);

@@ -1,20 +1,20 @@
 //! Runs all attacks of the scene at the same time, each until the cluster has detected it.
 
-use super::agents::{AgentHome, AgentPlan, RunningAgent};
-use super::attack::{Answered, Guesser, Replayer, copied_terminal, copy_record};
-use super::cast::Players;
-use super::factory::{Burned, BurnedTerminal};
-use super::nats::User;
 use super::report::Check;
-use super::sources;
-use super::tap::Tap;
+use super::roles::Roles;
+use crate::agents::{AgentHome, AgentPlan, RunningAgent};
+use crate::attacker::{Guesser, Replayer, SessionAnswer, copied_terminal, copy_record};
+use crate::cluster::nats::User;
+use crate::cluster::sources;
+use crate::cluster::tap::Tap;
+use crate::factory::{BurnedLot, BurnedTerminal};
 use anyhow::{Context as _, Result};
 use control::api::Api;
 use events::ids::{DeviceId, GATE, RegionName, SourceId};
 use events::keyring::ClusterPublic;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes::api::shapes::DeviceDetail;
-use projector::view::{FlagSubject, FlagView};
+use projector::view::{FlagSubject, Flag};
 use provisioning::lot::load_firmware;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,10 +29,10 @@ const GUESS_EVERY: Duration = Duration::from_millis(150);
 
 /// The resources of the attackers.
 pub struct RedTeam<'a> {
-    pub cast: &'a Players,
+    pub roles: &'a Roles,
     pub dir: &'a Path,
     pub region: &'a RegionName,
-    pub burned: &'a Burned,
+    pub burned: &'a BurnedLot,
     pub public: &'a ClusterPublic,
     pub users: &'a BTreeMap<String, User>,
     pub agents: &'a [(AgentHome, RunningAgent)],
@@ -80,7 +80,7 @@ impl RedTeam<'_> {
     }
 
     fn copied(&self) -> Result<&(AgentHome, RunningAgent)> {
-        self.agents.get(self.cast.copied).context("there is no agent for this role")
+        self.agents.get(self.roles.copied).context("there is no agent for this role")
     }
 
     fn terminal(&self, index: usize) -> Result<&BurnedTerminal> {
@@ -101,7 +101,7 @@ impl RedTeam<'_> {
         give_up: Instant,
         say: &dyn Fn(&str),
     ) -> Result<(RunningAgent, Vec<Check>)> {
-        let victim = self.terminal(self.cast.record_of)?;
+        let victim = self.terminal(self.roles.record_of)?;
         say(&format!("the OTP record of {} is copied onto another board", victim.device));
         let dir = self.dir.join("red-team/board");
         let copied = copy_record(self.agent_plan, victim, &dir, self.user(GATE)?).await?;
@@ -120,7 +120,7 @@ impl RedTeam<'_> {
         say: &dyn Fn(&str),
     ) -> Result<(RunningAgent, Vec<Check>)> {
         let (victim, _running) = self.copied()?;
-        let source = if self.cast.copy_shares_connection { &victim.source } else { sources::COPIER };
+        let source = if self.roles.copy_shares_connection { &victim.source } else { sources::COPIER };
         say(&format!("{} is copied completely; the copy uses the source {source}", victim.device));
         let copy = copied_terminal(victim, &self.dir.join("red-team/copy"), self.user(source)?)?;
         let subject = FlagSubject::Device(victim.device);
@@ -138,7 +138,7 @@ impl RedTeam<'_> {
     }
 
     async fn guess(&self, give_up: Instant, say: &dyn Fn(&str)) -> Result<Vec<Check>> {
-        let owned = self.cast.guessers.iter().map(|&index| self.terminal(index).cloned());
+        let owned = self.roles.guessers.iter().map(|&index| self.terminal(index).cloned());
         let owned = owned.collect::<Result<Vec<_>>>()?;
         say(&format!("{} guesses codes with {} terminals of its own", sources::GUESSER, owned.len()));
         let firmware = load_firmware(&self.burned.firmware)?;
@@ -157,7 +157,7 @@ impl RedTeam<'_> {
         let mut granted = 0;
         let mut found = None;
         while found.is_none() && Instant::now() < give_up {
-            if guesser.guess().await? == Answered::Granted {
+            if guesser.guess().await? == SessionAnswer::Granted {
                 granted += 1;
             }
             found = self.flag(FlagKind::CodeBruteforce, &subject).await?;
@@ -170,7 +170,7 @@ impl RedTeam<'_> {
     }
 
     async fn replay(&self, give_up: Instant, say: &dyn Fn(&str)) -> Result<Vec<Check>> {
-        let victim = self.terminal(self.cast.replayed)?.device;
+        let victim = self.terminal(self.roles.replayed)?.device;
         say(&format!("heartbeats of {victim} are captured, and sent again by {}", sources::REPLAYER));
         let user = self.user(sources::REPLAYER)?;
         let mut replayer = Replayer::connect(&self.agent_plan.nats_url, user, self.region, victim).await?;
@@ -191,7 +191,7 @@ impl RedTeam<'_> {
         kind: FlagKind,
         subject: &FlagSubject,
         give_up: Instant,
-    ) -> Result<Option<FlagView>> {
+    ) -> Result<Option<Flag>> {
         loop {
             let found = self.flag(kind, subject).await?;
             if found.is_some() || Instant::now() > give_up {
@@ -201,7 +201,7 @@ impl RedTeam<'_> {
         }
     }
 
-    async fn flag(&self, kind: FlagKind, subject: &FlagSubject) -> Result<Option<FlagView>> {
+    async fn flag(&self, kind: FlagKind, subject: &FlagSubject) -> Result<Option<Flag>> {
         let flags = super::scene::open_flags(&self.api).await?;
         Ok(flags.into_iter().find(|flag| flag.kind == kind && flag.subject == *subject))
     }

@@ -2,14 +2,14 @@
 //! can be moved forward.
 
 use super::clock::AdvancingClock;
-use crate::dev::attack::{self, HeldTerminal, Line};
-use crate::dev::factory::{Burned, BurnedTerminal, burn_lot};
-use crate::dev::local_cluster::{Hosts, LocalCluster, LocalPlan};
-use crate::dev::nats::User;
-use crate::dev::simulated_fleet::{CrowdPlan, Login, SimulatedFleet, TerminalsPlan, spec};
-use crate::dev::sources::crowd_user;
+use crate::attacker::{self, Connection, ScriptedTerminal};
+use crate::cluster::nats::User;
+use crate::cluster::sources::crowd_user;
+use crate::cluster::tap::Tap;
+use crate::cluster::{Hosts, LocalCluster, LocalPlan};
 use crate::dev::stage::{import, sell_codes};
-use crate::dev::tap::Tap;
+use crate::factory::{BurnedLot, BurnedTerminal, burn_lot};
+use crate::fleet::task::{CrowdPlan, Login, SimulatedFleet, TerminalsPlan, spec};
 use anyhow::{Context as _, Result, bail, ensure};
 use events::identity::lot::LotFirmware;
 use events::ids::{AddressDigest, DeviceId, LogIndex, RegionName, SourceId};
@@ -47,10 +47,10 @@ const LATER: [&str; 14] = [
     "later-1", "later-2", "later-3", "later-4", "later-5", "later-6", "later-7", "later-8", "later-9",
     "later-10", "later-11", "later-12", "later-13", "later-14",
 ];
-const HEARS: &str = "heard";
+const INBOX_TOKEN: &str = "heard";
 
 /// The plan of the environment.
-pub struct GroundPlan {
+pub struct EnvironmentPlan {
     pub nodes: u64,
     /// Honest terminals that no attack targets.
     pub honest: u32,
@@ -58,7 +58,7 @@ pub struct GroundPlan {
     pub dir: PathBuf,
 }
 
-pub struct Ground {
+pub struct Environment {
     pub local: LocalCluster,
     pub region: RegionName,
     pub tap: Tap,
@@ -74,7 +74,7 @@ pub struct Ground {
 
 /// The terminals for one attack, with a code for each. They are not activated yet.
 pub struct Lot {
-    pub burned: Burned,
+    pub burned: BurnedLot,
     pub firmware: LotFirmware,
     pub codes: Vec<String>,
     dir: PathBuf,
@@ -92,20 +92,20 @@ pub struct Victim {
     user: Option<User>,
 }
 
-impl Ground {
-    pub async fn set_up(nats_server: &Path, plan: &GroundPlan) -> Result<Self> {
+impl Environment {
+    pub async fn set_up(nats_server: &Path, plan: &EnvironmentPlan) -> Result<Self> {
         let region: RegionName = "home".parse().context("a fixed name")?;
         let clock = Arc::new(AdvancingClock::default());
         let mut local = LocalCluster::start(LocalPlan {
             muster: Path::new("muster"),
             nats_server,
-            users: LATER.map(|name| crowd_user(name, HEARS)).into(),
+            users: LATER.map(|name| crowd_user(name, INBOX_TOKEN)).into(),
             dir: &plan.dir,
             nodes: plan.nodes,
             region: &region,
             heartbeat_millis: HEARTBEAT_MILLIS,
             otlp: None,
-            hosts: Hosts::Here(clock.clone()),
+            hosts: Hosts::InProcess(clock.clone()),
         })
         .await?;
         let later = std::mem::take(&mut local.users);
@@ -114,8 +114,8 @@ impl Ground {
         let town = burn(&local, &dir, plan.honest, "corner-shop").await?;
         let crowd = SimulatedFleet::start(CrowdPlan {
             nats_url: local.nats.url(),
-            user: &local.source(TOWN, &SpeaksFor::Token(HEARS.to_owned()))?,
-            token: HEARS,
+            user: &local.source(TOWN, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?,
+            token: INBOX_TOKEN,
             region: &region,
             cluster: &local.public,
             firmware: &town.firmware,
@@ -124,13 +124,14 @@ impl Ground {
         })?;
         let town = town.burned.terminals;
         let dir = plan.dir.clone();
-        let ground = Ground { local, region, tap, town, clock, crowd, dir, lots: 0, sources: 0, later };
-        ground
+        let environment =
+            Environment { local, region, tap, town, clock, crowd, dir, lots: 0, sources: 0, later };
+        environment
             .wait_until("all honest terminals are legitimate", SETTLES_WITHIN, |fold| {
-                ground.town.iter().all(|terminal| speaks(fold, terminal.device, Timestamp::ZERO))
+                environment.town.iter().all(|terminal| speaks(fold, terminal.device, Timestamp::ZERO))
             })
             .await?;
-        Ok(ground)
+        Ok(environment)
     }
 
     /// The time of the nodes' clock.
@@ -230,16 +231,16 @@ impl Ground {
     }
 
     /// A new source, which may use any device id.
-    pub async fn line(&mut self) -> Result<Line> {
+    pub async fn line(&mut self) -> Result<Connection> {
         self.line_in(&self.region.clone()).await
     }
 
-    /// As [`Ground::line`], in another region.
-    pub async fn line_in(&mut self, region: &RegionName) -> Result<Line> {
+    /// As [`Environment::line`], in another region.
+    pub async fn line_in(&mut self, region: &RegionName) -> Result<Connection> {
         self.sources += 1;
         let name = format!("garage-{}", self.sources);
-        let user = self.local.source_in(region, &name, &SpeaksFor::Token(HEARS.to_owned()))?;
-        Line::of_source(&self.local.nats.url(), &user, HEARS, region).await
+        let user = self.local.source_in(region, &name, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;
+        Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, region).await
     }
 
     /// A source for after the clock was moved.
@@ -247,19 +248,19 @@ impl Ground {
         self.later.pop().context("no source is left for later")
     }
 
-    /// As [`Ground::line`], for after the clock was moved.
-    pub async fn later_line(&mut self) -> Result<Line> {
+    /// As [`Environment::line`], for after the clock was moved.
+    pub async fn later_line(&mut self) -> Result<Connection> {
         let user = self.later_source()?;
-        Line::of_source(&self.local.nats.url(), &user, HEARS, &self.region).await
+        Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, &self.region).await
     }
 
     /// The terminal's own connection, from this local address.
-    pub async fn line_at_gate(&self, terminal: &HeldTerminal, from: IpAddr) -> Result<Line> {
-        Line::at_gate(&self.local.nats.url(), terminal.login(), &self.region, Some(from)).await
+    pub async fn line_at_gate(&self, terminal: &ScriptedTerminal, from: IpAddr) -> Result<Connection> {
+        Connection::at_gate(&self.local.nats.url(), terminal.login(), &self.region, Some(from)).await
     }
 
-    /// As [`Ground::line_at_gate`], from an address that is new to the device. Returns when every node knows the address.
-    pub async fn line_from_elsewhere(&self, terminal: &HeldTerminal, from: IpAddr) -> Result<Line> {
+    /// As [`Environment::line_at_gate`], from an address that is new to the device. Returns when every node knows the address.
+    pub async fn line_from_elsewhere(&self, terminal: &ScriptedTerminal, from: IpAddr) -> Result<Connection> {
         let slot = self.read(|fold| fold.slot_of(&terminal.device))?.context("the device is unknown")?;
         let known = || self.local.here.iter().map(|node| node.networks().of(slot));
         let before: Vec<_> = known().collect();
@@ -284,7 +285,7 @@ impl Ground {
         self.victim_of(lot, number, None).await
     }
 
-    /// As [`Ground::victim`], through this source.
+    /// As [`Environment::victim`], through this source.
     pub async fn victim_of(&self, lot: &Lot, number: usize, user: Option<User>) -> Result<Victim> {
         let terminal = lot.terminal(number)?.clone();
         let flash = lot.dir.join("flash");
@@ -341,9 +342,9 @@ impl Lot {
     }
 
     /// An attacker's terminal, and its activation code.
-    pub fn held(&self, number: usize) -> Result<(HeldTerminal, ActivationCode)> {
+    pub fn held(&self, number: usize) -> Result<(ScriptedTerminal, ActivationCode)> {
         let code = self.codes.get(number).context("no code is left")?;
-        Ok((HeldTerminal::open(self.terminal(number)?, &self.firmware)?, code.parse()?))
+        Ok((ScriptedTerminal::open(self.terminal(number)?, &self.firmware)?, code.parse()?))
     }
 }
 
@@ -357,24 +358,30 @@ impl Victim {
     }
 
     /// Boots a copy, on a board with the same component values, from this address.
-    pub fn boot_copy(&self, ground: &Ground, taken: &Path, from: IpAddr) -> Result<SimulatedFleet> {
-        ground.boot(&self.terminal, &self.firmware, None, taken, Login::Gate(Some(from)))
+    pub fn boot_copy(&self, environment: &Environment, taken: &Path, from: IpAddr) -> Result<SimulatedFleet> {
+        environment.boot(&self.terminal, &self.firmware, None, taken, Login::Gate(Some(from)))
     }
 
     /// As [`Victim::boot_copy`], through a source.
-    pub fn boot_copy_as(&self, ground: &Ground, taken: &Path, user: &User) -> Result<SimulatedFleet> {
-        ground.boot(&self.terminal, &self.firmware, None, taken, Login::Source(user, HEARS))
+    pub fn boot_copy_as(
+        &self,
+        environment: &Environment,
+        taken: &Path,
+        user: &User,
+    ) -> Result<SimulatedFleet> {
+        environment.boot(&self.terminal, &self.firmware, None, taken, Login::Source(user, INBOX_TOKEN))
     }
 
     /// Switches the terminal on again, after it was stopped or lost power.
-    pub fn boot(&mut self, ground: &Ground) -> Result<()> {
+    pub fn boot(&mut self, environment: &Environment) -> Result<()> {
         let login = login_of(self.user.as_ref());
-        self.fleet = ground.boot(&self.terminal, &self.firmware, Some(&self.code), &self.flash, login)?;
+        self.fleet =
+            environment.boot(&self.terminal, &self.firmware, Some(&self.code), &self.flash, login)?;
         Ok(())
     }
 
     /// Stops the terminal. Returns its legitimacy in the last sealed answer, and how long it was restricted.
-    pub async fn is_told(&mut self) -> Result<(Option<Legitimacy>, Duration)> {
+    pub async fn last_legitimacy(&mut self) -> Result<(Option<Legitimacy>, Duration)> {
         let report = self.fleet.end().await?;
         let Some(terminal) = report.terminals.first() else { return Ok((None, Duration::ZERO)) };
         let ends = terminal.legitimacies.iter().skip(1).map(|(at, _)| *at).chain([Instant::now()]);
@@ -386,7 +393,7 @@ impl Victim {
 }
 
 fn login_of(user: Option<&User>) -> Login<'_> {
-    user.map_or(Login::Gate(None), |user| Login::Source(user, HEARS))
+    user.map_or(Login::Gate(None), |user| Login::Source(user, INBOX_TOKEN))
 }
 
 /// Whether a device is legitimate and has sent a message since.

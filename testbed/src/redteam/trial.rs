@@ -1,8 +1,8 @@
 //! Runs one attack, and records what was done, what the cluster found, and the effects on honest terminals.
 
 use super::Attack;
-use super::ground::{Ground, Victim};
-use super::report::{Below, Outcome, Raised, Reaction};
+use super::environment::{Environment, Victim};
+use super::report::{BelowThreshold, Finding, Outcome, Reaction};
 use anyhow::{Context as _, Result, ensure};
 use events::ids::{DeviceId, FlagId, SourceId};
 use events::time::Timestamp;
@@ -27,8 +27,8 @@ const FOUND_WITHIN: Duration = Duration::from_secs(15);
 /// An honest terminal that is silent for longer than this after the attack counts as harmed.
 const HEARD_WITHIN: Duration = Duration::from_secs(15);
 
-pub struct Course<'a> {
-    pub ground: &'a mut Ground,
+pub struct Trial<'a> {
+    pub environment: &'a mut Environment,
     attack: &'static Attack,
     begun: Timestamp,
     flags_before: u32,
@@ -36,20 +36,20 @@ pub struct Course<'a> {
     victims: Vec<Victim>,
     /// Devices of this attack whose holder is honest.
     honest: BTreeSet<DeviceId>,
-    below: Vec<Below>,
+    below: Vec<BelowThreshold>,
     gained: String,
     error: Option<String>,
     /// How long honest holders of copied identities were restricted.
     restricted: Duration,
 }
 
-impl<'a> Course<'a> {
+impl<'a> Trial<'a> {
     /// Runs an attack to its end.
-    pub async fn play(ground: &'a mut Ground, attack: &'static Attack) -> Result<Outcome> {
-        let mut course = Course {
-            begun: ground.now(),
-            flags_before: ground.read(Projector::flag_count)?,
-            ground,
+    pub async fn play(environment: &'a mut Environment, attack: &'static Attack) -> Result<Outcome> {
+        let mut trial = Trial {
+            begun: environment.now(),
+            flags_before: environment.read(Projector::flag_count)?,
+            environment,
             attack,
             victims: Vec::new(),
             honest: BTreeSet::new(),
@@ -58,16 +58,16 @@ impl<'a> Course<'a> {
             error: None,
             restricted: Duration::ZERO,
         };
-        if let Err(error) = (attack.run)(&mut course).await {
-            course.error = Some(format!("{error:#}"));
+        if let Err(error) = (attack.run)(&mut trial).await {
+            trial.error = Some(format!("{error:#}"));
         }
-        course.conclude().await
+        trial.conclude().await
     }
 
     /// The attack begins now, after the preparation.
     pub fn begin(&mut self) -> Result<()> {
-        self.begun = self.ground.now();
-        self.flags_before = self.ground.read(Projector::flag_count)?;
+        self.begun = self.environment.now();
+        self.flags_before = self.environment.read(Projector::flag_count)?;
         Ok(())
     }
 
@@ -81,19 +81,19 @@ impl<'a> Course<'a> {
         self.honest.insert(device);
     }
 
-    /// As [`Course::watch`], for a terminal whose identity is copied: the answers that it gets itself count.
+    /// As [`Trial::watch`], for a terminal whose identity is copied: the answers that it gets itself count.
     pub fn keep(&mut self, victim: Victim) {
         self.victims.push(victim);
     }
 
     /// A scenario in force.
     pub fn scenario(&self, name: &str) -> Result<Scenario> {
-        let found = self.ground.read(|fold| fold.scenarios().and_then(|set| set.get(name).cloned()))?;
+        let found = self.environment.read(|fold| fold.scenarios().and_then(|set| set.get(name).cloned()))?;
         found.with_context(|| format!("no scenario `{name}` is in force"))
     }
 
     /// Checks that an attack below a scenario's threshold raises no flag, once the log contains what the nodes refused. See
-    /// [`Course::until_counted`].
+    /// [`Trial::until_counted`].
     pub async fn stays_below(
         &mut self,
         scenario: &str,
@@ -118,7 +118,7 @@ impl<'a> Course<'a> {
         while last < expected && (last == 0 || changed.elapsed() < WINDOWS_CLOSE_WITHIN) {
             ensure!(Instant::now() < deadline, "the log contains no trace of the attack below `{scenario}`");
             tokio::time::sleep(POLL).await;
-            let now = self.ground.read(&counted)?;
+            let now = self.environment.read(&counted)?;
             if now != last {
                 (last, changed) = (now, Instant::now());
             }
@@ -126,10 +126,14 @@ impl<'a> Course<'a> {
         Ok(())
     }
 
-    /// As [`Course::stays_below`], for what the log contains at once.
+    /// As [`Trial::stays_below`], for what the log contains at once.
     pub fn is_below(&mut self, scenario: &str, gains: impl Into<String>) -> Result<()> {
         let raised = self.new_flags()?.iter().any(|flag| is_by(flag, scenario));
-        self.below.push(Below { scenario: scenario.to_owned(), unseen: !raised, gains: gains.into() });
+        self.below.push(BelowThreshold {
+            scenario: scenario.to_owned(),
+            unseen: !raised,
+            gains: gains.into(),
+        });
         Ok(())
     }
 
@@ -144,7 +148,7 @@ impl<'a> Course<'a> {
             let flags = new_flags(fold, self.flags_before);
             flags.iter().any(|flag| self.is_meant(flag)).then_some(())
         };
-        Ok(self.ground.ask_until(FOUND_WITHIN, found).await?.is_some())
+        Ok(self.environment.ask_until(FOUND_WITHIN, found).await?.is_some())
     }
 
     /// Waits until this scenario has raised a flag.
@@ -153,7 +157,7 @@ impl<'a> Course<'a> {
             let flags = new_flags(fold, self.flags_before);
             flags.iter().any(|flag| is_by(flag, &scenario.name)).then_some(())
         };
-        Ok(self.ground.ask_until(FOUND_WITHIN, found).await?.is_some())
+        Ok(self.environment.ask_until(FOUND_WITHIN, found).await?.is_some())
     }
 
     /// Waits for a flag of this kind.
@@ -161,7 +165,7 @@ impl<'a> Course<'a> {
         let found = |fold: &Projector| {
             new_flags(fold, self.flags_before).iter().any(|flag| flag.kind == kind).then_some(())
         };
-        Ok(self.ground.ask_until(FOUND_WITHIN, found).await?.is_some())
+        Ok(self.environment.ask_until(FOUND_WITHIN, found).await?.is_some())
     }
 
     fn is_meant(&self, flag: &Flag) -> bool {
@@ -169,7 +173,7 @@ impl<'a> Course<'a> {
     }
 
     fn new_flags(&self) -> Result<Vec<Flag>> {
-        self.ground.read(|fold| new_flags(fold, self.flags_before))
+        self.environment.read(|fold| new_flags(fold, self.flags_before))
     }
 
     async fn conclude(mut self) -> Result<Outcome> {
@@ -181,10 +185,11 @@ impl<'a> Course<'a> {
             let missing = |flag: &Flag| reaction(fold, flag).is_none() && is_on_a_ladder(fold, flag);
             (!meant.iter().any(|flag| missing(flag))).then_some(())
         };
-        self.ground.ask_until(FOLLOWED_WITHIN, follows).await?;
-        let reaction = self.ground.read(|fold| meant.iter().filter_map(|flag| reaction(fold, flag)).min())?;
-        let raised = |fold: &Projector| flags.iter().map(|flag| Raised::of(fold, flag)).collect();
-        let raised = self.ground.read(raised)?;
+        self.environment.ask_until(FOLLOWED_WITHIN, follows).await?;
+        let reaction =
+            self.environment.read(|fold| meant.iter().filter_map(|flag| reaction(fold, flag)).min())?;
+        let raised = |fold: &Projector| flags.iter().map(|flag| Finding::of(fold, flag)).collect();
+        let raised = self.environment.read(raised)?;
         let no_threshold = self.no_threshold(&meant)?;
         let harmed = self.harmed(&flags).await?;
         let since_begun = |at: Timestamp| at.millis_since(self.begun);
@@ -219,16 +224,16 @@ impl<'a> Course<'a> {
     async fn harmed(&mut self, flags: &[Flag]) -> Result<BTreeSet<String>> {
         let mut harmed = BTreeSet::new();
         for victim in &mut self.victims {
-            let (told, restricted) = victim.is_told().await?;
+            let (told, restricted) = victim.last_legitimacy().await?;
             self.restricted += restricted;
             if !matches!(told, Some(Legitimacy::Legitimate | Legitimacy::Suspect)) {
                 let told = told.map_or_else(|| "nothing".to_owned(), |told| told.to_string());
                 harmed.insert(format!("{} is told {told}", victim.device));
             }
         }
-        let town = self.ground.town.iter().map(|terminal| terminal.device);
+        let town = self.environment.town.iter().map(|terminal| terminal.device);
         let honest: BTreeSet<DeviceId> = town.chain(self.honest.iter().copied()).collect();
-        let standing = self.ground.read(|fold| {
+        let standing = self.environment.read(|fold| {
             let standing = honest.iter().filter_map(|device| {
                 let legitimacy = fold.device(fold.slot_of(device)?)?.legitimacy();
                 // A copied identity is suspect until its owner is known; the terminal works as before.
@@ -243,7 +248,7 @@ impl<'a> Course<'a> {
             standing.collect::<Vec<_>>()
         })?;
         harmed.extend(standing);
-        let sources = self.ground.read(|fold| {
+        let sources = self.environment.read(|fold| {
             let source = |device: &DeviceId| fold.device(fold.slot_of(device)?)?.source().cloned();
             honest.iter().filter_map(source).collect::<BTreeSet<SourceId>>()
         })?;
@@ -253,7 +258,7 @@ impl<'a> Course<'a> {
             _ => false,
         });
         harmed.extend(accused.map(|flag| format!("{} on {}", flag.kind, flag.subject)));
-        let unheard = self.ground.unheard(HEARD_WITHIN).await?;
+        let unheard = self.environment.unheard(HEARD_WITHIN).await?;
         harmed.extend(unheard.iter().map(|device| format!("{device} is not answered")));
         Ok(harmed)
     }

@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 /// A temporary folder beside the final one, which is deleted when this is dropped.
-pub(super) struct Unfinished {
+pub(super) struct PendingFolder {
     folder: TempDir,
     _begun: UnfinishedPath,
     data: PathBuf,
     keyring: PathBuf,
 }
 
-impl Unfinished {
+impl PendingFolder {
     /// Refuses existing names, so that no log and no keyring is overwritten.
     pub(super) fn beside(data: &Path, keyring: &Path) -> Result<Self> {
         for taken in [data, keyring] {
@@ -39,7 +39,7 @@ impl Unfinished {
             .tempdir_in(parent)
             .map_err(|error| coded(USAGE, format!("making a folder in {}: {error}", parent.display())))?;
         let begun = UnfinishedPath::at(folder.path().to_owned());
-        Ok(Unfinished { folder, _begun: begun, data: data.to_owned(), keyring: keyring.to_owned() })
+        Ok(PendingFolder { folder, _begun: begun, data: data.to_owned(), keyring: keyring.to_owned() })
     }
 
     /// The temporary data folder.

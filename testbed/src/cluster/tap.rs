@@ -20,21 +20,21 @@ pub type HeartbeatName = (DeviceId, Epoch, Sequence);
 
 /// A captured sealed heartbeat.
 #[derive(Clone)]
-pub struct Captured {
+pub struct CapturedHeartbeat {
     pub name: HeartbeatName,
     pub payload: Bytes,
 }
 
 #[derive(Default)]
-struct Heard {
+struct Recording {
     /// The heartbeats of each source, without retries.
     sent: BTreeMap<String, BTreeSet<HeartbeatName>>,
-    captured: BTreeMap<DeviceId, VecDeque<Captured>>,
+    captured: BTreeMap<DeviceId, VecDeque<CapturedHeartbeat>>,
 }
 
 /// Listens until it is dropped.
 pub struct Tap {
-    heard: Arc<Mutex<Heard>>,
+    heard: Arc<Mutex<Recording>>,
     listening: JoinHandle<()>,
 }
 
@@ -44,7 +44,7 @@ impl Tap {
         let subject = format!("muster.v1.{region}.up.*.*.heartbeat");
         let mut messages = nats.subscribe(subject).await.context("listening on the wire")?;
         nats.flush().await.context("listening on the wire")?;
-        let heard = Arc::new(Mutex::new(Heard::default()));
+        let heard = Arc::new(Mutex::new(Recording::default()));
         let noted = heard.clone();
         let listening = tokio::spawn(async move {
             // The connection ends with its last handle, so the task needs one.
@@ -65,12 +65,12 @@ impl Tap {
 
     /// The last sealed heartbeats of a device, the oldest first.
     #[must_use]
-    pub fn captured_of(&self, device: DeviceId) -> Vec<Captured> {
+    pub fn captured_of(&self, device: DeviceId) -> Vec<CapturedHeartbeat> {
         self.heard.lock().captured.get(&device).into_iter().flatten().cloned().collect()
     }
 }
 
-impl Heard {
+impl Recording {
     fn note(&mut self, subject: &str, payload: Bytes) {
         let Some(source) = subject.split('.').nth(4) else { return };
         let Ok(header) = Header::parse(&payload, MessageKind::Heartbeat) else { return };
@@ -78,7 +78,7 @@ impl Heard {
         let new = self.sent.entry(source.to_owned()).or_default().insert(name);
         if new {
             let captured = self.captured.entry(header.device).or_default();
-            captured.push_back(Captured { name, payload });
+            captured.push_back(CapturedHeartbeat { name, payload });
             if captured.len() > CAPTURED_MAX {
                 captured.pop_front();
             }

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 /// Answers that wait for the fleet's loop.
 const ANSWERS_MAX: usize = 1_024;
 
-pub(super) struct AtGate {
+pub(super) struct GateConnections {
     url: String,
     token: String,
     /// The local address from which terminals connect.
@@ -22,10 +22,10 @@ pub(super) struct AtGate {
     heard: mpsc::Receiver<Message>,
 }
 
-impl AtGate {
+impl GateConnections {
     pub fn new(url: String, token: String, from: Option<IpAddr>) -> Self {
         let (hear, heard) = mpsc::channel(ANSWERS_MAX);
-        AtGate { url, token, from, lines: BTreeMap::new(), hear, heard }
+        GateConnections { url, token, from, lines: BTreeMap::new(), hear, heard }
     }
 
     /// The terminal's connection; none while its login is refused.

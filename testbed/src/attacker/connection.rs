@@ -1,7 +1,7 @@
 //! An attacker's connection: as a source with a password, or as a terminal at the gate.
 
 use super::connect;
-use crate::dev::nats::User;
+use crate::cluster::nats::User;
 use anyhow::{Context as _, Result, bail};
 use async_nats::Client;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const TOKEN_AT_GATE: &str = "held";
 
 /// Sends as one source, in the name of any device that the server allows.
-pub struct Line {
+pub struct Connection {
     nats: Client,
     region: RegionName,
     source: String,
@@ -27,11 +27,11 @@ pub struct Line {
     asked: AtomicU64,
 }
 
-impl Line {
+impl Connection {
     /// Connects as a source that may subscribe to `_INBOX_<any device>.<token>.…`.
     pub async fn of_source(url: &str, user: &User, token: &str, region: &RegionName) -> Result<Self> {
         let nats = connect(url, user).await?;
-        Ok(Line::on(nats, user.name.clone(), token, region))
+        Ok(Connection::on(nats, user.name.clone(), token, region))
     }
 
     /// Connects as a terminal that logs in with the key that the factory burned, from this local address.
@@ -46,11 +46,11 @@ impl Line {
             options = options.local_address(SocketAddr::new(from, 0));
         }
         let nats = options.connect(url).await.context("logging in at the gate")?;
-        Ok(Line::on(nats, GATE.to_owned(), TOKEN_AT_GATE, region))
+        Ok(Connection::on(nats, GATE.to_owned(), TOKEN_AT_GATE, region))
     }
 
     fn on(nats: Client, source: String, token: &str, region: &RegionName) -> Self {
-        Line { nats, region: region.clone(), source, token: token.to_owned(), asked: AtomicU64::new(0) }
+        Connection { nats, region: region.clone(), source, token: token.to_owned(), asked: AtomicU64::new(0) }
     }
 
     /// The name of this source in the log.

@@ -1,6 +1,6 @@
 //! The nats-server of the development cluster: finds the binary, starts it, and waits until it is ready.
 
-use super::children::{Child, spawn};
+use crate::children::{Child, spawn};
 use anyhow::{Context, Result, bail};
 pub use control::nats::{Permissions, User};
 use control::nats::{config_text, server_command};
@@ -68,7 +68,7 @@ async fn wait_until_ready(address: SocketAddr, user: &User, child: &mut Child) -
                 bail!(
                     "nats-server on {address} is not ready after {READY_WITHIN:?}: {error}; see {}{}",
                     child.log(),
-                    super::load::note()
+                    crate::load::note()
                 );
             }
             Err(_) => child.still_running()?,
@@ -93,9 +93,9 @@ pub fn find_binary(root: &Path) -> Result<PathBuf, NoServer> {
     let named = std::env::var_os("MUSTER_NATS_SERVER").filter(|name| !name.is_empty()).map(PathBuf::from);
     let mut unfit: Vec<String> = named.iter().filter_map(|named| absent(named)).collect();
     let fetched = Some(root.join(".local/nats-server"));
-    let on_path = super::programs::on_path("nats-server");
+    let on_path = crate::programs::on_path("nats-server");
     let candidates =
-        named.into_iter().chain(fetched).chain(on_path).chain(super::programs::kept_nats_server());
+        named.into_iter().chain(fetched).chain(on_path).chain(crate::programs::kept_nats_server());
     for candidate in candidates.filter(|path| path.is_file()) {
         match version_of(&candidate) {
             Some(version) if version >= OLDEST => return Ok(candidate),

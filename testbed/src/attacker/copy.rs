@@ -1,8 +1,8 @@
 //! Copies an OTP record to another board, or a complete terminal.
 
-use crate::dev::agents::{AgentHome, AgentPlan, RunningAgent, Said};
-use crate::dev::factory::{BurnedTerminal, make_hardware};
-use crate::dev::nats::User;
+use crate::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
+use crate::cluster::nats::User;
+use crate::factory::{BurnedTerminal, make_hardware};
 use anyhow::{Context as _, Result};
 use control::files::create_dir;
 use std::path::Path;
@@ -29,7 +29,9 @@ pub async fn copy_record(
     let home = AgentHome::set_up(plan, &board, user)?;
     let (passed, _said) = home.boot_check().await?;
     let mut agent = home.run()?;
-    agent.wait_until_said("report its failed boot check", |said| *said == Said::TamperReported).await?;
+    agent
+        .wait_for_event("report its failed boot check", |said| *said == ReportedEvent::TamperReported)
+        .await?;
     Ok(CopiedRecord { passed, agent })
 }
 

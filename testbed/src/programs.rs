@@ -1,14 +1,14 @@
 //! Finds the programs of the development cluster: beside this one or on PATH. If there is no nats-server and the user
 //! agrees, this downloads one.
 
-use super::nats::{NoServer, find_binary};
+use crate::cluster::nats::{NoServer, find_binary};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The release to download, pinned by its digest. `ops/lib/nats-server` uses the same.
-const PINNED: &str = include_str!("../../../ops/lib/nats-server.requirements.txt");
+const PINNED: &str = include_str!("../../ops/lib/nats-server.requirements.txt");
 
 /// The programs that a stage runs as processes.
 #[derive(Clone, Debug)]
@@ -64,13 +64,13 @@ pub fn nats_server(fetch: Fetch) -> Result<PathBuf> {
 }
 
 /// The possible paths of `program` in PATH.
-pub(super) fn on_path(program: &str) -> Vec<PathBuf> {
+pub(crate) fn on_path(program: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).map(|dir| dir.join(program)).collect()
 }
 
 /// Where a downloaded server is stored for later runs.
-pub(super) fn kept_nats_server() -> Option<PathBuf> {
+pub(crate) fn kept_nats_server() -> Option<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
     let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")))?;
     Some(cache.join("muster/nats-server"))

@@ -1,8 +1,8 @@
 //! Simulated terminals: a fleet in its own task, with one shared source or with logins at the gate.
 
-use super::factory::BurnedTerminal;
-use super::nats::User;
-use super::tap::HeartbeatName;
+use crate::cluster::nats::User;
+use crate::cluster::tap::HeartbeatName;
+use crate::factory::BurnedTerminal;
 use crate::fleet::{self, Counters, FleetConnection, FleetError, FleetOptions, FleetReport, TerminalSpec};
 use anyhow::{Context as _, Result, bail};
 use edge_agent::machine::Settings;

@@ -1,10 +1,10 @@
 //! Runs `muster-agent` processes: a terminal's folder, its configuration, and its events on standard output.
 
-use super::children::{Child, spawn_with_output};
-use super::factory::{BurnedTerminal, hardware_files};
-use super::load;
-use super::nats::User;
-use super::tap::HeartbeatName;
+use crate::children::{Child, spawn_with_output};
+use crate::cluster::nats::User;
+use crate::cluster::tap::HeartbeatName;
+use crate::factory::{BurnedTerminal, hardware_files};
+use crate::load;
 use anyhow::{Context as _, Result, bail};
 use control::files::{copy_dir, create_dir, write_secret};
 use events::envelope::HeartbeatStatus;
@@ -17,7 +17,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 use tokio::process::Command as AsyncCommand;
 
-const SAID_WITHIN: Duration = Duration::from_secs(60);
+const REPORTED_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(25);
 
 /// What the terminals of the development cluster share.
@@ -51,7 +51,7 @@ pub struct RunningAgent {
 /// The events of an agent that the scene needs.
 #[derive(Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(tag = "event", rename_all = "kebab-case")]
-pub enum Said {
+pub enum ReportedEvent {
     CodeNeeded,
     Granted {
         epoch: Epoch,
@@ -68,7 +68,7 @@ pub enum Said {
     },
     TamperReported,
     #[serde(other)]
-    Else,
+    Other,
 }
 
 impl AgentHome {
@@ -175,18 +175,22 @@ impl AgentHome {
 
 impl RunningAgent {
     /// All its events so far.
-    pub fn said(&self) -> Result<Vec<Said>> {
-        Ok(read_said(&control::files::read_list(&self.events)?))
+    pub fn said(&self) -> Result<Vec<ReportedEvent>> {
+        Ok(read_events(&control::files::read_list(&self.events)?))
     }
 
     /// Waits until its events match a condition.
-    pub async fn wait_until_said(&mut self, what: &str, wanted: impl Fn(&Said) -> bool) -> Result<()> {
-        let deadline = Instant::now() + SAID_WITHIN;
+    pub async fn wait_for_event(
+        &mut self,
+        what: &str,
+        wanted: impl Fn(&ReportedEvent) -> bool,
+    ) -> Result<()> {
+        let deadline = Instant::now() + REPORTED_WITHIN;
         while !self.said()?.iter().any(&wanted) {
             self.still_running()?;
             if Instant::now() > deadline {
                 bail!(
-                    "{} did not {what} within {SAID_WITHIN:?}; see {}{}",
+                    "{} did not {what} within {REPORTED_WITHIN:?}; see {}{}",
                     self.child.name(),
                     self.child.log(),
                     load::note()
@@ -225,15 +229,15 @@ impl RunningAgent {
 
 /// Reads an agent's events from its standard output. The last line may be incomplete.
 #[must_use]
-pub fn read_said(text: &str) -> Vec<Said> {
+pub fn read_events(text: &str) -> Vec<ReportedEvent> {
     text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
 /// From the events of `device`'s agent, the heartbeats with a verified verdict that they are in the log.
 #[must_use]
-pub fn acknowledged(said: Vec<Said>, device: DeviceId) -> BTreeSet<HeartbeatName> {
+pub fn acknowledged(said: Vec<ReportedEvent>, device: DeviceId) -> BTreeSet<HeartbeatName> {
     let name = |said| match said {
-        Said::Acknowledged { epoch, sequence, status, .. } if is_in_log(status) => {
+        ReportedEvent::Acknowledged { epoch, sequence, status, .. } if is_in_log(status) => {
             Some((device, epoch, sequence))
         }
         _ => None,
@@ -261,12 +265,12 @@ mod tests {
 
     #[test]
     fn an_agents_words_are_read_and_unknown_ones_passed_over() {
-        let read = |line: &str| serde_json::from_str::<Said>(line).unwrap();
+        let read = |line: &str| serde_json::from_str::<ReportedEvent>(line).unwrap();
         let acknowledged =
             read(r#"{"event":"acknowledged","epoch":2,"sequence":7,"index":40,"status":"committed"}"#);
         let status = HeartbeatStatus::Committed;
-        assert_eq!(acknowledged, Said::Acknowledged { epoch: 2, sequence: 7, index: 40, status });
-        assert_eq!(read(r#"{"event":"license-renewed"}"#), Said::Else);
-        assert_eq!(read(r#"{"event":"started-over","why":"silence"}"#), Said::Else);
+        assert_eq!(acknowledged, ReportedEvent::Acknowledged { epoch: 2, sequence: 7, index: 40, status });
+        assert_eq!(read(r#"{"event":"license-renewed"}"#), ReportedEvent::Other);
+        assert_eq!(read(r#"{"event":"started-over","why":"silence"}"#), ReportedEvent::Other);
     }
 }

@@ -2,9 +2,9 @@
 //! source and outages.
 
 use super::LogPlan;
-use super::author::Author;
 use super::factory::{code, device, source, wrapped};
-use crate::dev::chance::Chance;
+use super::writer::LogWriter;
+use crate::chance::Chance;
 use anyhow::Result;
 use events::batch::{Batch, HeartbeatRow};
 use events::ids::BootId;
@@ -103,24 +103,24 @@ impl<'a> Fleet<'a> {
     /// Each terminal activates with its code and sends one heartbeat.
     pub(super) fn activate(
         &mut self,
-        author: &mut Author,
+        writer: &mut LogWriter,
         go_on: &mut dyn FnMut(u32) -> Result<()>,
     ) -> Result<()> {
         let mut first = 0;
         while first < self.plan.devices {
             let end = self.plan.devices.min(first + ACTIVATED_AT_ONCE);
-            author.pass(100);
+            writer.pass(100);
             let mut activations = Vec::new();
             for unit in first..end {
-                activations.push(self.activation(author, unit)?);
+                activations.push(self.activation(writer, unit)?);
             }
-            author.tell(activations)?;
-            author.pass(100);
+            writer.commit_events(activations)?;
+            writer.pass(100);
             let mut heard = Vec::new();
             for unit in first..end {
-                heard.push(self.observed(author, unit)?.into());
+                heard.push(self.observed(writer, unit)?.into());
             }
-            author.tell(heard)?;
+            writer.commit_events(heard)?;
             first = end;
             go_on(end)?;
         }
@@ -130,13 +130,13 @@ impl<'a> Fleet<'a> {
     /// Writes the plan's heartbeats.
     pub(super) fn beat(
         &mut self,
-        author: &mut Author,
+        writer: &mut LogWriter,
         go_on: &mut dyn FnMut(u64) -> Result<()>,
     ) -> Result<()> {
-        let begin = author.now().as_millis();
+        let begin = writer.now().as_millis();
         let interval = u64::from(self.plan.interval_seconds) * 1000;
         let mut order = self.order();
-        let (mut batch, mut turns) = (author.batch(), 0_u64);
+        let (mut batch, mut turns) = (writer.batch(), 0_u64);
         self.refusals_due = begin + REFUSALS_EVERY_MILLIS;
         while self.room(&batch) > 0 {
             // Each terminal has a fixed time within the interval, with some network jitter.
@@ -146,28 +146,32 @@ impl<'a> Fleet<'a> {
             let unit = order[place];
             turns += 1;
             if self.outspoken.contains(&unit) {
-                batch = self.commit(author, batch)?;
+                batch = self.commit(writer, batch)?;
             }
-            self.say(author, unit, &mut batch)?;
+            self.say(writer, unit, &mut batch)?;
             if batch.heartbeats.len() >= self.plan.batch as usize {
-                author.be_at(begin + turns * interval / order.len() as u64);
-                batch = self.commit(author, batch)?;
+                writer.be_at(begin + turns * interval / order.len() as u64);
+                batch = self.commit(writer, batch)?;
                 go_on(self.written)?;
             }
         }
-        self.commit(author, batch)?;
+        self.commit(writer, batch)?;
         go_on(self.written)
     }
 
     /// A heartbeat of each of the first terminals comes twice with different contents: a copy has the same keys.
-    pub(super) fn copy(&mut self, author: &mut Author, go_on: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+    pub(super) fn copy(
+        &mut self,
+        writer: &mut LogWriter,
+        go_on: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<()> {
         for unit in 0..self.plan.copied.min(self.plan.devices) {
-            author.pass(100);
-            let own = self.observed(author, unit)?;
+            writer.pass(100);
+            let own = self.observed(writer, unit)?;
             let elsewhere = source(self.plan, unit, true)?;
             let of_copy = HeartbeatObserved { digest: !own.digest, source: elsewhere, ..own.clone() };
-            author.tell([own.into()])?;
-            author.tell([of_copy.into()])?;
+            writer.commit_events([own.into()])?;
+            writer.commit_events([of_copy.into()])?;
             go_on()?;
         }
         Ok(())
@@ -188,22 +192,22 @@ impl<'a> Fleet<'a> {
     }
 
     /// Commits the open batch and begins the next.
-    fn commit(&mut self, author: &mut Author, mut batch: Batch) -> Result<Batch> {
+    fn commit(&mut self, writer: &mut LogWriter, mut batch: Batch) -> Result<Batch> {
         self.batches += 1;
         self.bring_late(&mut batch);
-        let now = author.now().as_millis();
+        let now = writer.now().as_millis();
         if now >= self.refusals_due {
             self.refusals_due = now + REFUSALS_EVERY_MILLIS;
-            batch.push(&self.refusals(author.now())?)?;
+            batch.push(&self.refusals(writer.now())?)?;
         }
         self.outspoken.clear();
         let (before, part) = (self.written, (self.plan.heartbeats / LEADERS).max(1));
         self.written += batch.heartbeats.len() as u64;
-        author.commit(&batch)?;
+        writer.commit(&batch)?;
         if self.written / part > before / part && self.written < self.plan.heartbeats {
-            author.lead()?;
+            writer.lead()?;
         }
-        Ok(author.batch())
+        Ok(writer.batch())
     }
 
     fn bring_late(&mut self, batch: &mut Batch) {
@@ -223,7 +227,7 @@ impl<'a> Fleet<'a> {
     }
 
     /// One terminal's turn.
-    fn say(&mut self, author: &Author, unit: u32, batch: &mut Batch) -> Result<()> {
+    fn say(&mut self, writer: &LogWriter, unit: u32, batch: &mut Batch) -> Result<()> {
         let terminal = &mut self.terminals[unit as usize];
         if terminal.silent > 0 {
             terminal.silent -= 1;
@@ -231,39 +235,39 @@ impl<'a> Fleet<'a> {
             return Ok(());
         }
         if terminal.spooled > 0 {
-            let drained = self.drain(author, unit)?;
+            let drained = self.drain(writer, unit)?;
             self.outspoken.push(unit);
             return Ok(batch.push(&drained.into())?);
         }
         let incident =
             (self.chance.number().is_multiple_of(self.plan.incidents.into())).then(|| self.incident());
         match incident {
-            None => batch.heartbeats.push(self.row(author, unit)),
-            Some(Incident::Lost) => drop(self.row(author, unit)),
+            None => batch.heartbeats.push(self.row(writer, unit)),
+            Some(Incident::Lost) => drop(self.row(writer, unit)),
             Some(Incident::Late) => {
-                let row = self.row(author, unit);
+                let row = self.row(writer, unit);
                 let round = u64::from(self.plan.devices / self.plan.batch);
                 self.late.push((self.batches + round + LATE_BATCHES, row));
             }
             Some(Incident::Repeated) => {
-                let row = self.row(author, unit);
+                let row = self.row(writer, unit);
                 batch.heartbeats.push(row);
                 if self.room(batch) > 0 && batch.heartbeats.len() < BATCH_HEARTBEATS_MAX {
                     batch.heartbeats.push(row);
                 }
             }
             Some(Incident::ClockRollback) => {
-                let row = HeartbeatRow { condition: condition::CLOCK_ROLLBACK, ..self.row(author, unit) };
+                let row = HeartbeatRow { condition: condition::CLOCK_ROLLBACK, ..self.row(writer, unit) };
                 batch.heartbeats.push(row);
             }
             Some(Incident::Roaming) => {
                 self.terminals[unit as usize].away ^= true;
-                batch.push(&self.observed(author, unit)?.into())?;
+                batch.push(&self.observed(writer, unit)?.into())?;
                 self.outspoken.push(unit);
             }
             Some(Incident::Reboot) => {
-                batch.push(&self.resume(author, unit)?)?;
-                batch.push(&self.observed(author, unit)?.into())?;
+                batch.push(&self.resume(writer, unit)?)?;
+                batch.push(&self.observed(writer, unit)?.into())?;
                 self.outspoken.push(unit);
             }
             Some(Incident::Outage) => {
@@ -288,12 +292,12 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    fn row(&mut self, author: &Author, unit: u32) -> HeartbeatRow {
+    fn row(&mut self, writer: &LogWriter, unit: u32) -> HeartbeatRow {
         let digest = self.chance.number() as u32;
         let terminal = &mut self.terminals[unit as usize];
         terminal.sequence += 1;
         terminal.number += 1;
-        let seen_low = std::mem::replace(&mut terminal.seen, author.next_index() as u32);
+        let seen_low = std::mem::replace(&mut terminal.seen, writer.next_index() as u32);
         HeartbeatRow {
             slot: unit,
             epoch_low: terminal.epoch as u16,
@@ -305,8 +309,8 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    fn observed(&mut self, author: &Author, unit: u32) -> Result<HeartbeatObserved> {
-        let row = self.row(author, unit);
+    fn observed(&mut self, writer: &LogWriter, unit: u32) -> Result<HeartbeatObserved> {
+        let row = self.row(writer, unit);
         let terminal = self.terminals[unit as usize];
         let (plan, seen) = (self.plan, u64::from(row.seen_low));
         Ok(HeartbeatObserved {
@@ -327,8 +331,8 @@ impl<'a> Fleet<'a> {
     }
 
     /// The first heartbeat after an outage, with the spooled ones.
-    fn drain(&mut self, author: &Author, unit: u32) -> Result<SpoolDrained> {
-        let heartbeat = self.observed(author, unit)?;
+    fn drain(&mut self, writer: &LogWriter, unit: u32) -> Result<SpoolDrained> {
+        let heartbeat = self.observed(writer, unit)?;
         let terminal = &mut self.terminals[unit as usize];
         let missed = u32::from(std::mem::take(&mut terminal.spooled));
         let (last, boot_count) = (terminal.number - 1, terminal.boot_count);
@@ -338,13 +342,13 @@ impl<'a> Fleet<'a> {
             number: last - ago,
             uptime_seconds: interval.saturating_mul(last - ago),
             firmware: 1,
-            made: Timestamp::from_millis(author.now().as_millis() - u64::from((ago + 1) * interval) * 1000),
+            made: Timestamp::from_millis(writer.now().as_millis() - u64::from((ago + 1) * interval) * 1000),
             condition: 0,
         };
         Ok(SpoolDrained { heartbeat, spooled: (0..missed).map(body).collect() })
     }
 
-    fn activation(&mut self, author: &Author, unit: u32) -> Result<Event> {
+    fn activation(&mut self, writer: &LogWriter, unit: u32) -> Result<Event> {
         let chance = &mut self.chance;
         let (mut transcript, mut signature) = (vec![0; TRANSCRIPT_BYTES], vec![0; 96]);
         chance.fill(&mut transcript);
@@ -352,7 +356,7 @@ impl<'a> Fleet<'a> {
         let (boot, server_nonce) = draw_boot(chance);
         let terminal = &mut self.terminals[unit as usize];
         terminal.epoch = 1;
-        terminal.seen = author.next_index() as u32;
+        terminal.seen = writer.next_index() as u32;
         Ok(DeviceActivated {
             device: device(self.plan, unit),
             code: Some(code(self.plan, unit)),
@@ -360,7 +364,7 @@ impl<'a> Fleet<'a> {
             signature,
             mismatched: Vec::new(),
             ticket_generation: 1,
-            ticket_applied: author.next_index() - 1,
+            ticket_applied: writer.next_index() - 1,
             boot,
             boot_count: terminal.boot_count,
             firmware: 1,
@@ -374,7 +378,7 @@ impl<'a> Fleet<'a> {
         .into())
     }
 
-    fn resume(&mut self, author: &Author, unit: u32) -> Result<Event> {
+    fn resume(&mut self, writer: &LogWriter, unit: u32) -> Result<Event> {
         let (boot, server_nonce) = draw_boot(&mut self.chance);
         let mut client_nonce = [0; 16];
         self.chance.fill(&mut client_nonce);
@@ -391,7 +395,7 @@ impl<'a> Fleet<'a> {
             client_nonce,
             server_nonce,
             ticket_generation: 1,
-            ticket_applied: author.next_index() - 1,
+            ticket_applied: writer.next_index() - 1,
             boot,
             boot_count: terminal.boot_count,
             firmware: 1,

@@ -1,8 +1,8 @@
 //! A terminal whose holder read its memory and runs his own protocol code. He may report any firmware, ignore
 //! directives, and copy the terminal. The cryptography is real, because the nodes would reject anything else.
 
-use super::line::Line;
-use crate::dev::factory::BurnedTerminal;
+use super::connection::Connection;
+use crate::factory::BurnedTerminal;
 use anyhow::{Context as _, Result};
 use edge_agent::machine::boot_check;
 use edge_agent::shell::gate_login::GateLogin;
@@ -28,7 +28,7 @@ use nodes::entropy::{Entropy, EntropyRng, OsEntropy};
 
 /// The data that the holder has. A clone of this value is a complete copy.
 #[derive(Clone)]
-pub struct HeldTerminal {
+pub struct ScriptedTerminal {
     pub device: DeviceId,
     pub record: RecordDigest,
     /// The firmware version that it reports.
@@ -54,21 +54,21 @@ struct Session {
 
 /// How the cluster answered an activation or a resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum SessionAnswer {
     Granted,
     /// A sealed answer refused it.
     Refused(RejectionReason),
     /// No sealed answer.
-    Not,
+    Missing,
 }
 
-impl HeldTerminal {
+impl ScriptedTerminal {
     /// Reads a terminal's memory and hardware, as its owner can.
     pub fn open(terminal: &BurnedTerminal, firmware: &LotFirmware) -> Result<Self> {
         let (opened, fingerprint) = terminal.open(firmware)?;
         let slot = std::fs::read(terminal.otp()).context("reading an OTP record")?;
         let check = boot_check(Some(&slot), firmware, None, fingerprint.components().to_vec());
-        Ok(HeldTerminal {
+        Ok(ScriptedTerminal {
             device: terminal.device,
             record: terminal.record,
             firmware: 1,
@@ -102,11 +102,11 @@ impl HeldTerminal {
     /// Activates with a code, or re-keys without one.
     pub async fn activate(
         &mut self,
-        line: &Line,
+        line: &Connection,
         cluster: &ClusterPublic,
         code: Option<ActivationCode>,
-    ) -> Result<Answered> {
-        let Some(ticket) = self.ticket(line).await? else { return Ok(Answered::Not) };
+    ) -> Result<SessionAnswer> {
+        let Some(ticket) = self.ticket(line).await? else { return Ok(SessionAnswer::Missing) };
         let (boot, boot_count) = self.next_boot();
         let body = ActivationBody {
             code,
@@ -123,7 +123,7 @@ impl HeldTerminal {
         let sealed = seal_activation(rng, &key, &pre_shared, cluster, self.offered, &ticket, &body);
         let sealed = sealed.map_err(|_| anyhow::anyhow!("sealing an activation"))?;
         let Some(answer) = line.ask(self.device, UpKind::Activation, sealed.message.clone()).await? else {
-            return Ok(Answered::Not);
+            return Ok(SessionAnswer::Missing);
         };
         Ok(match open_activation_answer(&sealed.exporter, &sealed.message, &answer) {
             Ok((index, Answer::Granted(grant))) => {
@@ -131,15 +131,15 @@ impl HeldTerminal {
                 let secret = after_activation(&sealed.exporter, &grant.server_nonce, &binding);
                 self.begin(secret, index, &grant)
             }
-            Ok((_, Answer::Refused(reason))) => Answered::Refused(reason),
-            Err(_) => Answered::Not,
+            Ok((_, Answer::Refused(reason))) => SessionAnswer::Refused(reason),
+            Err(_) => SessionAnswer::Missing,
         })
     }
 
     /// Resumes its session, as after a boot.
-    pub async fn resume(&mut self, line: &Line) -> Result<Answered> {
+    pub async fn resume(&mut self, line: &Connection) -> Result<SessionAnswer> {
         let from = self.session.clone().context("a terminal without a session cannot resume")?;
-        let Some(ticket) = self.ticket(line).await? else { return Ok(Answered::Not) };
+        let Some(ticket) = self.ticket(line).await? else { return Ok(SessionAnswer::Missing) };
         let (boot, boot_count) = self.next_boot();
         let head = ResumeHead {
             device: self.device,
@@ -151,7 +151,7 @@ impl HeldTerminal {
         let body = ResumeBody { boot, boot_count, firmware: self.firmware };
         let message = seal_resume(&from.secret, &head, &body);
         let Some(answer) = line.ask(self.device, UpKind::Resume, message.clone()).await? else {
-            return Ok(Answered::Not);
+            return Ok(SessionAnswer::Missing);
         };
         Ok(match open_resume_answer(&from.secret, &head, &message, &answer) {
             Ok((index, Answer::Granted(grant))) => {
@@ -159,13 +159,13 @@ impl HeldTerminal {
                 let secret = after_resume(&from.secret, &head.client_nonce, &grant.server_nonce, &binding);
                 self.begin(secret, index, &grant)
             }
-            Ok((_, Answer::Refused(reason))) => Answered::Refused(reason),
-            Err(_) => Answered::Not,
+            Ok((_, Answer::Refused(reason))) => SessionAnswer::Refused(reason),
+            Err(_) => SessionAnswer::Missing,
         })
     }
 
     /// Sends a heartbeat that reports no obeyed directive, and returns the verdict; none without a sealed answer.
-    pub async fn beat(&mut self, line: &Line) -> Result<Option<VerdictBody>> {
+    pub async fn beat(&mut self, line: &Connection) -> Result<Option<VerdictBody>> {
         let message = self.next_beat()?;
         let Some(answer) = line.ask(self.device, UpKind::Heartbeat, message.clone()).await? else {
             return Ok(None);
@@ -179,12 +179,12 @@ impl HeldTerminal {
         Ok(verdict)
     }
 
-    /// As [`HeldTerminal::beat`]. If another terminal has taken the session, it resumes and sends one more.
-    pub async fn speak(&mut self, line: &Line) -> Result<Option<VerdictBody>> {
+    /// As [`ScriptedTerminal::beat`]. If another terminal has taken the session, it resumes and sends one more.
+    pub async fn speak(&mut self, line: &Connection) -> Result<Option<VerdictBody>> {
         let verdict = self.beat(line).await?;
         let is_superseded =
             verdict.as_ref().is_none_or(|verdict| verdict.status == HeartbeatStatus::EpochStale);
-        if is_superseded && self.resume(line).await? == Answered::Granted {
+        if is_superseded && self.resume(line).await? == SessionAnswer::Granted {
             return self.beat(line).await;
         }
         Ok(verdict)
@@ -208,7 +208,7 @@ impl HeldTerminal {
 
     /// If a region has no working node, the NATS server answers that nobody listens, and a busy node may refuse.
     /// Neither answer is a ticket.
-    async fn ticket(&self, line: &Line) -> Result<Option<Ticket>> {
+    async fn ticket(&self, line: &Connection) -> Result<Option<Ticket>> {
         let answer = line.ask(self.device, UpKind::Hello, encode_hello(self.device)).await?;
         Ok(answer.and_then(|answer| Ticket::parse_answer(&answer).ok()))
     }
@@ -222,10 +222,10 @@ impl HeldTerminal {
         EpochBinding { device: self.device, epoch: grant.epoch, offered: self.offered, suite: grant.suite }
     }
 
-    fn begin(&mut self, secret: ResumptionSecret, index: LogIndex, grant: &GrantBody) -> Answered {
+    fn begin(&mut self, secret: ResumptionSecret, index: LogIndex, grant: &GrantBody) -> SessionAnswer {
         let keys = secret.session_keys(self.device, grant.epoch, grant.suite);
         self.session = Some(Session { epoch: grant.epoch, secret, keys, sequence: 0, acked: 0, seen: index });
-        Answered::Granted
+        SessionAnswer::Granted
     }
 }
 

@@ -33,7 +33,7 @@ const ENTRIES_PER_SNAPSHOT: u64 = 50_000;
 /// except for this many, for nodes that are behind.
 const ENTRIES_KEPT: u64 = 10_000;
 
-pub(super) struct Author {
+pub(super) struct LogWriter {
     log: DurableLog,
     term: u64,
     next: LogIndex,
@@ -48,7 +48,7 @@ pub(super) struct Author {
 }
 
 /// The written log.
-pub(super) struct Pages {
+pub(super) struct LogSummary {
     pub(super) last: LogIndex,
     pub(super) until: Timestamp,
     pub(super) events: u64,
@@ -65,7 +65,7 @@ fn alone() -> Result<Bytes> {
     Ok(encode_membership(&membership)?)
 }
 
-impl Author {
+impl LogWriter {
     /// Begins the log of a new node in `data`, with a first leader.
     pub(super) fn begin(data: &Path, keyring: &Keyring, now: u64) -> Result<Self> {
         let cluster = keyring.cluster;
@@ -77,11 +77,11 @@ impl Author {
         let (done, durable) = channel();
         let (term, next, batches, events, under_way_bytes) = (0, 0, 0, 0, 0);
         let forgotten = LogPosition { term, index: next };
-        let mut author =
-            Author { log, term, next, forgotten, now, batches, events, done, durable, under_way_bytes };
-        author.append(EntryBody::Membership(alone()?))?;
-        author.lead()?;
-        Ok(author)
+        let mut writer =
+            LogWriter { log, term, next, forgotten, now, batches, events, done, durable, under_way_bytes };
+        writer.append(EntryBody::Membership(alone()?))?;
+        writer.lead()?;
+        Ok(writer)
     }
 
     /// A leader of the next term begins.
@@ -119,7 +119,7 @@ impl Author {
     }
 
     /// Commits `events` as one entry.
-    pub(super) fn tell(&mut self, events: impl IntoIterator<Item = Event>) -> Result<()> {
+    pub(super) fn commit_events(&mut self, events: impl IntoIterator<Item = Event>) -> Result<()> {
         let mut batch = self.batch();
         events.into_iter().try_for_each(|event| batch.push(&event))?;
         self.commit(&batch)
@@ -154,9 +154,9 @@ impl Author {
     }
 
     /// Everything is durable when this returns.
-    pub(super) fn close(self) -> Result<Pages> {
+    pub(super) fn close(self) -> Result<LogSummary> {
         self.log.close()?;
         let until = self.now();
-        Ok(Pages { last: self.next - 1, until, events: self.events })
+        Ok(LogSummary { last: self.next - 1, until, events: self.events })
     }
 }
