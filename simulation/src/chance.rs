@@ -5,17 +5,21 @@ use parking_lot::Mutex;
 use rand_core::{Infallible, TryCryptoRng, TryRng};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Chance(u64);
+pub struct Chance(u64);
 
 impl Chance {
+    pub fn new(seed: u64) -> Self {
+        Chance(seed)
+    }
+
     /// Each `stream` of a seed is another sequence.
-    pub fn new(seed: u64, stream: u64) -> Self {
+    pub fn of_stream(seed: u64, stream: u64) -> Self {
         let mut chance = Chance(seed);
-        chance.0 = chance.next() ^ stream.wrapping_mul(0xd6e8_feb8_6659_fd93);
+        chance.0 = chance.number() ^ stream.wrapping_mul(0xd6e8_feb8_6659_fd93);
         chance
     }
 
-    pub fn next(&mut self) -> u64 {
+    pub fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -25,7 +29,7 @@ impl Chance {
 
     /// Below `bound`; 0 if that is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound.max(1)
+        self.number() % bound.max(1)
     }
 
     pub fn between(&mut self, least: u64, most: u64) -> u64 {
@@ -44,8 +48,27 @@ impl Chance {
         self.below(1_000) < permille
     }
 
+    /// Below `length`. If that is 0, it is 0 and nothing is drawn.
     pub fn index(&mut self, length: usize) -> usize {
-        self.below(length as u64) as usize
+        if length == 0 { 0 } else { self.below(length as u64) as usize }
+    }
+
+    /// `count` distinct numbers below `length`, in the order in which they were drawn.
+    pub fn distinct(&mut self, count: usize, length: usize) -> Vec<usize> {
+        let mut all: Vec<usize> = (0..length).collect();
+        (0..count.min(length)).map(|_| all.swap_remove(self.index(all.len()))).collect()
+    }
+
+    pub fn fill(&mut self, bytes: &mut [u8]) {
+        for chunk in bytes.chunks_mut(8) {
+            chunk.copy_from_slice(&self.number().to_le_bytes()[..chunk.len()]);
+        }
+    }
+
+    pub fn bytes<const N: usize>(&mut self) -> [u8; N] {
+        let mut bytes = [0; N];
+        self.fill(&mut bytes);
+        bytes
     }
 }
 
@@ -53,17 +76,15 @@ impl TryRng for Chance {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(self.next() as u32)
+        Ok(self.number() as u32)
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(self.next())
+        Ok(self.number())
     }
 
     fn try_fill_bytes(&mut self, destination: &mut [u8]) -> Result<(), Infallible> {
-        for chunk in destination.chunks_mut(8) {
-            chunk.copy_from_slice(&self.next().to_le_bytes()[..chunk.len()]);
-        }
+        self.fill(destination);
         Ok(())
     }
 }
@@ -81,6 +102,21 @@ impl SeededEntropy {
 
 impl Entropy for SeededEntropy {
     fn fill(&self, bytes: &mut [u8]) {
-        let Ok(()) = self.0.lock().try_fill_bytes(bytes);
+        self.0.lock().fill(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_repeats_its_choices_and_draws_each_number_once() {
+        let draw = |seed| Chance::new(seed).distinct(50, 50);
+        assert_eq!(draw(1), draw(1));
+        assert_ne!(draw(1), draw(2));
+        let mut drawn = draw(3);
+        drawn.sort_unstable();
+        assert_eq!(drawn, (0..50).collect::<Vec<_>>());
     }
 }

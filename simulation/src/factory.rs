@@ -14,8 +14,6 @@ use events::time::Timestamp;
 use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{DeviceProvisioned, Event, LotCreated, StationCertified};
-use std::panic::resume_unwind;
-use std::thread;
 
 const LOT: LotId = LotId::from_bytes([1, 2, 3, 4]);
 const SKU: &str = "box-1";
@@ -45,7 +43,7 @@ pub(crate) struct Unit {
 impl Factory {
     #[allow(clippy::expect_used, reason = "the lot is a constant")]
     pub fn new() -> Self {
-        let mut chance = Chance::new(0, STREAM);
+        let mut chance = Chance::of_stream(0, STREAM);
         let (factory, station) = (FactoryKey::generate(&mut chance), StationKey::generate(&mut chance));
         let optional = vec![ComponentKind::MacAddress, ComponentKind::BoardSerial, ComponentKind::EmmcCid];
         let policy =
@@ -61,27 +59,15 @@ impl Factory {
 
     /// Units 1 to `count`, burned on all cores.
     pub fn burn(&self, count: u32) -> Vec<Unit> {
-        let workers = thread::available_parallelism().map_or(1, usize::from) as u32;
-        let part = |worker: u32| (1..=count).filter(move |unit| unit % workers == worker);
-        let mut units: Vec<Unit> = thread::scope(|scope| {
-            let burn = |worker| scope.spawn(move || part(worker).map(|unit| self.burn_one(unit)).collect());
-            let burning: Vec<thread::ScopedJoinHandle<'_, Vec<Unit>>> = (0..workers).map(burn).collect();
-            burning
-                .into_iter()
-                .flat_map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
-                .collect()
-        });
-        units.sort_by_key(|unit| unit.number);
-        units
+        crate::parallel::map(count.into(), |number| self.burn_one(number as u32 + 1), |_| ())
     }
 
     #[allow(clippy::expect_used, reason = "it has all components that the lot asks for")]
     fn burn_one(&self, number: u32) -> Unit {
-        let mut chance = Chance::new(0, STREAM + u64::from(number));
+        let mut chance = Chance::of_stream(0, STREAM + u64::from(number));
         let seed = DeviceSeed::generate(&mut chance);
         let components = components(number, "emmc");
-        let mut salt = [0; 16];
-        rand_core::Rng::fill_bytes(&mut chance, &mut salt);
+        let salt = chance.bytes();
         let params = SealParams {
             profile: OtpProfile::Full,
             lot: LOT,

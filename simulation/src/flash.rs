@@ -143,7 +143,7 @@ mod tests {
     fn a_state_file_survives_a_power_cut_at_each_step_with_the_old_or_the_new_state() {
         let mut seen = [false; 2];
         for seed in 0..200 {
-            let (mut chance, flash) = (Chance::new(seed, 0), SimulatedFlash::default());
+            let (mut chance, flash) = (Chance::of_stream(seed, 0), SimulatedFlash::default());
             let (mut file, _) = StateFile::open(flash.clone()).unwrap();
             file.save(b"old").unwrap();
             file.save(b"older now").unwrap();

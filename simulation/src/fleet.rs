@@ -8,7 +8,7 @@ use crate::terminal::{Place, StoredTerminal, Terminal};
 use crate::world::World;
 use ::nodes::shared_projector::SharedProjector;
 use events::batch::{Batch, BatchId, stamped};
-use events::ids::{ClusterId, CodeBatchId, LogIndex};
+use events::ids::{ClusterId, CodeBatchId, GATE, LogIndex};
 use events::keyring::Keyring;
 use events::license::ActivationCode;
 use events::vocabulary::license::Plan;
@@ -74,7 +74,7 @@ impl Fleet {
 
 impl SharedSetup {
     fn new(size: Size) -> Self {
-        let mut chance = Chance::new(0, STREAM);
+        let mut chance = Chance::of_stream(0, STREAM);
         let factory = Factory::new();
         let units = factory.burn(size.terminals as u32);
         let keyring = Arc::new(Keyring::generate(&mut chance, ClusterId::from_bytes([5; 16])));
@@ -84,7 +84,7 @@ impl SharedSetup {
 
     /// The state before the first message of a terminal: a new cluster with the shipped scenarios and policies.
     fn found(&self) -> Projector {
-        let mut chance = Chance::new(1, STREAM);
+        let mut chance = Chance::of_stream(1, STREAM);
         let (by, reason) = ("muster".to_owned(), "shipped with this version".to_owned());
         let cluster = self.keyring.cluster;
         let mut events: Vec<Event> = vec![
@@ -165,12 +165,8 @@ pub(crate) fn place_of_a_guest(region: usize, terminal: usize, home: &Place) -> 
 
 fn place(region: usize, shop: usize, gate: bool) -> Place {
     let source = if gate { GATE.into() } else { format!("shop-{shop}").into() };
-    let mut network = [0x5e; 8];
-    network[..8].copy_from_slice(&(shop as u64 + 1).to_le_bytes());
-    Place { region, source, network }
+    Place { region, source, network: (shop as u64 + 1).to_le_bytes() }
 }
-
-const GATE: &str = events::ids::GATE;
 
 #[allow(clippy::expect_used, reason = "the events are the simulation's own")]
 fn commit(fold: &SharedProjector, index: LogIndex, events: &[Event]) {

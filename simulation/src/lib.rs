@@ -17,19 +17,17 @@ mod factory;
 mod fault;
 mod flash;
 mod fleet;
+pub mod parallel;
 mod report;
 mod terminal;
 mod world;
 
+pub use chance::Chance;
 pub use fault::{Fault, FaultCounts};
 pub use report::{Harm, Report, Story};
 
 use fleet::{Fleet, Size};
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
-use std::thread;
-use world::{Outcome, World};
+use world::World;
 
 /// The default number of terminals in a world.
 pub const TERMINALS: usize = 2_000;
@@ -45,46 +43,22 @@ pub fn simulate(terminals: usize, faults: u64, seed: u64, progress: impl FnMut(u
 }
 
 fn simulate_worlds(fleet: &Fleet, faults: u64, seed: u64, mut progress: impl FnMut(u64)) -> Report {
-    let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
-    let workers = thread::available_parallelism().map_or(1, usize::from);
-    let (done, outcomes) = mpsc::channel::<(u64, Outcome)>();
-    let work = |done: mpsc::Sender<(u64, Outcome)>| {
-        while !stop.load(Ordering::Relaxed) {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            let world = World::new(&fleet.base, &fleet.start, seed.wrapping_add(number));
-            let Some(outcome) = world.live(&stop) else { return };
-            if done.send((number, outcome)).is_err() {
-                return;
-            }
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..workers {
-            let done = done.clone();
-            scope.spawn(|| work(done));
-        }
-        drop(done);
-        let mut report = Report { seed, ..Report::default() };
-        // Added in the order of their seeds, so that the report depends only on the arguments.
-        let mut waiting = BTreeMap::new();
-        for (number, outcome) in outcomes {
-            waiting.insert(number, outcome);
-            while let Some(outcome) = waiting.remove(&report.worlds) {
-                report.add(seed.wrapping_add(report.worlds), outcome);
-                progress(report.faults_total);
-                if report.faults_total >= faults {
-                    stop.store(true, Ordering::Relaxed);
-                    return report;
-                }
-            }
-        }
-        report
-    })
+    let mut report = Report { seed, ..Report::default() };
+    parallel::in_order(
+        |number, stop| World::new(&fleet.base, &fleet.start, seed.wrapping_add(number)).live(stop),
+        |outcome| {
+            report.add(outcome);
+            progress(report.faults_total);
+            report.faults_total < faults
+        },
+    );
+    report
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::atomic::AtomicBool;
 
     #[test]
     fn a_seed_repeats_every_byte_of_the_log_and_another_one_does_not() {

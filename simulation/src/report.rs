@@ -2,7 +2,7 @@
 
 use crate::clock::HOUR;
 use crate::fault::FaultCounts;
-use crate::world::{HarmRecord, Outcome};
+use crate::world::Outcome;
 use serde::Serialize;
 
 /// What must not happen to an honest terminal.
@@ -58,20 +58,20 @@ impl Report {
         self.stories.is_empty()
     }
 
-    pub(crate) fn add(&mut self, seed: u64, world: Outcome) {
+    pub(crate) fn add(&mut self, world: Outcome) {
         self.worlds += 1;
         self.faults.add(&world.faults);
         self.faults_total = self.faults.total();
         self.terminals += world.terminals;
         self.hours += world.millis / HOUR;
         self.heartbeats += world.heartbeats;
-        for HarmRecord { harm, whom, what, story } in world.harmed {
-            *match harm {
+        for story in world.harmed {
+            *match story.harm {
                 Harm::Restricted => &mut self.wrongly_restricted,
                 Harm::Flagged => &mut self.wrongly_flagged,
                 Harm::WithoutService => &mut self.without_service,
             } += 1;
-            self.stories.push(Story { seed, harm, whom, what, story });
+            self.stories.push(story);
         }
     }
 }

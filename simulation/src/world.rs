@@ -20,16 +20,15 @@ use crate::clock::WorldClock;
 use crate::cluster::{Cluster, NODES};
 use crate::fault::{Fault, FaultCounts};
 use crate::fleet::{InitialState, SharedSetup};
+use crate::report::Story;
 use crate::terminal::{Power, Terminal};
 use ::nodes::bus::Message;
 use ::nodes::ingress::stepped::BatchUnderWay;
 use bytes::Bytes;
 use days::Incident;
 use edge_agent::machine::RequestId;
-pub(crate) use harm::HarmRecord;
 use packets::PacketFaults;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The result of one world.
@@ -39,7 +38,7 @@ pub(crate) struct Outcome {
     pub terminals: u64,
     pub millis: u64,
     pub heartbeats: u64,
-    pub harmed: Vec<HarmRecord>,
+    pub harmed: Vec<Story>,
     /// The digest of the state, which is the same for each run of a seed.
     pub digest: [u8; 32],
 }
@@ -47,11 +46,13 @@ pub(crate) struct Outcome {
 pub(crate) struct World<'a> {
     base: &'a SharedSetup,
     clock: Arc<WorldClock>,
+    seed: u64,
     chance: Chance,
     cluster: Cluster,
     schedules: [NodeSchedule; NODES],
     terminals: Vec<Terminal>,
-    queue: BinaryHeap<Reverse<QueueEntry>>,
+    /// By time, then by the number of the event.
+    queue: BTreeMap<(u64, u64), Event>,
     /// The number of events planned so far. Events of one moment happen in the order in which they were planned.
     planned: u64,
     packet_faults: PacketFaults,
@@ -60,7 +61,7 @@ pub(crate) struct World<'a> {
     /// The leader fails with the next batch.
     leader_fails: bool,
     faults: FaultCounts,
-    harmed: Vec<HarmRecord>,
+    harmed: Vec<Story>,
     /// Heartbeats in the log before this world began.
     heartbeats_before: u64,
 }
@@ -73,12 +74,6 @@ struct NodeSchedule {
     works_at: Option<u64>,
     follows: bool,
     closes_window: bool,
-}
-
-struct QueueEntry {
-    at: u64,
-    number: u64,
-    event: Event,
 }
 
 enum Event {
@@ -122,21 +117,22 @@ struct Proposal {
 impl<'a> World<'a> {
     /// All terminals are switched off.
     pub fn new(base: &'a SharedSetup, start: &InitialState, seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 1);
+        let mut chance = Chance::of_stream(seed, 1);
         // In most clusters terminals log in with their burned key; in some they use a shop's password.
         let gate = !chance.happens(250);
         let clock = Arc::new(WorldClock::new(start.millis));
-        let cluster = Cluster::new(&base.keyring, &start.fold, &clock, Chance::new(seed, 2), gate);
+        let cluster = Cluster::new(&base.keyring, &start.fold, &clock, Chance::of_stream(seed, 2), gate);
         let mut world = World {
             base,
+            seed,
             clock,
             cluster,
             schedules: [NodeSchedule::default(); NODES],
             terminals: start.terminals(base, gate, &mut chance),
             chance,
-            queue: BinaryHeap::new(),
+            queue: BTreeMap::new(),
             planned: 0,
-            packet_faults: PacketFaults::none(),
+            packet_faults: PacketFaults::default(),
             cut_off: [false; NODES],
             leader_fails: false,
             faults: FaultCounts::default(),
@@ -153,16 +149,15 @@ impl<'a> World<'a> {
 
     fn plan(&mut self, after: u64, event: Event) {
         self.planned += 1;
-        let (at, number) = (self.now() + after, self.planned);
-        self.queue.push(Reverse(QueueEntry { at, number, event }));
+        self.queue.insert((self.now() + after, self.planned), event);
     }
 
     /// Lets time pass up to `until`.
     fn pass(&mut self, until: u64) {
-        while self.queue.peek().is_some_and(|Reverse(next)| next.at <= until) {
-            let Some(Reverse(next)) = self.queue.pop() else { break };
-            self.clock.set(next.at);
-            self.handle(next.event);
+        while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= until) {
+            let ((at, _), event) = next.remove_entry();
+            self.clock.set(at);
+            self.handle(event);
         }
         self.clock.set(until);
     }
@@ -223,25 +218,5 @@ impl<'a> World<'a> {
         self.faults.count(fault);
         let now = self.now();
         self.terminals[terminal].note(now, fault);
-    }
-}
-
-impl PartialEq for QueueEntry {
-    fn eq(&self, other: &Self) -> bool {
-        self.number == other.number
-    }
-}
-
-impl Eq for QueueEntry {}
-
-impl PartialOrd for QueueEntry {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for QueueEntry {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.number).cmp(&(other.at, other.number))
     }
 }

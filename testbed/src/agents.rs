@@ -1,31 +1,31 @@
 //! Runs `muster-agent` processes: a terminal's folder, its configuration, and its events on standard output.
 
 use crate::children::{Child, spawn_with_output};
+use crate::cluster::REGION;
 use crate::cluster::nats::User;
 use crate::cluster::tap::HeartbeatName;
+use crate::cluster::tap::is_in_log;
 use crate::factory::{BurnedTerminal, hardware_files};
-use crate::load;
+use crate::wait;
 use anyhow::{Context as _, Result, bail};
 use control::files::{copy_dir, create_dir, write_secret};
 use events::envelope::HeartbeatStatus;
-use events::ids::{DeviceId, Epoch, GATE, RegionName, Sequence};
+use events::ids::{DeviceId, Epoch, GATE, Sequence};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::process::Command as AsyncCommand;
 
 const REPORTED_WITHIN: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(25);
 
 /// What the terminals of the development cluster share.
 #[derive(Clone)]
 pub struct AgentPlan {
     /// The `muster-agent` program.
     pub binary: PathBuf,
-    pub region: RegionName,
     pub nats_url: String,
     pub cluster_public: PathBuf,
     pub firmware: PathBuf,
@@ -115,11 +115,10 @@ impl AgentHome {
             ),
         };
         let mut text = format!(
-            "region = \"{}\"\n{source}firmware = 1\nstate_dir = \"state\"\ncluster_file = {}\n\
+            "region = \"{REGION}\"\n{source}firmware = 1\nstate_dir = \"state\"\ncluster_file = {}\n\
              lot_firmware_file = {}\n{}\n[nats]\nurl = \"{}\"\n{login}\n\
              [otp]\nrecord = \"otp.bin\"\n\n[timing]\nreply_timeout_ms = 1000\nbackoff_first_ms = 200\n\
              backoff_max_ms = 2000\n\n[components]\n",
-            plan.region,
             absolute(&plan.cluster_public)?,
             absolute(&plan.firmware)?,
             if plan.traces { "traces_file = \"spans.jsonl\"\n" } else { "" },
@@ -154,7 +153,7 @@ impl AgentHome {
         let output = output.context("running muster-agent activate")?;
         std::fs::remove_file(&code_file).with_context(|| format!("removing {}", code_file.display()))?;
         if !output.status.success() {
-            bail!("{} was not activated: {}", self.device, said(&output));
+            bail!("{} was not activated: {}", self.device, text_of(&output));
         }
         Ok(())
     }
@@ -163,7 +162,7 @@ impl AgentHome {
     pub async fn boot_check(&self) -> Result<(bool, String)> {
         let output =
             self.command().arg("boot-check").output().await.context("running muster-agent boot-check")?;
-        Ok((output.status.success(), said(&output)))
+        Ok((output.status.success(), text_of(&output)))
     }
 
     fn command(&self) -> AsyncCommand {
@@ -175,7 +174,7 @@ impl AgentHome {
 
 impl RunningAgent {
     /// All its events so far.
-    pub fn said(&self) -> Result<Vec<ReportedEvent>> {
+    pub fn events(&self) -> Result<Vec<ReportedEvent>> {
         Ok(read_events(&control::files::read_list(&self.events)?))
     }
 
@@ -185,25 +184,17 @@ impl RunningAgent {
         what: &str,
         wanted: impl Fn(&ReportedEvent) -> bool,
     ) -> Result<()> {
-        let deadline = Instant::now() + REPORTED_WITHIN;
-        while !self.said()?.iter().any(&wanted) {
-            self.still_running()?;
-            if Instant::now() > deadline {
-                bail!(
-                    "{} did not {what} within {REPORTED_WITHIN:?}; see {}{}",
-                    self.child.name(),
-                    self.child.log(),
-                    load::note()
-                );
-            }
-            tokio::time::sleep(POLL).await;
-        }
-        Ok(())
+        let what = format!("{} {what}; see {}", self.child.name(), self.child.log());
+        wait::until(&what, REPORTED_WITHIN, || {
+            let is_reported = self.events()?.iter().any(&wanted);
+            if is_reported { Ok(true) } else { self.still_running().map(|()| false) }
+        })
+        .await
     }
 
     /// Heartbeats with a verified verdict that they are in the log.
     pub fn acknowledged(&self, device: DeviceId) -> Result<BTreeSet<HeartbeatName>> {
-        Ok(acknowledged(self.said()?, device))
+        Ok(acknowledged(self.events()?, device))
     }
 
     pub fn still_running(&mut self) -> Result<()> {
@@ -245,16 +236,7 @@ pub fn acknowledged(said: Vec<ReportedEvent>, device: DeviceId) -> BTreeSet<Hear
     said.into_iter().filter_map(name).collect()
 }
 
-/// Whether a verdict of this status says that the heartbeat is on the disks of a majority.
-#[must_use]
-pub fn is_in_log(status: HeartbeatStatus) -> bool {
-    match status {
-        HeartbeatStatus::Committed | HeartbeatStatus::Retried => true,
-        HeartbeatStatus::EpochStale => false,
-    }
-}
-
-fn said(output: &Output) -> String {
+fn text_of(output: &Output) -> String {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     String::from_utf8_lossy(&text).trim().to_owned()
 }

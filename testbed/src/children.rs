@@ -4,11 +4,12 @@
 //! Each child has its own process group, so that Ctrl-C reaches only this process, which ends the children in the
 //! right order.
 
+use crate::wait;
 use anyhow::{Context, Result, bail};
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A running child with its log file.
 pub struct Child {
@@ -90,23 +91,16 @@ impl Child {
     /// Sends SIGTERM, and SIGKILL if the child does not end within `patience`. Returns the exit status.
     pub async fn stop(&mut self, patience: Duration) -> Result<ExitStatus> {
         self.signal(libc::SIGTERM);
-        let deadline = Instant::now() + patience;
-        loop {
-            if let Some(status) =
-                self.process.try_wait().with_context(|| format!("waiting for {}", self.name))?
-            {
-                return Ok(status);
-            }
-            if Instant::now() > deadline {
-                self.kill()?;
-                bail!(
-                    "{} did not end within {patience:?} of SIGTERM and was killed; see {}",
-                    self.name,
-                    self.log()
-                );
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let ended = wait::poll(patience, wait::POLL, async || Ok(self.process.try_wait()?)).await;
+        let Some(status) = ended.with_context(|| format!("waiting for {}", self.name))? else {
+            self.kill()?;
+            bail!(
+                "{} did not end within {patience:?} of SIGTERM and was killed; see {}",
+                self.name,
+                self.log()
+            );
+        };
+        Ok(status)
     }
 
     /// Stops the child as a debugger does: its connections stay open, and it answers nothing until [`Child::go_on`].
@@ -150,12 +144,8 @@ mod tests {
         let mut command = Command::new("sh");
         command.args(["-c", "echo why it failed >&2; exit 3"]);
         let mut child = spawn("doomed", command, &dir.path().join("log")).unwrap();
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while child.still_running().is_ok() {
-            assert!(Instant::now() < deadline);
-            tokio::task::yield_now().await;
-        }
-        let error = child.still_running().unwrap_err().to_string();
+        let ended = || child.still_running().map(|()| false);
+        let error = wait::until("it ended", Duration::from_secs(10), ended).await.unwrap_err().to_string();
         assert!(error.contains("doomed") && error.contains("why it failed"), "{error}");
     }
 

@@ -5,7 +5,7 @@
 use anyhow::{Context as _, Result};
 use control::components::{SLOT_BYTES, read_fingerprint};
 use control::files::{create_dir, write_secret};
-use control::times::now;
+use control::times::{DAY_MILLIS, now};
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::key::PublicKey;
 use events::identity::lot::LotFirmware;
@@ -20,18 +20,24 @@ use provisioning::lot::{FIRMWARE_FILE, Lot};
 use provisioning::otp::FileOtp;
 use provisioning::station::{BurnConsent, Memory, Station, Terminal, setup};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 /// The SoC is required; one of the other two components may have been replaced.
 const REQUIRED: [ComponentKind; 1] = [ComponentKind::SocSerial];
 const OPTIONAL: [ComponentKind; 2] = [ComponentKind::EmmcCid, ComponentKind::MacAddress];
 const THRESHOLD: u8 = 1;
-const DAY_MILLIS: u64 = 86_400_000;
+/// How often burning says how far it is.
+const TELL_EVERY: Duration = Duration::from_secs(10);
 
 /// The result of the factory.
 pub struct BurnedLot {
     pub lot: LotId,
     /// The lot's firmware file, which is in every terminal.
     pub firmware: PathBuf,
+    /// What that file holds.
+    pub lot_firmware: LotFirmware,
     /// The factory's public key, which the cluster's operator trusts.
     pub factory_key: PublicKey,
     /// The factory's directory, for the context file.
@@ -61,9 +67,15 @@ impl BurnedTerminal {
     pub fn components(&self) -> Vec<(ComponentKind, PathBuf)> {
         hardware_files(&self.dir)
     }
-}
 
-impl BurnedTerminal {
+    /// A board in `dir` with other components and a copy of this terminal's OTP record.
+    pub fn copy_record_to(&self, dir: &Path) -> Result<Self> {
+        make_hardware(dir)?;
+        let board = BurnedTerminal { dir: dir.to_owned(), ..self.clone() };
+        std::fs::copy(self.otp(), board.otp()).context("copying an OTP record")?;
+        Ok(board)
+    }
+
     /// Opens the record with the hardware in the folder, as the terminal does at boot.
     pub fn open(&self, firmware: &LotFirmware) -> Result<(OpenedRecord, Fingerprint)> {
         let slot = std::fs::read(self.otp()).with_context(|| format!("reading {}", self.otp().display()))?;
@@ -71,6 +83,22 @@ impl BurnedTerminal {
         let fingerprint = read_fingerprint(&self.components())?;
         let opened = firmware.open_record(&record, None, &fingerprint).context("opening an OTP record")?;
         Ok((opened, fingerprint))
+    }
+}
+
+/// As [`burn_lot`], in a thread of its own, because burning waits for the disk most of the time.
+pub async fn burn(dir: &Path, public: &ClusterPublic, count: u32, say: &dyn Fn(&str)) -> Result<BurnedLot> {
+    let (dir, public, burned) = (dir.to_owned(), public.clone(), Arc::new(AtomicU32::new(0)));
+    let counter = burned.clone();
+    let note = move |number| counter.store(number, Ordering::Relaxed);
+    let mut burning = tokio::task::spawn_blocking(move || burn_lot(&dir, &public, count, note));
+    loop {
+        match tokio::time::timeout(TELL_EVERY, &mut burning).await {
+            Ok(done) => return done.context("burning")?,
+            Err(_elapsed) => {
+                say(&format!("{} of {count} terminals are burned", burned.load(Ordering::Relaxed)))
+            }
+        }
     }
 }
 
@@ -111,6 +139,7 @@ pub fn burn_lot(
     Ok(BurnedLot {
         lot: lot.firmware().lot,
         firmware: lot.folder().join(FIRMWARE_FILE),
+        lot_firmware: lot.firmware().clone(),
         factory_key: factory.public(),
         factory_dir,
         terminals,
@@ -128,7 +157,7 @@ fn burn_one(station: &mut Station, dir: PathBuf) -> Result<BurnedTerminal> {
 }
 
 /// Makes a board with new serial numbers in `dir/hardware/`.
-pub fn make_hardware(dir: &Path) -> Result<Fingerprint> {
+fn make_hardware(dir: &Path) -> Result<Fingerprint> {
     create_dir(&dir.join("hardware"))?;
     let mut components = Vec::new();
     for (kind, path) in hardware_files(dir) {

@@ -1,24 +1,31 @@
-//! What plays terminals, attackers and history, for demonstrations, tests and measurements.
+//! What plays terminals, attackers and history, for demonstrations, tests and measurements. Each module imports only
+//! those above it.
 //!
 //! ```text
-//!   fleet/     many terminals in one process, over real NATS          muster fleet
-//!   dev/       a whole cluster on one machine, with a fleet           muster dev
-//!   made.rs    generates a log without a cluster                      muster log make
-//!   redteam/   attacks on such a cluster, to test the detection       muster redteam
+//!   wait, children, ports, programs    time limits and processes
+//!   factory.rs    an offline station burns a lot
+//!   cluster/      a nats-server and nodes on this machine, and what their logs hold
+//!   agents.rs     `muster-agent` processes
+//!   fleet/        many terminals in one process, with the agent's own code      muster fleet
+//!   attacker/     the steps of which all attacks are made
+//!   generated/    a log without a cluster                                       muster log make
+//!   redteam/      the suite of attacks, which tests the detection               muster redteam
+//!   dev/          all of muster on this machine, and its scene                  muster dev
 //! ```
 
 #![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
 
 pub mod agents;
 pub mod attacker;
-pub mod chance;
 pub mod children;
 pub mod cluster;
 pub mod dev;
 pub mod factory;
 pub mod fleet;
 pub mod generated;
-pub mod load;
 pub mod ports;
 pub mod programs;
 pub mod redteam;
+pub mod wait;
+
+pub use simulation::Chance;

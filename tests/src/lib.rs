@@ -11,10 +11,9 @@ pub mod regions;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
-use testbed::cluster::nats::find_binary;
 use testbed::dev::DevPlan;
 use testbed::dev::stage::{Stage, set_up};
-use testbed::programs::{Fetch, Programs};
+use testbed::programs::{Fetch, Programs, find_nats_server};
 
 /// A stage with its directory. Dropping it kills the processes and deletes the directory.
 pub struct TemporaryStage {
@@ -40,7 +39,7 @@ pub fn muster() -> PathBuf {
 /// If there is none. The message says how to get one.
 #[must_use]
 pub fn nats_server() -> PathBuf {
-    find_binary(&root()).unwrap_or_else(|error| panic!("{error:#}"))
+    find_nats_server(&root()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// The built programs and a nats-server.

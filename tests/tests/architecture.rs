@@ -149,7 +149,7 @@ const PROJECTOR_LAYERS: &[&str] =
     &["parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
 
 /// The top-level modules of a crate: each may import those before it.
-const MODULES_IN_ORDER: [(&str, &[&str]); 5] = [
+const MODULES_IN_ORDER: [(&str, &[&str]); 6] = [
     ("projector", PROJECTOR_LAYERS),
     (
         "nodes",
@@ -209,6 +209,23 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 5] = [
         ],
     ),
     ("ops", &["spent", "device_list", "scenarios", "ocsf", "rollouts", "console", "cli"]),
+    (
+        "testbed",
+        &[
+            "wait",
+            "children",
+            "ports",
+            "programs",
+            "factory",
+            "cluster",
+            "agents",
+            "fleet",
+            "attacker",
+            "generated",
+            "redteam",
+            "dev",
+        ],
+    ),
 ];
 
 /// The modules of its own crate that a line names.

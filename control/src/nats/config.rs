@@ -37,6 +37,7 @@ const PENDING_BYTES_MAX: u32 = 64 * 1024 * 1024;
 const TLS_HANDSHAKES_PER_SECOND: u32 = 1_000;
 
 /// A static user of the server.
+#[derive(Clone)]
 pub struct User {
     pub name: String,
     pub password: String,
@@ -44,6 +45,7 @@ pub struct User {
 }
 
 /// What a user may do.
+#[derive(Clone)]
 pub enum Permissions {
     /// Every node: subscribes to all messages of terminals in any region, and publishes to inboxes.
     Nodes,

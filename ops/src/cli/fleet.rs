@@ -3,16 +3,14 @@
 use super::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::components::{SLOT_BYTES, read_fingerprint};
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use edge_agent::machine::Settings;
 use events::ids::{RegionName, SourceName};
-use events::vocabulary::shared::ComponentKind;
 use indicatif::{ProgressBar, ProgressStyle};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::codes::read_codes;
 use provisioning::lot::load_firmware;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use testbed::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
@@ -158,20 +156,7 @@ fn read_terminals(arguments: &FleetArguments) -> Result<Vec<TerminalSpec>> {
             format!("{} has no terminal: expected folders with otp.bin in them", folder.display()),
         ));
     }
-    homes
-        .iter()
-        .map(|home| {
-            let record = control::files::read_bytes(&home.join("otp.bin"))?.to_vec();
-            anyhow::ensure!(record.len() <= SLOT_BYTES, "{}: otp.bin is larger than a slot", home.display());
-            let components = read_fingerprint(&hardware_of(home))?.components().to_vec();
-            Ok(TerminalSpec { record, fuse_secret: None, components, code: codes.pop(), snapshot: None })
-        })
-        .collect()
-}
-
-fn hardware_of(home: &Path) -> Vec<(ComponentKind, PathBuf)> {
-    let file = |kind: &ComponentKind| (*kind, home.join("hardware").join(kind.as_str()));
-    ComponentKind::ALL.iter().map(file).filter(|(_, path)| path.exists()).collect()
+    homes.iter().map(|home| TerminalSpec::read(home, codes.pop())).collect()
 }
 
 fn progress_bar(global: &Global) -> Result<ProgressBar> {

@@ -296,7 +296,7 @@ impl World<'_> {
     }
 
     fn end_faults(&mut self) {
-        self.packet_faults = PacketFaults::none();
+        self.packet_faults = PacketFaults::default();
         self.leader_fails = false;
         for region in 0..NODES {
             self.region_is_back(region);

@@ -71,7 +71,7 @@ impl World<'_> {
             let mut said = Vec::new();
             for (at, one) in terminals.iter_mut().enumerate() {
                 let terminal = number * part + at;
-                let mut chance = Chance::new(round, STREAM + terminal as u64);
+                let mut chance = Chance::of_stream(round, STREAM + terminal as u64);
                 act(terminal, one, &mut chance);
                 let mut sent = Vec::new();
                 let _on = one.settle(now, &mut sent, &mut chance);

@@ -2,7 +2,7 @@
 
 use super::{Outcome, World};
 use crate::clock::at;
-use crate::report::Harm;
+use crate::report::{Harm, Story};
 use crate::terminal::Terminal;
 use edge_agent::machine::Standing;
 use events::time::Timestamp;
@@ -14,16 +14,6 @@ use projector::{Change, Flag, Participant, Projector};
 const ASKED_FOR_LICENSE: usize = 25;
 /// The last lines of a terminal's history that are reported.
 const LINES: usize = 30;
-
-/// One harm, with its history.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HarmRecord {
-    pub harm: Harm,
-    /// A device, or another subject of a finding.
-    pub whom: String,
-    pub what: String,
-    pub story: Vec<String>,
-}
 
 impl World<'_> {
     /// Checks the changes since the last call.
@@ -78,7 +68,7 @@ impl World<'_> {
             _ => None,
         };
         let story = terminal.map_or_else(|| self.members(subject), |terminal| self.story(terminal));
-        self.harmed.push(HarmRecord { harm, whom, what, story });
+        self.harmed.push(Story { seed: self.seed, harm, whom, what, story });
     }
 
     /// The participants of findings about a shared subject, each with its last fault.

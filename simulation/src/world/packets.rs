@@ -15,17 +15,11 @@ const REGIONS: [&str; NODES] = ["eu", "us"];
 const USUAL: [u64; 2] = [5, 150];
 
 /// How many packets in a thousand have each fault.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct PacketFaults {
     pub lost: u64,
     pub late: u64,
     pub doubled: u64,
-}
-
-impl PacketFaults {
-    pub fn none() -> Self {
-        PacketFaults { lost: 0, late: 0, doubled: 0 }
-    }
 }
 
 impl World<'_> {

@@ -1,7 +1,7 @@
 //! An attacker's connection: as a source with a password, or as a terminal at the gate.
 
-use super::connect;
-use crate::cluster::nats::User;
+use crate::cluster::nats::{User, connect};
+use crate::cluster::tap::CapturedHeartbeat;
 use anyhow::{Context as _, Result, bail};
 use async_nats::Client;
 use bytes::Bytes;
@@ -35,18 +35,10 @@ impl Connection {
     }
 
     /// Connects as a terminal that logs in with the key that the factory burned, from this local address.
-    pub async fn at_gate(
-        url: &str,
-        login: &GateLogin,
-        region: &RegionName,
-        from: Option<IpAddr>,
-    ) -> Result<Self> {
-        let mut options = login.options();
-        if let Some(from) = from {
-            options = options.local_address(SocketAddr::new(from, 0));
-        }
+    pub async fn at_gate(url: &str, login: &GateLogin, from: IpAddr) -> Result<Self> {
+        let options = login.options().local_address(SocketAddr::new(from, 0));
         let nats = options.connect(url).await.context("logging in at the gate")?;
-        Ok(Connection::on(nats, GATE.to_owned(), TOKEN_AT_GATE, region))
+        Ok(Connection::on(nats, GATE.to_owned(), TOKEN_AT_GATE, &crate::cluster::region()))
     }
 
     fn on(nats: Client, source: String, token: &str, region: &RegionName) -> Self {
@@ -58,16 +50,26 @@ impl Connection {
         Ok(SourceId::new(&self.region, &self.source.parse()?))
     }
 
-    /// Publishes in the name of `sender`, a device or a lot, without waiting for an answer.
-    pub async fn say(&self, sender: &str, kind: UpKind, payload: impl Into<Bytes>) -> Result<()> {
-        // A message without an inbox would be refused for that reason.
-        let inbox = self.next_inbox(sender);
-        self.publish(sender, kind, inbox, payload.into()).await
+    /// Publishes in the name of `sender`, a device or a lot, and waits only until the messages have left.
+    pub async fn send(
+        &self,
+        sender: impl ToString,
+        kind: UpKind,
+        payloads: impl IntoIterator<Item = impl Into<Bytes>>,
+    ) -> Result<()> {
+        let sender = sender.to_string();
+        for payload in payloads {
+            // A message without an inbox would be refused for that reason.
+            self.publish(&sender, kind, self.next_inbox(&sender), payload.into()).await?;
+        }
+        self.nats.flush().await.context("writing to NATS")
     }
 
-    /// Waits until all messages have left.
-    pub async fn flush(&self) -> Result<()> {
-        self.nats.flush().await.context("writing to NATS")
+    /// Sends captured heartbeats of one device again, in turn, until `count` were sent.
+    pub async fn replay(&self, captured: &[CapturedHeartbeat], count: usize) -> Result<()> {
+        let Some(first) = captured.first() else { return Ok(()) };
+        let payloads = captured.iter().cycle().take(count).map(|heartbeat| heartbeat.payload.clone());
+        self.send(first.name.0, UpKind::Heartbeat, payloads).await
     }
 
     /// Publishes in the name of `device`, and waits for the first answer; none if there is none in time.

@@ -1,9 +1,11 @@
 //! A terminal whose holder read its memory and runs his own protocol code. He may report any firmware, ignore
 //! directives, and copy the terminal. The cryptography is real, because the nodes would reject anything else.
+//!
+//! The `seal_` and `open_` functions send nothing, so that a benchmark can call them before and after it measures.
 
 use super::connection::Connection;
 use crate::factory::BurnedTerminal;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use edge_agent::machine::boot_check;
 use edge_agent::shell::gate_login::GateLogin;
 use events::envelope::heartbeat::HeartbeatHead;
@@ -11,7 +13,7 @@ use events::envelope::resume::ResumeHead;
 use events::envelope::session::EpochBinding;
 use events::envelope::ticket::encode_hello;
 use events::envelope::{
-    ActivationBody, Answer, GrantBody, HeartbeatStatus, RequestDigest, ResumeBody, ResumptionSecret,
+    ActivationBody, Answer, ExporterSecret, HeartbeatStatus, RequestDigest, ResumeBody, ResumptionSecret,
     SessionKeys, SuiteSet, Ticket, VerdictBody, after_activation, after_resume, open_activation_answer,
     open_resume_answer, seal_activation, seal_resume,
 };
@@ -35,6 +37,9 @@ pub struct ScriptedTerminal {
     pub firmware: u32,
     /// The cipher suites that it offers.
     pub offered: SuiteSet,
+    /// The code that was sold with it.
+    pub code: Option<ActivationCode>,
+    cluster: ClusterPublic,
     seed: DeviceSeed,
     components: Vec<ComponentDigest>,
     login: GateLogin,
@@ -62,9 +67,22 @@ pub enum SessionAnswer {
     Missing,
 }
 
+/// A sealed activation or resume that has no answer yet.
+pub struct SessionRequest {
+    pub kind: UpKind,
+    pub message: Vec<u8>,
+    basis: Basis,
+}
+
+/// What opens the answer to a [`SessionRequest`].
+enum Basis {
+    Activation(ExporterSecret),
+    Resume(ResumptionSecret, ResumeHead),
+}
+
 impl ScriptedTerminal {
     /// Reads a terminal's memory and hardware, as its owner can.
-    pub fn open(terminal: &BurnedTerminal, firmware: &LotFirmware) -> Result<Self> {
+    pub fn open(terminal: &BurnedTerminal, firmware: &LotFirmware, cluster: &ClusterPublic) -> Result<Self> {
         let (opened, fingerprint) = terminal.open(firmware)?;
         let slot = std::fs::read(terminal.otp()).context("reading an OTP record")?;
         let check = boot_check(Some(&slot), firmware, None, fingerprint.components().to_vec());
@@ -72,6 +90,8 @@ impl ScriptedTerminal {
             device: terminal.device,
             record: terminal.record,
             firmware: 1,
+            code: None,
+            cluster: cluster.clone(),
             offered: SuiteSet::ALL,
             components: fingerprint.digests(&opened.seed),
             seed: opened.seed,
@@ -99,80 +119,50 @@ impl ScriptedTerminal {
         }
     }
 
+    /// Activates with its own code, and sends the first heartbeat.
+    pub async fn start(&mut self, line: &Connection) -> Result<()> {
+        self.redeem(line).await?;
+        ensure!(self.beat(line).await?.is_some(), "the first heartbeat has no verdict");
+        Ok(())
+    }
+
+    /// Activates with its own code. It is an error if that is refused.
+    pub async fn redeem(&mut self, line: &Connection) -> Result<()> {
+        let answer = self.activate(line, self.code.clone()).await?;
+        ensure!(answer == SessionAnswer::Granted, "a sold code was not accepted: {answer:?}");
+        Ok(())
+    }
+
+    /// Activates with a made-up code. Returns whether it was accepted.
+    pub async fn guess_code(&mut self, line: &Connection) -> Result<bool> {
+        let code = ActivationCode::generate(&mut EntropyRng(&OsEntropy));
+        Ok(self.activate(line, Some(code)).await? == SessionAnswer::Granted)
+    }
+
     /// Activates with a code, or re-keys without one.
     pub async fn activate(
         &mut self,
         line: &Connection,
-        cluster: &ClusterPublic,
         code: Option<ActivationCode>,
     ) -> Result<SessionAnswer> {
         let Some(ticket) = self.ticket(line).await? else { return Ok(SessionAnswer::Missing) };
-        let (boot, boot_count) = self.next_boot();
-        let body = ActivationBody {
-            code,
-            record: self.record,
-            random: ActivationBody::random_over(&ticket, random()),
-            boot,
-            boot_count,
-            firmware: self.firmware,
-            epoch_claimed: 0,
-            components: self.components.clone(),
-        };
-        let (key, pre_shared) = (self.seed.device_key(), self.seed.pre_shared_key());
-        let rng = &mut EntropyRng(&OsEntropy);
-        let sealed = seal_activation(rng, &key, &pre_shared, cluster, self.offered, &ticket, &body);
-        let sealed = sealed.map_err(|_| anyhow::anyhow!("sealing an activation"))?;
-        let Some(answer) = line.ask(self.device, UpKind::Activation, sealed.message.clone()).await? else {
-            return Ok(SessionAnswer::Missing);
-        };
-        Ok(match open_activation_answer(&sealed.exporter, &sealed.message, &answer) {
-            Ok((index, Answer::Granted(grant))) => {
-                let binding = self.binding(&grant);
-                let secret = after_activation(&sealed.exporter, &grant.server_nonce, &binding);
-                self.begin(secret, index, &grant)
-            }
-            Ok((_, Answer::Refused(reason))) => SessionAnswer::Refused(reason),
-            Err(_) => SessionAnswer::Missing,
-        })
+        let request = self.seal_activation(&ticket, code)?;
+        self.request_session(line, &request).await
     }
 
     /// Resumes its session, as after a boot.
     pub async fn resume(&mut self, line: &Connection) -> Result<SessionAnswer> {
-        let from = self.session.clone().context("a terminal without a session cannot resume")?;
         let Some(ticket) = self.ticket(line).await? else { return Ok(SessionAnswer::Missing) };
-        let (boot, boot_count) = self.next_boot();
-        let head = ResumeHead {
-            device: self.device,
-            from_epoch: from.epoch,
-            client_nonce: random(),
-            offered: self.offered,
-            ticket,
-        };
-        let body = ResumeBody { boot, boot_count, firmware: self.firmware };
-        let message = seal_resume(&from.secret, &head, &body);
-        let Some(answer) = line.ask(self.device, UpKind::Resume, message.clone()).await? else {
-            return Ok(SessionAnswer::Missing);
-        };
-        Ok(match open_resume_answer(&from.secret, &head, &message, &answer) {
-            Ok((index, Answer::Granted(grant))) => {
-                let binding = self.binding(&grant);
-                let secret = after_resume(&from.secret, &head.client_nonce, &grant.server_nonce, &binding);
-                self.begin(secret, index, &grant)
-            }
-            Ok((_, Answer::Refused(reason))) => SessionAnswer::Refused(reason),
-            Err(_) => SessionAnswer::Missing,
-        })
+        let request = self.seal_resume(&ticket)?;
+        self.request_session(line, &request).await
     }
 
     /// Sends a heartbeat that reports no obeyed directive, and returns the verdict; none without a sealed answer.
     pub async fn beat(&mut self, line: &Connection) -> Result<Option<VerdictBody>> {
         let message = self.next_beat()?;
-        let Some(answer) = line.ask(self.device, UpKind::Heartbeat, message.clone()).await? else {
-            return Ok(None);
-        };
-        let session = self.session.as_mut().context("it has just used a session")?;
-        let verdict = session.keys.open_verdict(&RequestDigest::of(&message), &answer).ok();
-        if let Some(verdict) = &verdict {
+        let answer = line.ask(self.device, UpKind::Heartbeat, message.clone()).await?;
+        let verdict = answer.and_then(|answer| self.open_verdict(&message, &answer));
+        if let (Some(verdict), Some(session)) = (&verdict, &mut self.session) {
             session.seen = session.seen.max(verdict.index);
             session.acked = session.sequence;
         }
@@ -192,18 +182,109 @@ impl ScriptedTerminal {
 
     /// The next heartbeat, sealed and not sent.
     pub fn next_beat(&mut self) -> Result<Vec<u8>> {
-        let session = self.session.as_mut().context("a terminal without a session has no heartbeat")?;
-        session.sequence += 1;
-        let head = HeartbeatHead {
-            device: self.device,
-            epoch: session.epoch,
-            sequence: session.sequence,
-            acked: session.acked,
-            seen: session.seen,
+        let message =
+            self.seal_heartbeat(1, Sequence::MAX).context("a terminal without a session has no heartbeat")?;
+        self.count_sent(1);
+        Ok(message)
+    }
+
+    /// The heartbeat that is `ahead` after the last one sent. It says that all but the last `unanswered_max` were
+    /// answered. None without a session.
+    #[must_use]
+    pub fn seal_heartbeat(&self, ahead: Sequence, unanswered_max: Sequence) -> Option<Vec<u8>> {
+        let &Session { epoch, sequence, acked, seen, ref keys, .. } = self.session.as_ref()?;
+        let sequence = sequence + ahead;
+        let acked = acked.max(sequence.saturating_sub(unanswered_max));
+        let head = HeartbeatHead { device: self.device, epoch, sequence, acked, seen };
+        let body = HeartbeatBody { number: sequence, firmware: self.firmware, ..HeartbeatBody::default() };
+        Some(keys.seal_heartbeat(&head, &body))
+    }
+
+    /// Records that this many of the sealed heartbeats were sent.
+    pub fn count_sent(&mut self, heartbeats: Sequence) {
+        if let Some(session) = &mut self.session {
+            session.sequence += heartbeats;
+        }
+    }
+
+    /// None if `answer` is no sealed verdict on `heartbeat`.
+    #[must_use]
+    pub fn open_verdict(&self, heartbeat: &[u8], answer: &[u8]) -> Option<VerdictBody> {
+        self.session.as_ref()?.keys.open_verdict(&RequestDigest::of(heartbeat), answer).ok()
+    }
+
+    pub fn seal_activation(
+        &mut self,
+        ticket: &Ticket,
+        code: Option<ActivationCode>,
+    ) -> Result<SessionRequest> {
+        let (boot, boot_count) = self.next_boot();
+        let body = ActivationBody {
+            code,
+            record: self.record,
+            random: ActivationBody::random_over(ticket, random()),
+            boot,
+            boot_count,
+            firmware: self.firmware,
+            epoch_claimed: 0,
+            components: self.components.clone(),
         };
-        let body =
-            HeartbeatBody { number: session.sequence, firmware: self.firmware, ..HeartbeatBody::default() };
-        Ok(session.keys.seal_heartbeat(&head, &body))
+        let (key, pre_shared) = (self.seed.device_key(), self.seed.pre_shared_key());
+        let rng = &mut EntropyRng(&OsEntropy);
+        let sealed = seal_activation(rng, &key, &pre_shared, &self.cluster, self.offered, ticket, &body)?;
+        Ok(SessionRequest {
+            kind: UpKind::Activation,
+            message: sealed.message,
+            basis: Basis::Activation(sealed.exporter),
+        })
+    }
+
+    pub fn seal_resume(&mut self, ticket: &Ticket) -> Result<SessionRequest> {
+        let from = self.session.clone().context("a terminal without a session cannot resume")?;
+        let (boot, boot_count) = self.next_boot();
+        let head = ResumeHead {
+            device: self.device,
+            from_epoch: from.epoch,
+            client_nonce: random(),
+            offered: self.offered,
+            ticket: *ticket,
+        };
+        let message =
+            seal_resume(&from.secret, &head, &ResumeBody { boot, boot_count, firmware: self.firmware });
+        Ok(SessionRequest { kind: UpKind::Resume, message, basis: Basis::Resume(from.secret, head) })
+    }
+
+    /// Opens the answer to a request, and begins the session that it grants.
+    pub fn open_answer(&mut self, request: &SessionRequest, answer: &[u8]) -> SessionAnswer {
+        let opened = match &request.basis {
+            Basis::Activation(exporter) => open_activation_answer(exporter, &request.message, answer).ok(),
+            Basis::Resume(secret, head) => open_resume_answer(secret, head, &request.message, answer).ok(),
+        };
+        let (seen, grant) = match opened {
+            Some((index, Answer::Granted(grant))) => (index, grant),
+            Some((_, Answer::Refused(reason))) => return SessionAnswer::Refused(reason),
+            None => return SessionAnswer::Missing,
+        };
+        let (device, epoch, suite) = (self.device, grant.epoch, grant.suite);
+        let binding = EpochBinding { device, epoch, offered: self.offered, suite };
+        let secret = match &request.basis {
+            Basis::Activation(exporter) => after_activation(exporter, &grant.server_nonce, &binding),
+            Basis::Resume(secret, head) => {
+                after_resume(secret, &head.client_nonce, &grant.server_nonce, &binding)
+            }
+        };
+        let keys = secret.session_keys(device, epoch, suite);
+        self.session = Some(Session { epoch, secret, keys, sequence: 0, acked: 0, seen });
+        SessionAnswer::Granted
+    }
+
+    async fn request_session(
+        &mut self,
+        line: &Connection,
+        request: &SessionRequest,
+    ) -> Result<SessionAnswer> {
+        let answer = line.ask(self.device, request.kind, request.message.clone()).await?;
+        Ok(answer.map_or(SessionAnswer::Missing, |answer| self.open_answer(request, &answer)))
     }
 
     /// If a region has no working node, the NATS server answers that nobody listens, and a busy node may refuse.
@@ -216,16 +297,6 @@ impl ScriptedTerminal {
     fn next_boot(&mut self) -> (BootId, u32) {
         self.boots += 1;
         (BootId::from_bytes(random()), self.boots)
-    }
-
-    fn binding(&self, grant: &GrantBody) -> EpochBinding {
-        EpochBinding { device: self.device, epoch: grant.epoch, offered: self.offered, suite: grant.suite }
-    }
-
-    fn begin(&mut self, secret: ResumptionSecret, index: LogIndex, grant: &GrantBody) -> SessionAnswer {
-        let keys = secret.session_keys(self.device, grant.epoch, grant.suite);
-        self.session = Some(Session { epoch: grant.epoch, secret, keys, sequence: 0, acked: 0, seen: index });
-        SessionAnswer::Granted
     }
 }
 

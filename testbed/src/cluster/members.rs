@@ -1,16 +1,17 @@
 //! The development cluster's nodes: separate `muster node` processes on loopback.
 
+use super::LocalPlan;
 use crate::children::{Child, spawn};
 use crate::cluster::nats::User;
-use crate::load;
 use crate::ports;
+use crate::wait;
 use anyhow::{Context as _, Result, bail};
 use control::api::Api;
 use control::cluster::regions::Regions;
 use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
 use control::context::Context;
-use control::files::write_secret;
-use events::ids::{NodeId, RegionName};
+use control::files::{read_text, write_secret};
+use events::ids::NodeId;
 use nodes::api::shapes::{Role, Status};
 use nodes::entropy::OsEntropy;
 use std::collections::BTreeMap;
@@ -21,7 +22,6 @@ use zeroize::Zeroizing;
 
 /// How long nodes may come no further. On a busy machine a start alone takes a minute.
 const READY_WITHIN: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 
 /// The nodes of one cluster, killed when dropped.
@@ -33,13 +33,6 @@ pub struct DevCluster {
     nodes: BTreeMap<NodeId, DevNode>,
 }
 
-/// Makes a node send its part of every trace.
-fn send_traces(config: &Path, endpoint: &str) -> Result<()> {
-    let text = control::files::read_text(config)?;
-    let endpoint = toml::Value::String(endpoint.to_owned());
-    write_secret(config, format!("{text}\n[telemetry]\notlp_endpoint = {endpoint}\n").as_bytes())
-}
-
 struct DevNode {
     config: PathBuf,
     log: PathBuf,
@@ -47,58 +40,47 @@ struct DevNode {
     process: Option<Child>,
 }
 
-/// The plan of a development cluster.
-pub struct DevClusterPlan<'a> {
-    /// The `muster` program that the nodes run.
-    pub muster: &'a Path,
-    pub dir: &'a Path,
-    pub nodes: u64,
-    pub region: &'a RegionName,
-    pub nats_url: String,
-    /// The nodes' user at the nats-server.
-    pub nats_user: &'a User,
-    /// The server asks the nodes who may connect.
-    pub gate: bool,
-    pub heartbeat_millis: u32,
-    /// The endpoint for traces by OTLP over gRPC.
-    pub otlp: Option<&'a str>,
-}
-
 impl DevCluster {
-    /// Writes the cluster's files and starts nothing, so that a factory can burn for it offline.
-    pub fn lay_out(plan: &DevClusterPlan<'_>) -> Result<Self> {
+    /// Writes the cluster's files and starts nothing.
+    pub(super) fn lay_out(plan: &LocalPlan<'_>, nats_url: String, nats_user: &User) -> Result<Self> {
+        let dir = plan.dir.join("cluster");
         let count = usize::try_from(plan.nodes).context("too many nodes")?;
         let ports = ports::free(2 * count)?;
         let planned = (1..=plan.nodes).zip(ports.chunks(2)).map(|(id, ports)| NodePlan {
             id,
-            region: plan.region.clone(),
+            region: super::region(),
             host: "127.0.0.1".to_owned(),
             peers_port: ports[0].port(),
             api_port: ports[1].port(),
         });
-        let login = (plan.nats_user.name.clone(), Zeroizing::new(plan.nats_user.password.clone()));
+        let login = (nats_user.name.clone(), Zeroizing::new(nats_user.password.clone()));
         let cluster_plan = ClusterPlan {
             nodes: planned.collect(),
             nats: NatsAccess {
-                urls: vec![plan.nats_url.clone()],
+                urls: vec![nats_url.clone()],
                 login: Some(login),
                 authority: None,
                 gate: plan.gate,
             },
-            terminal_nats: vec![plan.nats_url.clone()],
+            terminal_nats: vec![nats_url],
             heartbeat_millis: plan.heartbeat_millis,
             regions: Regions::default(),
         };
-        let files = init(plan.dir, &cluster_plan, &OsEntropy, control::times::this_year())?;
-        if let Some(endpoint) = plan.otlp {
-            files.node_configs.iter().try_for_each(|config| send_traces(config, endpoint))?;
+        let files = init(&dir, &cluster_plan, &OsEntropy, control::times::this_year())?;
+        for config in &files.node_configs {
+            let mut text = read_text(config)?
+                .replace("adopt_shipped = true", &format!("adopt_shipped = {}", plan.rules));
+            if let Some(endpoint) = plan.otlp {
+                text += &format!("\n[telemetry]\notlp_endpoint = {}\n", toml::Value::from(endpoint));
+            }
+            write_secret(config, text.as_bytes())?;
         }
         let context = Context::load(Some(&files.context))?;
         let api = Api::of(&context)?;
         let nodes = cluster_plan.nodes.iter().zip(&files.node_configs).map(|(node, config)| {
             let known = DevNode {
                 config: config.clone(),
-                log: plan.dir.join(format!("node-{}.log", node.id)),
+                log: dir.join(format!("node-{}.log", node.id)),
                 process: None,
             };
             (node.id, known)
@@ -131,16 +113,12 @@ impl DevCluster {
 
     /// The status of every node that answers.
     pub async fn statuses(&self) -> Vec<Status> {
-        let answers = self.api.get_from_each::<Status>("/v1/status").await;
-        answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
+        statuses(&self.api).await
     }
 
     /// The node that leads and that a majority follows.
     pub async fn leader(&self) -> Option<NodeId> {
-        let statuses = self.statuses().await;
-        let leader = statuses.iter().find(|status| status.role == Role::Leader)?.node;
-        let followers = statuses.iter().filter(|status| status.leader == Some(leader)).count();
-        (2 * followers > self.nodes.len()).then_some(leader)
+        Some(leader(&self.statuses().await, self.nodes.len())?.node)
     }
 
     /// Waits until every node answers, follows the same leader and has applied what founded the cluster.
@@ -153,12 +131,7 @@ impl DevCluster {
             if reached > furthest {
                 (furthest, deadline) = (reached, Instant::now() + READY_WITHIN);
             }
-            let leader = statuses.first().and_then(|status| status.leader);
-            let founded = |status: &Status| status.leader == leader && status.stamp.as_millis() > 0;
-            if let Some(leader) = leader
-                && statuses.len() == self.nodes.len()
-                && statuses.iter().all(founded)
-            {
+            if let Some(leader) = common_leader(&statuses, self.nodes.len()) {
                 return Ok(leader);
             }
             if Instant::now() > deadline {
@@ -169,10 +142,10 @@ impl DevCluster {
                 bail!(
                     "the nodes follow no common leader, and came no further for {READY_WITHIN:?}; {}{}",
                     if seen.is_empty() { "none answers".to_owned() } else { seen.join("; ") },
-                    load::note()
+                    wait::load_note()
                 );
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(wait::POLL).await;
         }
     }
 
@@ -226,26 +199,9 @@ impl DevCluster {
         self.nodes.values_mut().filter_map(|node| node.process.as_mut()).try_for_each(Child::still_running)
     }
 
-    /// Waits until every node has applied everything that any of them has committed by now. Returns their statuses.
+    /// See [`settle`].
     pub async fn settle(&self) -> Result<Vec<Status>> {
-        let deadline = Instant::now() + READY_WITHIN;
-        let target = self.statuses().await.iter().filter_map(|status| status.committed).max().unwrap_or(0);
-        loop {
-            let statuses = self.statuses().await;
-            if statuses.len() == self.nodes.len() && statuses.iter().all(|status| status.applied >= target) {
-                return Ok(statuses);
-            }
-            if Instant::now() > deadline {
-                let applied: Vec<_> =
-                    statuses.iter().map(|s| format!("{} at {}", s.name, s.applied)).collect();
-                bail!(
-                    "not all nodes have applied index {target} after {READY_WITHIN:?}: {}{}",
-                    applied.join(", "),
-                    load::note()
-                );
-            }
-            tokio::time::sleep(POLL).await;
-        }
+        settle(&self.api, self.nodes.len()).await
     }
 
     fn node(&self, node: NodeId) -> Result<&DevNode> {
@@ -258,5 +214,48 @@ impl DevCluster {
 
     fn node_mut(&mut self, node: NodeId) -> Result<&mut DevNode> {
         self.nodes.get_mut(&node).with_context(|| format!("there is no node {node}"))
+    }
+}
+
+/// The status of every node that answers.
+pub async fn statuses(api: &Api) -> Vec<Status> {
+    let answers = api.get_from_each::<Status>("/v1/status").await;
+    answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
+}
+
+/// The node that leads and that a majority of `nodes` follows.
+#[must_use]
+pub fn leader(statuses: &[Status], nodes: usize) -> Option<&Status> {
+    let leader = statuses.iter().find(|status| status.role == Role::Leader)?;
+    let followers = statuses.iter().filter(|status| status.leader == Some(leader.node)).count();
+    (2 * followers > nodes).then_some(leader)
+}
+
+/// The leader, if all `nodes` follow it and have applied what founded the cluster.
+#[must_use]
+pub fn common_leader(statuses: &[Status], nodes: usize) -> Option<NodeId> {
+    let leader = statuses.first()?.leader;
+    let founded = |status: &Status| status.leader == leader && status.stamp.as_millis() > 0;
+    leader.filter(|_| statuses.len() == nodes && statuses.iter().all(founded))
+}
+
+/// Waits until all `nodes` have applied everything that any of them has committed by now. Returns their statuses.
+pub async fn settle(api: &Api, nodes: usize) -> Result<Vec<Status>> {
+    let target = statuses(api).await.iter().filter_map(|status| status.committed).max().unwrap_or(0);
+    let (deadline, applied) = (Instant::now() + READY_WITHIN, |status: &Status| status.applied >= target);
+    loop {
+        let statuses = statuses(api).await;
+        if statuses.len() == nodes && statuses.iter().all(applied) {
+            return Ok(statuses);
+        }
+        if Instant::now() > deadline {
+            let at: Vec<_> = statuses.iter().map(|s| format!("{} at {}", s.name, s.applied)).collect();
+            bail!(
+                "not all nodes have applied index {target} after {READY_WITHIN:?}: {}{}",
+                at.join(", "),
+                wait::load_note()
+            );
+        }
+        tokio::time::sleep(wait::POLL).await;
     }
 }

@@ -1,145 +1,128 @@
-//! A complete cluster on this machine: keys, a nats-server with the gate, and nodes.
+//! A complete cluster on this machine: keys, a nats-server, and nodes.
+//!
+//! ```text
+//!   nats.rs      the server; sources.rs: its users; tap.rs: records the terminals' messages
+//!   members.rs   the nodes, as `muster node` processes
+//!   sales.rs     imports a lot and issues its codes
+//!   evidence.rs  reads the nodes' states and logs
+//! ```
 
 pub mod evidence;
 pub mod members;
 pub mod nats;
+pub mod sales;
 pub mod sources;
 pub mod tap;
 
-use crate::cluster::members::{DevCluster, DevClusterPlan};
-use crate::cluster::nats::{NatsServer, Permissions, User};
 use crate::ports;
 use anyhow::{Context as _, Result};
 use control::offline::read_keyring;
-use events::ids::{RegionName, SourceName};
-use events::keyring::{ClusterPublic, GateSecret};
+use events::ids::RegionName;
+use events::keyring::{ClusterPublic, GateSecret, Keyring};
+use members::DevCluster;
+use nats::{NatsServer, Permissions, User};
 use nodes::clock::Clock;
 use nodes::config::NodeConfig;
 use nodes::gate::{GatePublic, SourcePasswords, SpeaksFor};
 use nodes::node::{Node, NodeDeps};
-use provisioning::ceremony::load_cluster_public;
 use std::path::Path;
 use std::sync::Arc;
+use tap::Tap;
 
-/// The plan of a local cluster.
+/// The only region of a local cluster.
+pub const REGION: &str = "home";
+
+/// [`REGION`] as a name.
+#[must_use]
+#[allow(clippy::expect_used, reason = "a fixed name")]
+pub fn region() -> RegionName {
+    REGION.parse().expect("a good name")
+}
+
 pub struct LocalPlan<'a> {
     /// The `muster` program, for nodes that are processes.
     pub muster: &'a Path,
     pub nats_server: &'a Path,
-    /// Users in the configuration of the nats-server, beside those that the nodes let in.
-    pub users: Vec<User>,
     /// A new folder for this cluster.
     pub dir: &'a Path,
     pub nodes: u64,
-    pub region: &'a RegionName,
+    /// Users in the configuration of the nats-server.
+    pub users: &'a [User],
+    /// The server asks the nodes about everybody else.
+    pub gate: bool,
+    /// The cluster adopts the shipped scenarios and policies.
+    pub rules: bool,
     /// The interval of the terminals' heartbeats.
     pub heartbeat_millis: u32,
     /// The endpoint for the nodes' traces by OTLP over gRPC.
     pub otlp: Option<&'a str>,
-    /// Where the nodes run.
-    pub hosts: Hosts,
+    /// With a clock, all nodes run in this process and use it. Otherwise each is a process, which can be killed.
+    pub clock: Option<Arc<dyn Clock>>,
 }
 
-/// Where nodes run.
-pub enum Hosts {
-    /// Each node is a process, which can be killed.
-    Processes,
-    /// All nodes are in this process, and use this clock.
-    InProcess(Arc<dyn Clock>),
+impl<'a> LocalPlan<'a> {
+    /// Processes behind the gate, with the shipped rules and a heartbeat a second.
+    #[must_use]
+    pub fn new(muster: &'a Path, nats_server: &'a Path, dir: &'a Path, nodes: u64) -> Self {
+        LocalPlan {
+            muster,
+            nats_server,
+            dir,
+            nodes,
+            users: &[],
+            gate: true,
+            rules: true,
+            heartbeat_millis: 1_000,
+            otlp: None,
+            clock: None,
+        }
+    }
 }
 
 /// A running cluster, which ends when it is dropped.
 pub struct LocalCluster {
     pub nodes: DevCluster,
-    /// The nodes in this process.
-    pub here: Vec<Node>,
+    pub in_process: Vec<Node>,
     pub nats: NatsServer,
+    pub keyring: Keyring,
     pub public: ClusterPublic,
-    /// A user that receives all messages of terminals, and may not send.
-    pub tap: User,
-    /// The users of the plan.
-    pub users: Vec<User>,
-    region: RegionName,
-    passwords: SourcePasswords,
+    tap: User,
 }
 
 impl LocalCluster {
     /// Returns once all nodes follow one leader.
     pub async fn start(plan: LocalPlan<'_>) -> Result<Self> {
         let address = *ports::free(1)?.first().context("no free port")?;
-        let (own, tap) = (
-            sources::user(sources::NODES, Permissions::Nodes),
-            sources::user(sources::TAP, Permissions::Tap),
-        );
-        let mut nodes = DevCluster::lay_out(&DevClusterPlan {
-            muster: plan.muster,
-            dir: &plan.dir.join("cluster"),
-            nodes: plan.nodes,
-            region: plan.region,
-            nats_url: format!("nats://{address}"),
-            nats_user: &own,
-            gate: true,
-            heartbeat_millis: plan.heartbeat_millis,
-            otlp: plan.otlp,
-        })?;
+        let (own, tap) =
+            (sources::user(sources::NODES, Permissions::Nodes), sources::user("tap", Permissions::Tap));
+        let mut nodes = DevCluster::lay_out(&plan, format!("nats://{address}"), &own)?;
         let keyring = read_keyring(&nodes.files.keyring)?;
-        let mut users: Vec<User> = [own, tap].into_iter().chain(plan.users).collect();
-        let nats = nats::start_with_gate(
-            plan.nats_server,
-            &plan.dir.join("nats"),
-            address,
-            plan.region.as_str(),
-            &users,
-            Some(&GatePublic::of(&keyring)),
-        )
-        .await?;
-        let here = match plan.hosts {
-            Hosts::Processes => Vec::new(),
-            Hosts::InProcess(clock) => start_here(&nodes, &clock).await?,
-        };
-        if here.is_empty() {
-            nodes.launch().await?;
-        } else {
-            nodes.wait_until_ready().await?;
+        let (users, gate) =
+            ([&[own, tap.clone()], plan.users].concat(), plan.gate.then(|| GatePublic::of(&keyring)));
+        let nats =
+            nats::start(plan.nats_server, &plan.dir.join("nats"), address, &users, gate.as_ref()).await?;
+        let mut in_process = Vec::new();
+        for (node, config) in (1..).zip(nodes.files.node_configs.clone()) {
+            let Some(clock) = plan.clock.clone() else {
+                nodes.start(node)?;
+                continue;
+            };
+            let config = NodeConfig::load(&config)?;
+            let deps = NodeDeps { clock, ..NodeDeps::system(&config).await? };
+            in_process.push(Node::start(config, deps).await?);
         }
-        Ok(LocalCluster {
-            public: load_cluster_public(&nodes.files.public)?,
-            nodes,
-            here,
-            nats,
-            tap: users.remove(1),
-            users: users.split_off(1),
-            region: plan.region.clone(),
-            passwords: SourcePasswords::new(keyring.gate_secret(GateSecret::Passwords)),
-        })
+        nodes.wait_until_ready().await?;
+        Ok(LocalCluster { nodes, in_process, nats, public: keyring.public(), keyring, tap })
     }
 
     /// A user for this source. The nodes accept its password without a list.
-    pub fn source(&self, name: &str, speaks_for: &SpeaksFor) -> Result<User> {
-        self.source_in(&self.region, name, speaks_for)
+    pub fn source(&self, region: &RegionName, name: &str, speaks_for: &SpeaksFor) -> Result<User> {
+        let passwords = SourcePasswords::new(self.keyring.gate_secret(GateSecret::Passwords));
+        Ok(sources::by_gate(&passwords, region, &name.parse()?, speaks_for))
     }
 
-    /// As [`LocalCluster::source`], in another region.
-    pub fn source_in(&self, region: &RegionName, name: &str, speaks_for: &SpeaksFor) -> Result<User> {
-        let name: SourceName = name.parse()?;
-        Ok(sources::by_gate(&self.passwords, region, &name, speaks_for))
+    /// Records the terminals' heartbeats from now on.
+    pub async fn tap(&self) -> Result<Tap> {
+        Tap::start(nats::connect(&self.nats.url(), &self.tap).await?).await
     }
-
-    /// Stops the nodes in this process in an orderly way.
-    pub async fn stop_here(&mut self) -> Result<()> {
-        for node in self.here.drain(..) {
-            node.stop().await.context("stopping a node")?;
-        }
-        Ok(())
-    }
-}
-
-async fn start_here(nodes: &DevCluster, clock: &Arc<dyn Clock>) -> Result<Vec<Node>> {
-    let mut here = Vec::new();
-    for config in &nodes.files.node_configs {
-        let config = NodeConfig::load(config)?;
-        let deps = NodeDeps { clock: clock.clone(), ..NodeDeps::system(&config).await? };
-        here.push(Node::start(config, deps).await?);
-    }
-    Ok(here)
 }

@@ -17,8 +17,6 @@ pub const FLEET: &str = "fleet";
 pub const COPIER: &str = "market";
 pub const REPLAYER: &str = "relay";
 pub const GUESSER: &str = "booth";
-/// The user that records all messages.
-pub const TAP: &str = "tap";
 /// The nodes' user.
 pub const NODES: &str = "nodes";
 

@@ -4,19 +4,29 @@
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use events::envelope::{Header, MessageKind};
+use events::envelope::{Header, HeartbeatStatus, MessageKind};
 use events::ids::{DeviceId, Epoch, Sequence};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use tokio::task::JoinHandle;
 
 /// How many sealed heartbeats are stored per device.
 const CAPTURED_MAX: usize = 32;
+/// The newest heartbeats of a device may not be answered yet.
+const NEWEST_LEFT_OUT: usize = 3;
 
 /// The identity of a heartbeat. No key seals two heartbeats with the same one.
 pub type HeartbeatName = (DeviceId, Epoch, Sequence);
+
+/// Whether a verdict of this status says that the heartbeat is on the disks of a majority.
+#[must_use]
+pub fn is_in_log(status: HeartbeatStatus) -> bool {
+    match status {
+        HeartbeatStatus::Committed | HeartbeatStatus::Retried => true,
+        HeartbeatStatus::EpochStale => false,
+    }
+}
 
 /// A captured sealed heartbeat.
 #[derive(Clone)]
@@ -32,41 +42,46 @@ struct Recording {
     captured: BTreeMap<DeviceId, VecDeque<CapturedHeartbeat>>,
 }
 
-/// Listens until it is dropped.
+/// Listens until its last clone is dropped.
+#[derive(Clone)]
 pub struct Tap {
     heard: Arc<Mutex<Recording>>,
-    listening: JoinHandle<()>,
 }
 
 impl Tap {
-    /// Subscribes in `region` with the connection of the tap's own NATS user.
-    pub async fn start(nats: async_nats::Client, region: &str) -> Result<Self> {
-        let subject = format!("muster.v1.{region}.up.*.*.heartbeat");
+    /// Subscribes with the connection of the tap's own NATS user.
+    pub(super) async fn start(nats: async_nats::Client) -> Result<Self> {
+        let subject = format!("muster.v1.{}.up.*.*.heartbeat", super::REGION);
         let mut messages = nats.subscribe(subject).await.context("listening on the wire")?;
         nats.flush().await.context("listening on the wire")?;
         let heard = Arc::new(Mutex::new(Recording::default()));
-        let noted = heard.clone();
-        let listening = tokio::spawn(async move {
+        let noted = Arc::downgrade(&heard);
+        tokio::spawn(async move {
             // The connection ends with its last handle, so the task needs one.
             let _nats = nats;
-            while let Some(message) = messages.next().await {
+            while let Some(message) = messages.next().await
+                && let Some(noted) = noted.upgrade()
+            {
                 noted.lock().note(&message.subject, message.payload);
             }
         });
-        Ok(Tap { heard, listening })
+        Ok(Tap { heard })
     }
 
     /// Distinct heartbeats that any of `sources` sent.
     #[must_use]
-    pub fn sent_by(&self, sources: &[String]) -> BTreeSet<HeartbeatName> {
+    pub fn sent_by(&self, sources: &[&str]) -> BTreeSet<HeartbeatName> {
         let heard = self.heard.lock();
-        sources.iter().filter_map(|source| heard.sent.get(source)).flatten().copied().collect()
+        sources.iter().filter_map(|source| heard.sent.get(*source)).flatten().copied().collect()
     }
 
-    /// The last sealed heartbeats of a device, the oldest first.
+    /// The last sealed heartbeats of a device that were answered, the oldest first.
     #[must_use]
-    pub fn captured_of(&self, device: DeviceId) -> Vec<CapturedHeartbeat> {
-        self.heard.lock().captured.get(&device).into_iter().flatten().cloned().collect()
+    pub fn answered_of(&self, device: DeviceId) -> Vec<CapturedHeartbeat> {
+        let mut captured: Vec<_> =
+            self.heard.lock().captured.get(&device).into_iter().flatten().cloned().collect();
+        captured.truncate(captured.len().saturating_sub(NEWEST_LEFT_OUT));
+        captured
     }
 }
 
@@ -83,11 +98,5 @@ impl Recording {
                 captured.pop_front();
             }
         }
-    }
-}
-
-impl Drop for Tap {
-    fn drop(&mut self) {
-        self.listening.abort();
     }
 }

@@ -1,18 +1,9 @@
 //! The development cluster: all of muster on one machine, in separate processes, with a real nats-server.
 //!
 //! ```text
-//!   cast.rs      the roles in the scene, from a seed (chance.rs)
-//!   programs.rs  which programs run, and where they are
-//!   local_cluster.rs ─┬─ nats.rs       the server; sources.rs: its users      ports.rs, children.rs
-//!                     └─ cluster.rs    nodes: `muster node` processes, or in this one
-//!   stage.rs ─┬─ local_cluster.rs                                        tap.rs: records the terminals' messages
-//!             ├─ factory.rs    an offline station burns the lot
-//!             ├─ agents.rs     `muster-agent` processes
-//!             └─ simulated_fleet.rs      all other terminals, in `fleet`
-//!
-//!   ready.rs   waits until all terminals are legitimate, or says what holds them up (load.rs)
+//!   stage.rs   starts a cluster, three agents and a fleet; ready.rs waits until all are legitimate
 //!   live.rs    runs until Ctrl-C
-//!   scene.rs   runs red_team.rs (attack/) and kills the leader, then checks evidence.rs and writes report.rs
+//!   scene.rs   runs attacks.rs with the terminals of roles.rs and kills the leader, then writes report.rs
 //! ```
 
 pub mod attacks;

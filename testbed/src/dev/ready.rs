@@ -4,7 +4,7 @@
 use super::stage::Stage;
 use crate::agents::ReportedEvent;
 use crate::fleet::Counters;
-use crate::load;
+use crate::wait;
 use anyhow::{Context as _, Result, bail};
 use control::output::counted;
 use events::vocabulary::shared::Legitimacy;
@@ -45,7 +45,7 @@ impl Stage {
                      in {}{}",
                     causes.join("\n  "),
                     self.dir.display(),
-                    load::note()
+                    wait::load_note()
                 );
             }
             if told.elapsed() > TELL_EVERY {
@@ -66,7 +66,7 @@ impl Stage {
     fn causes(&self, statuses: &[Status], counters: &Counters) -> Result<Vec<String>> {
         let mut causes = of_nodes(statuses, self.cluster.ids().count());
         for (home, agent) in &self.agents {
-            if !agent.said()?.iter().any(|said| matches!(said, ReportedEvent::Granted { .. })) {
+            if !agent.events()?.iter().any(|said| matches!(said, ReportedEvent::Granted { .. })) {
                 causes.push(format!("{} was not activated; see {}", home.device, agent.log()));
             }
         }

@@ -1,7 +1,7 @@
 //! Chooses the roles in a scene, and the time of the leader's failure, from a seed.
 
 use super::stage::AGENTS;
-use crate::chance::Chance;
+use simulation::Chance;
 
 /// How many terminals the guesser owns.
 const OWNED_BY_GUESSER: usize = 6;
@@ -33,12 +33,12 @@ impl Roles {
         let owned = OWNED_BY_GUESSER.min(crowd.saturating_sub(1));
         let mut drawn = chance.distinct(1 + owned, crowd).into_iter().map(|index| index + AGENTS);
         Roles {
-            copied: chance.below(AGENTS),
-            copy_shares_connection: chance.below(2) == 0,
-            record_of: chance.below(terminals),
+            copied: chance.index(AGENTS),
+            copy_shares_connection: chance.index(2) == 0,
+            record_of: chance.index(terminals),
             replayed: drawn.next().unwrap_or(AGENTS),
             guessers: drawn.collect(),
-            leader_dies_at: 0.45 + 0.15 * chance.fraction(),
+            leader_dies_at: 0.45 + 0.15 * chance.below(1_000) as f64 / 1e3,
         }
     }
 }
@@ -51,9 +51,9 @@ mod tests {
     fn the_victim_of_a_replay_is_honest_and_no_real_agent() {
         for seed in 0..200 {
             let roles = Roles::draw(seed, 10 + seed as usize);
-            assert!(!roles.guessers.contains(&roles.replayed) && roles.replayed >= AGENTS, "{cast:?}");
-            assert!(roles.copied < AGENTS && roles.record_of < 10 + seed as usize, "{cast:?}");
-            assert!(!roles.guessers.is_empty() && (0.4..0.65).contains(&roles.leader_dies_at), "{cast:?}");
+            assert!(!roles.guessers.contains(&roles.replayed) && roles.replayed >= AGENTS, "{roles:?}");
+            assert!(roles.copied < AGENTS && roles.record_of < 10 + seed as usize, "{roles:?}");
+            assert!(!roles.guessers.is_empty() && (0.4..0.65).contains(&roles.leader_dies_at), "{roles:?}");
         }
     }
 

@@ -1,29 +1,28 @@
 //! The scene: honest terminals send heartbeats, attacks run, the leader is killed, and then the logs are checked.
 
 use super::DevPlan;
-use super::attacks::{Attacks, RedTeam};
+use super::attacks::{Attacks, open_flags, prepare};
 use super::ready::PATIENCE;
 use super::report::{Check, DeviceCounts, FlagCounts, HeartbeatCounts, LicenseCounts, Report};
 use super::stage::{Stage, set_up};
+use crate::cluster::REGION;
 use crate::cluster::evidence::{self, Evidence};
-use crate::cluster::members::DevCluster;
+use crate::cluster::members::{DevCluster, leader};
 use crate::cluster::sources;
 use crate::cluster::tap::HeartbeatName;
 use crate::programs::Programs;
-use anyhow::{Context as _, Result, bail};
-use control::api::Api;
+use crate::wait;
+use anyhow::Result;
 use control::listing::pages;
 use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes::api::shapes::DevicePage;
-use nodes::api::shapes::FlagPage;
-use projector::view::{DeviceSummary, FlagSubject, Flag, LicenseState};
+use projector::view::{DeviceSummary, FlagSubject, FlagView, LicenseState};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// How long the killed leader stays down.
 const LEADER_AWAY: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(50);
 
 /// How the leader was killed.
 struct LeaderKill {
@@ -41,8 +40,9 @@ pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     stage.wait_and_tell(PATIENCE, say).await?;
 
     say(&format!("all {} terminals are legitimate; the red team begins", plan.devices));
-    let beating = Instant::now();
-    let (attacks, death) = perform(&mut stage, beating, plan.beat_for, say).await?;
+    let (attacks, beating) = (prepare(&stage, plan.beat_for, say).await?, Instant::now());
+    let dies_at = beating + plan.beat_for.mul_f64(stage.roles.leader_dies_at);
+    let (attacks, death) = tokio::try_join!(attacks, kill_leader(&mut stage.cluster, dies_at, say))?;
     tokio::time::sleep_until((beating + plan.beat_for).into()).await;
 
     say("the terminals have stopped; reading the nodes' states and logs");
@@ -52,37 +52,14 @@ pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     Ok(report)
 }
 
-/// Runs the attacks and kills the leader at the same time.
-async fn perform(
-    stage: &mut Stage,
-    beating: Instant,
-    beat_for: Duration,
-    say: &dyn Fn(&str),
-) -> Result<(Attacks, LeaderKill)> {
-    let dies_at = beating + beat_for.mul_f64(stage.roles.leader_dies_at);
-    let red_team = RedTeam {
-        roles: &stage.roles,
-        dir: &stage.dir,
-        region: &stage.region,
-        burned: &stage.burned,
-        public: &stage.public,
-        users: &stage.users,
-        agents: &stage.agents,
-        agent_plan: &stage.agent_plan,
-        tap: &stage.tap,
-        api: stage.cluster.api.clone(),
-    };
-    tokio::try_join!(red_team.attack(beating, beat_for, say), kill_leader(&mut stage.cluster, dies_at, say))
-}
-
 /// Kills the leader at `dies_at`, and starts it again later.
 async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&str)) -> Result<LeaderKill> {
     tokio::time::sleep_until(dies_at.into()).await;
-    let leader = wait_for_leader(cluster).await?;
-    // The term in which it was the leader. Another node may already be a candidate for the next one.
-    let statuses = cluster.statuses().await;
-    let own = statuses.iter().find(|status| status.node == leader).or(statuses.first());
-    let term = own.context("no node answers")?.term;
+    let leader = async || {
+        let statuses = cluster.statuses().await;
+        Ok(leader(&statuses, cluster.ids().count()).map(|leader| (leader.node, leader.term)))
+    };
+    let (leader, term) = wait::answer("there is a leader to kill", Duration::from_secs(10), leader).await?;
     cluster.kill(leader)?;
     let at = Instant::now();
     say(&format!("node {leader}, the leader, was killed"));
@@ -90,19 +67,6 @@ async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&s
     cluster.start(leader)?;
     say(&format!("node {leader} was started again"));
     Ok(LeaderKill { at, term })
-}
-
-async fn wait_for_leader(cluster: &DevCluster) -> Result<u64> {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    loop {
-        if let Some(leader) = cluster.leader().await {
-            return Ok(leader);
-        }
-        if Instant::now() > deadline {
-            bail!("there is no leader to kill");
-        }
-        tokio::time::sleep(POLL).await;
-    }
 }
 
 /// Stops all terminals, then checks the nodes.
@@ -125,7 +89,7 @@ async fn conclude(
     acknowledged.extend(crowd.iter().map(|acknowledgement| acknowledgement.name));
 
     let evidence = evidence::gather(&stage.cluster).await?;
-    let devices = devices(stage).await?;
+    let devices = pages::all::<DevicePage>(&stage.cluster.api, "/v1/devices", &[]).await?;
     let flags = open_flags(&stage.cluster.api).await?;
 
     let takeover = evidence.first_after_term(death.term);
@@ -158,10 +122,6 @@ async fn conclude(
     })
 }
 
-async fn devices(stage: &Stage) -> Result<Vec<DeviceSummary>> {
-    pages::all::<DevicePage>(&stage.cluster.api, "/v1/devices", &[]).await
-}
-
 /// Devices that an attacker has, or has a copy of.
 fn dishonest(stage: &Stage, attacks: &Attacks) -> BTreeSet<DeviceId> {
     let owned = stage.roles.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
@@ -189,7 +149,7 @@ fn count_heartbeats(
     evidence: &Evidence,
     acknowledged: &BTreeSet<HeartbeatName>,
 ) -> HeartbeatCounts {
-    let senders = [GATE, sources::FLEET, sources::COPIER].map(str::to_owned);
+    let senders = [GATE, sources::FLEET, sources::COPIER];
     let found = evidence.found_in_every_log(acknowledged);
     HeartbeatCounts {
         sent: stage.tap.sent_by(&senders).len() as u64,
@@ -199,7 +159,7 @@ fn count_heartbeats(
     }
 }
 
-fn count_flags(flags: &[Flag]) -> FlagCounts {
+fn count_flags(flags: &[FlagView]) -> FlagCounts {
     let of =
         |wanted| u32::try_from(flags.iter().filter(|flag| flag.kind == wanted).count()).unwrap_or(u32::MAX);
     FlagCounts {
@@ -218,11 +178,11 @@ fn count_wrongly_flagged(devices: &[DeviceSummary], dishonest: &BTreeSet<DeviceI
 }
 
 /// No source of honest terminals may have a flag, except the one that a copy uses, too.
-fn flags_of_honest_sources(stage: &Stage, flags: &[Flag]) -> Check {
+fn flags_of_honest_sources(stage: &Stage, flags: &[FlagView]) -> Check {
     let shared = stage.roles.copy_shares_connection.then_some(stage.roles.copied);
     let honest = stage.agents.iter().enumerate().filter(|(number, _)| Some(*number) != shared);
     let honest = honest.map(|(_, (home, _))| format!("{GATE}.{}", home.device));
-    let in_log = |name: String| format!("{}.{name}", stage.region);
+    let in_log = |name: String| format!("{REGION}.{name}");
     let honest: BTreeSet<String> = honest.chain([sources::FLEET.to_owned()]).map(in_log).collect();
     let wrong: Vec<String> = flags
         .iter()
@@ -249,11 +209,4 @@ fn victims_unharmed(stage: &Stage, devices: &[DeviceSummary]) -> Vec<Check> {
             Check::new(unharmed, format!("the terminal whose {what} is still legitimate"))
         })
         .collect()
-}
-
-/// The open flags, in the order in which they were raised.
-pub(super) async fn open_flags(api: &Api) -> Result<Vec<Flag>> {
-    let mut flags = pages::all::<FlagPage>(api, "/v1/flags", &[("open", "true".to_owned())]).await?;
-    flags.reverse();
-    Ok(flags)
 }

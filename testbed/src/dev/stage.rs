@@ -5,44 +5,25 @@
 //! ```
 
 use super::DevPlan;
-use super::ready::PATIENCE;
 use super::roles::Roles;
 use crate::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
-use crate::attacker;
-use crate::cluster::members::DevCluster;
+use crate::cluster::members::{DevCluster, statuses};
 use crate::cluster::nats::{NatsServer, User};
-use crate::cluster::sources;
+use crate::cluster::sales::{import, issue_codes};
 use crate::cluster::tap::Tap;
-use crate::cluster::{Hosts, LocalCluster, LocalPlan};
-use crate::factory::{BurnedLot, BurnedTerminal, burn_lot};
-use crate::fleet::task::{CrowdPlan, SimulatedFleet};
-use crate::load;
+use crate::cluster::{LocalCluster, LocalPlan, region, sources};
+use crate::factory::{BurnedLot, BurnedTerminal, burn};
+use crate::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use crate::programs::Programs;
 use anyhow::{Context as _, Result, ensure};
 use control::api::Api;
-use control::api::uploads::{import_manifest, register_codes};
 use control::context::Context;
-use control::exit::{UNREACHABLE, code_of, coded, in_words};
-use events::ids::{DeviceId, GATE, RegionName};
+use events::ids::{DeviceId, GATE};
 use events::keyring::ClusterPublic;
-use events::vocabulary::license::Plan;
-use nodes::api::shapes::Status;
-use nodes::entropy::{EntropyRng, OsEntropy};
 use nodes::gate::SpeaksFor;
-use provisioning::codes::{IssuedCodes, SaleTerms};
-use provisioning::lot::load_firmware;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
-/// The interval of the terminals' heartbeats.
-const HEARTBEAT_MILLIS: u32 = 1_000;
-/// How often burning says how far it is.
-const TELL_EVERY: Duration = Duration::from_secs(10);
-/// The pause before a request is repeated.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// Terminals that run as real agents.
 pub const AGENTS: usize = 3;
 
@@ -50,7 +31,6 @@ pub const AGENTS: usize = 3;
 pub struct Stage {
     pub dir: PathBuf,
     pub roles: Roles,
-    pub region: RegionName,
     pub context_file: PathBuf,
     pub burned: BurnedLot,
     pub public: ClusterPublic,
@@ -66,27 +46,16 @@ pub struct Stage {
 /// Creates everything in `dir` and starts it. `say` reports the progress.
 pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn Fn(&str)) -> Result<Stage> {
     let roles = Roles::draw(plan.seed, usize::try_from(plan.devices).context("too many terminals")?);
-    let region: RegionName = "home".parse().context("a fixed name")?;
+
     say(&format!("starting a nats-server and {} nodes in {}", plan.nodes, dir.display()));
-    let local = LocalCluster::start(LocalPlan {
-        muster: &programs.muster,
-        nats_server: &programs.nats_server,
-        users: Vec::new(),
-        dir,
-        nodes: plan.nodes,
-        region: &region,
-        heartbeat_millis: HEARTBEAT_MILLIS,
-        otlp: plan.otlp.as_deref(),
-        hosts: Hosts::Processes,
-    })
-    .await?;
+    let usual = LocalPlan::new(&programs.muster, &programs.nats_server, dir, plan.nodes);
+    let local = LocalCluster::start(LocalPlan { otlp: plan.otlp.as_deref(), ..usual }).await?;
 
     say(&format!("burning {} terminals at an offline station", plan.devices));
-    let burned = burn(dir, local.public.clone(), plan.devices, say).await?;
+    let burned = burn(dir, &local.public, plan.devices, say).await?;
     let users = users(&local, &burned, &roles)?;
-    let LocalCluster { nodes: cluster, nats, public, tap, .. } = local;
-    let nats_url = nats.url();
-    let tap = Tap::start(attack::connect(&nats_url, &tap).await?, region.as_str()).await?;
+    let tap = local.tap().await?;
+    let LocalCluster { nodes: cluster, nats, public, .. } = local;
 
     say("importing the manifest and issuing activation codes");
     import(&cluster.api, &burned).await?;
@@ -95,23 +64,22 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
     say(&format!("starting {AGENTS} agents and a fleet of {}", burned.terminals.len() - AGENTS));
     let agent_plan = AgentPlan {
         binary: programs.agent.clone(),
-        region: region.clone(),
-        nats_url: nats_url.clone(),
+
+        nats_url: nats.url(),
         cluster_public: cluster.files.public.clone(),
         firmware: burned.firmware.clone(),
         traces: plan.otlp.is_some(),
     };
     let agents =
         start_agents(&agent_plan, &burned.terminals[..AGENTS], &users[GATE], &codes[..AGENTS]).await?;
-    let crowd = SimulatedFleet::start(CrowdPlan {
-        nats_url,
-        user: &users[sources::FLEET],
-        token: sources::FLEET_TOKEN,
-        region: &region,
+    let crowd = SimulatedFleet::start(FleetPlan {
+        nats_url: nats.url(),
+        login: Login::Source(&users[sources::FLEET], sources::FLEET_TOKEN),
         cluster: &public,
-        firmware: &load_firmware(&burned.firmware)?,
+        firmware: &burned.lot_firmware,
         terminals: &burned.terminals[AGENTS..],
         codes: &codes[AGENTS..],
+        flash: None,
     })?;
     let is_default = plan.dir.is_none() && !another_runs().await;
     let context_file = write_context(&cluster.context, &burned, dir, is_default)?;
@@ -119,7 +87,6 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
     Ok(Stage {
         dir,
         roles,
-        region,
         context_file,
         burned,
         public,
@@ -140,22 +107,6 @@ impl Stage {
     }
 }
 
-/// Burning waits for the disk most of the time, so it has its own thread.
-async fn burn(dir: &Path, public: ClusterPublic, count: u32, say: &dyn Fn(&str)) -> Result<BurnedLot> {
-    let (dir, burned) = (dir.to_owned(), Arc::new(AtomicU32::new(0)));
-    let counter = burned.clone();
-    let note = move |number| counter.store(number, Ordering::Relaxed);
-    let mut burning = tokio::task::spawn_blocking(move || burn_lot(&dir, &public, count, note));
-    loop {
-        match tokio::time::timeout(TELL_EVERY, &mut burning).await {
-            Ok(done) => return done.context("burning")?,
-            Err(_elapsed) => {
-                say(&format!("{} of {count} terminals are burned", burned.load(Ordering::Relaxed)))
-            }
-        }
-    }
-}
-
 /// All NATS users besides the nodes, by name.
 fn users(local: &LocalCluster, burned: &BurnedLot, roles: &Roles) -> Result<BTreeMap<String, User>> {
     let token = |token: &str| SpeaksFor::Token(token.to_owned());
@@ -167,57 +118,9 @@ fn users(local: &LocalCluster, burned: &BurnedLot, roles: &Roles) -> Result<BTre
         (sources::REPLAYER, SpeaksFor::Lot(burned.lot)),
         (sources::COPIER, SpeaksFor::Device(copied.device)),
     ];
-    let users = sources.iter().map(|(name, speaks_for)| local.source(name, speaks_for));
+    let users = sources.iter().map(|(name, speaks_for)| local.source(&region(), name, speaks_for));
     let users = users.chain([Ok(sources::terminal_at_gate())]);
     users.map(|user| user.map(|user| (user.name.clone(), user))).collect()
-}
-
-/// Asks again while no node can decide, as during an election. What was committed is not done twice.
-async fn until_decided<T, F: Future<Output = Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match ask().await {
-            Err(error) if code_of(&error) != UNREACHABLE => return Err(error),
-            Err(error) if Instant::now() > deadline => {
-                return Err(coded(UNREACHABLE, in_words(&error) + &load::note()));
-            }
-            Err(_) => tokio::time::sleep(ASK_AGAIN).await,
-            Ok(answer) => return Ok(answer),
-        }
-    }
-}
-
-/// Imports the station's manifest. It returns an error if a unit is refused.
-pub async fn import(api: &Api, burned: &BurnedLot) -> Result<()> {
-    let mut imported = 0;
-    for exported in &burned.manifests {
-        let report = until_decided(|| import_manifest(api, exported, &burned.factory_key)).await?;
-        ensure!(report.refused.is_empty(), "units were refused at import: {:?}", report.refused);
-        imported += report.imported + report.duplicate;
-    }
-    ensure!(imported as usize == burned.terminals.len(), "{imported} of {} imported", burned.terminals.len());
-    Ok(())
-}
-
-/// Issues `count` codes of one batch, stores them in `dir/codes.csv`, and returns them.
-pub async fn issue_codes(api: &Api, dir: &Path, count: u32) -> Result<Vec<String>> {
-    sell_codes(api, dir, count, "corner-shop").await
-}
-
-/// As [`issue_codes`], through this reseller.
-pub async fn sell_codes(api: &Api, dir: &Path, count: u32, reseller: &str) -> Result<Vec<String>> {
-    let count = usize::try_from(count).context("too many codes")?;
-    let plan = Plan {
-        name: "basic".to_owned(),
-        entitlements: vec!["tv".to_owned()],
-        term_seconds: 365 * 86_400,
-        lease_seconds: 72 * 3_600,
-    };
-    let sold = SaleTerms { plan, reseller: reseller.to_owned() };
-    let codes = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy))?;
-    codes.write_csv(&dir.join("codes.csv"))?;
-    until_decided(|| register_codes(api, &codes, None)).await?;
-    Ok(codes.codes.iter().map(ToString::to_string).collect())
 }
 
 async fn start_agents(
@@ -232,7 +135,7 @@ async fn start_agents(
         let (passed, said) = home.boot_check().await?;
         ensure!(passed, "a terminal fresh from the factory fails its boot check: {said}");
         let mut running = home.run()?;
-        running.wait_for_event("ask for a code", |said| *said == ReportedEvent::CodeNeeded).await?;
+        running.wait_for_event("asks for a code", |said| *said == ReportedEvent::CodeNeeded).await?;
         home.activate(code).await?;
         agents.push((home, running));
     }
@@ -243,7 +146,7 @@ async fn start_agents(
 /// commands must go on to work.
 async fn another_runs() -> bool {
     let Ok(api) = Context::load(None).and_then(|context| Api::of(&context)) else { return false };
-    api.get_from_each::<Status>("/v1/status").await.iter().any(|(_, answer)| answer.is_ok())
+    !statuses(&api).await.is_empty()
 }
 
 /// Writes the context for operators' commands, and also the default one if this run is in the default folder.

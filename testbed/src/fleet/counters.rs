@@ -1,7 +1,7 @@
 //! The counters of a fleet.
 
+use crate::cluster::tap::is_in_log;
 use edge_agent::machine::{AgentEvent, SessionOrigin, Transmit, TransmitKind};
-use events::envelope::HeartbeatStatus;
 use std::collections::BTreeMap;
 
 /// Sums over all terminals since the fleet started.
@@ -30,14 +30,8 @@ pub struct Counters {
 
 impl Counters {
     pub(super) fn count_transmit(&mut self, transmit: &Transmit, is_retry: bool) {
-        match (is_retry, transmit.kind) {
-            (true, _) => self.retries += 1,
-            (false, TransmitKind::Heartbeat) => self.heartbeats_sent += 1,
-            (
-                false,
-                TransmitKind::Hello | TransmitKind::Activation | TransmitKind::Resume | TransmitKind::Tamper,
-            ) => {}
-        }
+        self.retries += u64::from(is_retry);
+        self.heartbeats_sent += u64::from(!is_retry && transmit.kind == TransmitKind::Heartbeat);
     }
 
     pub(super) fn count_event(&mut self, event: &AgentEvent) {
@@ -51,29 +45,15 @@ impl Counters {
                 SessionOrigin::Rekey => self.rekeys += 1,
                 SessionOrigin::Resume => self.resumes += 1,
             },
-            AgentEvent::Acknowledged { status, .. } => match status {
-                HeartbeatStatus::Committed | HeartbeatStatus::Retried => self.heartbeats_acknowledged += 1,
-                HeartbeatStatus::EpochStale => {}
-            },
+            AgentEvent::Acknowledged { status, .. } => {
+                self.heartbeats_acknowledged += u64::from(is_in_log(*status))
+            }
             AgentEvent::Hinted { reason, .. } => *self.refusals.entry(reason.to_string()).or_default() += 1,
             AgentEvent::ActivationRefused { .. } => self.activations_refused += 1,
             AgentEvent::CodeNeeded => self.codes_needed += 1,
             AgentEvent::TamperReported => self.tamper_reports += 1,
             AgentEvent::DirectiveObeyed { .. } => self.directives_obeyed += 1,
-            AgentEvent::CodeAsked
-            | AgentEvent::RekeyRefused { .. }
-            | AgentEvent::CommandRefused { .. }
-            | AgentEvent::LegitimacyChanged { .. }
-            | AgentEvent::DirectiveIgnored { .. }
-            | AgentEvent::DirectiveUnknown { .. }
-            | AgentEvent::LicenseRenewed
-            | AgentEvent::LicenseTokenRefused { .. }
-            | AgentEvent::ClockBehind { .. }
-            | AgentEvent::SpoolFull { .. }
-            | AgentEvent::SpoolAcknowledged { .. }
-            | AgentEvent::UpdateOffered { .. }
-            | AgentEvent::Update(_)
-            | AgentEvent::StartedOver { .. } => {}
+            _ => {}
         }
     }
 }

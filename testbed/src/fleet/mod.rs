@@ -4,12 +4,12 @@
 //! ```text
 //!   TerminalSpec ──boot check──▶ FleetTerminal (Machine, snapshot) ──transmit──▶ Wire ──▶ NATS
 //!                                     ▲                                           │
-//!        Schedule: whose timeout is next, one heap, no task per device            │
+//!        Schedule: whose timeout is next, one queue, no task per device           │
 //!                                     └── answer: _INBOX_<device>.<token>.<terminal>.<request> ◀┘
 //! ```
 //!
-//! The subject of an answer has the terminal's number. The schedule is a heap whose outdated entries are skipped.
-//! Both cost at most O(log n), so only memory limits the number of terminals.
+//! The subject of an answer has the terminal's number.
+//! Finding a terminal costs at most O(log n), so only memory limits their number.
 
 mod counters;
 mod gate_connections;
@@ -75,7 +75,7 @@ pub async fn run(
 ///
 /// # Errors
 /// A state directory cannot be written. A refused login is not an error; the terminal tries again.
-pub async fn run_at_gate(
+async fn run_at_gate(
     from: Option<IpAddr>,
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,

@@ -1,44 +1,31 @@
 //! The report at a fleet's end. With it a checker can look for every acknowledged heartbeat in the log.
 
 use super::counters::Counters;
+use crate::cluster::tap::{HeartbeatName, is_in_log};
 use edge_agent::machine::{AgentEvent, Standing};
-use events::envelope::HeartbeatStatus;
-use events::ids::{DeviceId, Epoch, LogIndex, RecordDigest, Sequence};
+use events::ids::{DeviceId, Epoch, LogIndex, RecordDigest};
 use events::vocabulary::shared::Legitimacy;
 use std::time::{Duration, Instant};
 
 /// A heartbeat with a verified verdict, which must be in the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[derive(Clone, Copy, Debug)]
 pub struct Acknowledgement {
-    pub device: DeviceId,
-    pub epoch: Epoch,
-    pub sequence: Sequence,
+    pub name: HeartbeatName,
     /// The log index in the verdict.
     pub index: LogIndex,
     /// When the verdict verified.
-    #[serde(skip)]
     pub at: Instant,
     /// The time since the heartbeat was first sent.
-    #[serde(skip)]
     pub after: Duration,
 }
 
 impl Acknowledgement {
     pub(super) fn from_event(device: Option<DeviceId>, event: &AgentEvent, left: Instant) -> Option<Self> {
-        match (device, event) {
-            (Some(device), AgentEvent::Acknowledged { epoch, sequence, index, status }) => match status {
-                HeartbeatStatus::Committed | HeartbeatStatus::Retried => Some(Acknowledgement {
-                    device,
-                    epoch: *epoch,
-                    sequence: *sequence,
-                    index: *index,
-                    at: Instant::now(),
-                    after: left.elapsed(),
-                }),
-                HeartbeatStatus::EpochStale => None,
-            },
-            _ => None,
-        }
+        let (device, &AgentEvent::Acknowledged { epoch, sequence, index, status }) = (device?, event) else {
+            return None;
+        };
+        let name = (device, epoch, sequence);
+        is_in_log(status).then(|| Acknowledgement { name, index, at: Instant::now(), after: left.elapsed() })
     }
 }
 
@@ -59,9 +46,6 @@ pub struct TerminalReport {
     /// The machine's state, by name.
     pub phase: &'static str,
     pub heartbeats_acknowledged: u64,
-    /// The last durable state, which a copy of this terminal's flash would have.
-    #[serde(skip)]
-    pub snapshot: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, serde::Serialize)]

@@ -1,51 +1,33 @@
-//! Finds the terminal with the next timeout, with one binary heap for the whole fleet.
-//!
-//! Setting a new time does not remove the old entry. An entry counts only if it equals the terminal's current time.
+//! Finds the terminal with the next timeout.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, HashMap};
 
+/// Times are monotonic milliseconds.
 #[derive(Default)]
 pub struct Schedule {
     /// (due, terminal), the earliest first.
-    heap: BinaryHeap<Reverse<(u64, usize)>>,
-    /// The time of each terminal, by number, in monotonic milliseconds.
-    wanted: Vec<Option<u64>>,
+    queue: BTreeSet<(u64, usize)>,
+    due_by_terminal: HashMap<usize, u64>,
 }
 
 impl Schedule {
     /// Sets the time of terminal `number`; none for no timeout.
     pub fn set(&mut self, number: usize, due: Option<u64>) {
-        if self.wanted.len() <= number {
-            self.wanted.resize(number + 1, None);
+        if let Some(before) = self.due_by_terminal.remove(&number) {
+            self.queue.remove(&(before, number));
         }
-        if self.wanted[number] == due {
-            return;
-        }
-        self.wanted[number] = due;
-        if let Some(due) = due {
-            self.heap.push(Reverse((due, number)));
-        }
+        self.due_by_terminal.extend(due.map(|due| (number, due)));
+        self.queue.extend(due.map(|due| (due, number)));
     }
 
-    /// The time of the earliest entry that counts.
-    pub fn next_due(&mut self) -> Option<u64> {
-        while let Some(&Reverse((due, number))) = self.heap.peek() {
-            if self.wanted[number] == Some(due) {
-                return Some(due);
-            }
-            self.heap.pop();
-        }
-        None
+    pub fn next_due(&self) -> Option<u64> {
+        self.queue.first().map(|(due, _)| *due)
     }
 
     /// Returns the next due terminal. It has no timeout until one is set again.
     pub fn pop_due(&mut self, now: u64) -> Option<usize> {
-        if self.next_due()? > now {
-            return None;
-        }
-        let Reverse((_, number)) = self.heap.pop()?;
-        self.wanted[number] = None;
+        let &(_, number) = self.queue.first().filter(|(due, _)| *due <= now)?;
+        self.set(number, None);
         Some(number)
     }
 }

@@ -1,20 +1,20 @@
-//! Simulated terminals: a fleet in its own task, with one shared source or with logins at the gate.
+//! A fleet of a local cluster in its own task, with one shared source or with logins at the gate.
 
+use super::{
+    Acknowledgement, Counters, FleetConnection, FleetError, FleetOptions, FleetReport, TerminalSpec,
+};
 use crate::cluster::nats::User;
-use crate::cluster::tap::HeartbeatName;
 use crate::factory::BurnedTerminal;
-use crate::fleet::{self, Counters, FleetConnection, FleetError, FleetOptions, FleetReport, TerminalSpec};
 use anyhow::{Context as _, Result, bail};
 use edge_agent::machine::Settings;
 use events::identity::lot::LotFirmware;
-use events::ids::{GATE, LogIndex, RegionName};
+use events::ids::GATE;
 use events::keyring::ClusterPublic;
-use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use zeroize::Zeroizing;
 
@@ -23,32 +23,20 @@ const DRAIN: Duration = Duration::from_secs(5);
 /// The time between two boots.
 const RAMP_MILLIS_PER_TERMINAL: u64 = 10;
 
-/// The plan of a fleet with one source.
-pub struct CrowdPlan<'a> {
+pub struct FleetPlan<'a> {
     pub nats_url: String,
-    pub user: &'a User,
-    pub token: &'a str,
-    pub region: &'a RegionName,
+    pub login: Login<'a>,
     pub cluster: &'a ClusterPublic,
     pub firmware: &'a LotFirmware,
     pub terminals: &'a [BurnedTerminal],
-    /// One for each terminal, in the same order.
+    /// Those of the first terminals, in the same order.
     pub codes: &'a [String],
-}
-
-/// Terminals with their own flash.
-pub struct TerminalsPlan<'a> {
-    pub nats_url: String,
-    pub login: Login<'a>,
-    pub region: &'a RegionName,
-    pub cluster: &'a ClusterPublic,
-    pub firmware: &'a LotFirmware,
-    pub terminals: Vec<TerminalSpec>,
     /// The folder of their flash; without it the flash is only in memory.
     pub flash: Option<PathBuf>,
 }
 
 /// How terminals log in.
+#[derive(Clone, Copy)]
 pub enum Login<'a> {
     /// All through one source, whose inboxes contain this token.
     Source(&'a User, &'a str),
@@ -56,85 +44,63 @@ pub enum Login<'a> {
     Gate(Option<IpAddr>),
 }
 
-/// A heartbeat with a verified verdict, and its time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Acknowledgement {
-    pub name: HeartbeatName,
-    pub index: LogIndex,
-    pub at: Instant,
-}
-
-/// A running fleet.
+/// A running fleet, which stops when it is dropped.
 pub struct SimulatedFleet {
-    counters: Arc<Mutex<Counters>>,
+    counters: watch::Receiver<Counters>,
     stop: Option<oneshot::Sender<()>>,
     running: Option<JoinHandle<Result<FleetReport, FleetError>>>,
 }
 
 impl SimulatedFleet {
-    /// Boots every terminal. Each enters its code when it is asked for one.
-    pub fn start(plan: CrowdPlan<'_>) -> Result<Self> {
-        let specs = plan.terminals.iter().zip(plan.codes).map(|(terminal, code)| spec(terminal, Some(code)));
-        SimulatedFleet::boot(TerminalsPlan {
-            nats_url: plan.nats_url,
-            login: Login::Source(plan.user, plan.token),
-            region: plan.region,
-            cluster: plan.cluster,
-            firmware: plan.firmware,
-            terminals: specs.collect::<Result<_>>()?,
-            flash: None,
-        })
-    }
-
-    /// As [`SimulatedFleet::start`], with the present flash of each terminal.
-    pub fn boot(plan: TerminalsPlan<'_>) -> Result<Self> {
-        let (user, password, token) = match plan.login {
-            Login::Source(user, token) => (user.name.as_str(), user.password.as_str(), token),
-            Login::Gate(_) => (GATE, "", "simulated"),
+    /// Boots every terminal with its present flash. Each enters its code when it is asked for one.
+    pub fn start(plan: FleetPlan<'_>) -> Result<Self> {
+        let (user, password, token, gate) = match plan.login {
+            Login::Source(user, token) => (user.name.as_str(), user.password.as_str(), token, None),
+            Login::Gate(from) => (GATE, "", "simulated", Some(from)),
         };
-        let connection = FleetConnection {
-            url: plan.nats_url,
-            user: user.to_owned(),
-            password: Zeroizing::new(password.to_owned()),
-            authority: None,
-            region: plan.region.clone(),
-            source: user.parse().context("the fleet's source")?,
-            token: token.to_owned(),
-            traces_file: None,
+        let specs = specs(plan.terminals, plan.codes)?;
+        let options = FleetOptions {
+            connection: FleetConnection {
+                url: plan.nats_url,
+                user: user.to_owned(),
+                password: Zeroizing::new(password.to_owned()),
+                authority: None,
+                region: crate::cluster::region(),
+                source: user.parse().context("the fleet's source")?,
+                token: token.to_owned(),
+                traces_file: None,
+            },
+            cluster: Arc::new(plan.cluster.clone()),
+            firmware: Arc::new(plan.firmware.clone()),
+            // They retry quickly, because scenes and tests are short.
+            settings: Settings {
+                reply_timeout: 1_000,
+                backoff_first: 200,
+                backoff_max: 2_000,
+                ..Settings::default()
+            },
+            ramp: Duration::from_millis(RAMP_MILLIS_PER_TERMINAL * specs.len() as u64),
+            state_dir: plan.flash,
+            drain: DRAIN,
+            progress_every: Duration::from_millis(500),
         };
-        let specs = plan.terminals;
-        let options = options(connection, plan.cluster, plan.firmware, specs.len(), plan.flash);
-        let from = match plan.login {
-            Login::Source(..) => None,
-            Login::Gate(from) => Some(from),
-        };
-        Ok(SimulatedFleet::spawn(|stopped, shared| async move {
-            let tell = |counters: &Counters| *shared.lock() = counters.clone();
-            match from {
-                None => fleet::run(options, specs, stopped, tell).await,
-                Some(from) => fleet::run_at_gate(from, options, specs, stopped, tell).await,
+        let ((stop, stopped), (progress, counters)) =
+            (oneshot::channel(), watch::channel(Counters::default()));
+        let running = tokio::spawn(async move {
+            let stopped = async { stopped.await.unwrap_or_default() };
+            let progress = |counters: &Counters| drop(progress.send_replace(counters.clone()));
+            match gate {
+                None => super::run(options, specs, stopped, progress).await,
+                Some(from) => super::run_at_gate(from, options, specs, stopped, progress).await,
             }
-        }))
-    }
-
-    fn spawn<F>(run: impl FnOnce(Stopped, Arc<Mutex<Counters>>) -> F) -> Self
-    where
-        F: Future<Output = Result<FleetReport, FleetError>> + Send + 'static,
-    {
-        let (stop, stopped) = oneshot::channel();
-        let counters = Arc::new(Mutex::new(Counters::default()));
-        let until_stopped: Stopped = Box::pin(async {
-            // Dropping the sender stops the fleet, too.
-            let _ = stopped.await;
         });
-        let running = tokio::spawn(run(until_stopped, counters.clone()));
-        SimulatedFleet { counters, stop: Some(stop), running: Some(running) }
+        Ok(SimulatedFleet { counters, stop: Some(stop), running: Some(running) })
     }
 
     /// What the fleet counted, as of half a second ago.
     #[must_use]
     pub fn counters(&self) -> Counters {
-        self.counters.lock().clone()
+        self.counters.borrow().clone()
     }
 
     /// An error if the fleet has ended by itself.
@@ -148,13 +114,7 @@ impl SimulatedFleet {
 
     /// Waits for open answers and ends. Returns the acknowledgements in the order of their arrival.
     pub async fn stop(&mut self) -> Result<Vec<Acknowledgement>> {
-        let acknowledgements =
-            self.end().await?.acknowledged.into_iter().map(|acknowledged| Acknowledgement {
-                name: (acknowledged.device, acknowledged.epoch, acknowledged.sequence),
-                index: acknowledged.index,
-                at: acknowledged.at,
-            });
-        Ok(acknowledgements.collect())
+        Ok(self.end().await?.acknowledged)
     }
 
     /// As [`SimulatedFleet::stop`], with the state of each terminal.
@@ -174,42 +134,11 @@ impl SimulatedFleet {
     }
 }
 
-type Stopped = futures::future::BoxFuture<'static, ()>;
-
-fn options(
-    connection: FleetConnection,
-    cluster: &ClusterPublic,
-    firmware: &LotFirmware,
-    terminals: usize,
-    flash: Option<PathBuf>,
-) -> FleetOptions {
-    FleetOptions {
-        connection,
-        cluster: Arc::new(cluster.clone()),
-        firmware: Arc::new(firmware.clone()),
-        settings: impatient(),
-        ramp: Duration::from_millis(RAMP_MILLIS_PER_TERMINAL * terminals as u64),
-        state_dir: flash,
-        drain: DRAIN,
-        progress_every: Duration::from_millis(500),
-    }
-}
-
-/// A new terminal with its activation code.
-pub fn spec(terminal: &BurnedTerminal, code: Option<&String>) -> Result<TerminalSpec> {
-    let fingerprint = control::components::read_fingerprint(&terminal.components())?;
-    let record =
-        std::fs::read(terminal.otp()).with_context(|| format!("reading {}", terminal.otp().display()))?;
-    Ok(TerminalSpec {
-        record,
-        fuse_secret: None,
-        components: fingerprint.components().to_vec(),
-        code: code.map(|code| code.parse()).transpose().context("an activation code")?,
-        snapshot: None,
-    })
-}
-
-/// Terminals of the development cluster retry quickly, because its scene is short.
-fn impatient() -> Settings {
-    Settings { reply_timeout: 1_000, backoff_first: 200, backoff_max: 2_000, ..Settings::default() }
+/// New terminals. `codes` are those of the first ones.
+pub fn specs(terminals: &[BurnedTerminal], codes: &[String]) -> Result<Vec<TerminalSpec>> {
+    let spec = |(number, terminal): (usize, &BurnedTerminal)| {
+        let code = codes.get(number).map(|code| code.parse()).transpose().context("an activation code")?;
+        TerminalSpec::read(&terminal.dir, code)
+    };
+    terminals.iter().enumerate().map(spec).collect()
 }

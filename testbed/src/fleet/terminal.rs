@@ -3,6 +3,7 @@
 use super::FleetOptions;
 use super::report::TerminalReport;
 use super::wire::FleetError;
+use control::components::{SLOT_BYTES, read_fingerprint};
 use edge_agent::machine::{
     AgentEvent, BootCheck, Command, Machine, Now, RequestId, Transmit, TransmitKind, boot_check,
 };
@@ -11,10 +12,10 @@ use edge_agent::platform::flash::FolderFlash;
 use edge_agent::platform::state_file::StateFile;
 use edge_agent::shell::bus::Address;
 use events::identity::fingerprint::Component;
-use events::identity::otp::FuseSecret;
 use events::ids::{DeviceId, Epoch, RecordDigest};
 use events::license::ActivationCode;
-use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::shared::{ComponentKind, Legitimacy};
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// A new terminal, and its owner's activation code.
@@ -22,20 +23,28 @@ use std::time::Instant;
 pub struct TerminalSpec {
     /// The bytes of its OTP memory.
     pub record: Vec<u8>,
-    /// Only for the `seed` profile.
-    pub fuse_secret: Option<FuseSecret>,
     pub components: Vec<Component>,
     /// The code on its owner's card, who enters it when the terminal asks for it.
     pub code: Option<ActivationCode>,
-    /// An initial state instead of an empty or stored one: a copy of another terminal's flash.
-    pub snapshot: Option<Vec<u8>>,
+}
+
+impl TerminalSpec {
+    /// Reads a terminal's folder: `otp.bin` and `hardware/<kind>`.
+    pub fn read(home: &Path, code: Option<ActivationCode>) -> anyhow::Result<Self> {
+        let record = control::files::read_bytes(&home.join("otp.bin"))?.to_vec();
+        anyhow::ensure!(record.len() <= SLOT_BYTES, "{}: otp.bin is larger than a slot", home.display());
+        let file = |kind: &ComponentKind| (*kind, home.join("hardware").join(kind.as_str()));
+        let files: Vec<_> = ComponentKind::ALL.iter().map(file).filter(|(_, path)| path.exists()).collect();
+        Ok(TerminalSpec { record, components: read_fingerprint(&files)?.components().to_vec(), code })
+    }
 }
 
 pub(super) struct FleetTerminal {
     address: Address,
     record: RecordDigest,
     machine: Machine,
-    flash: Flash,
+    /// None if the state is only in memory.
+    flash: Option<StateFile<FolderFlash>>,
     code: Option<ActivationCode>,
     /// The owner entered it for the first activation.
     is_entered: bool,
@@ -47,23 +56,18 @@ pub(super) struct FleetTerminal {
     heartbeat_left: Instant,
 }
 
-enum Flash {
-    Memory(Option<Vec<u8>>),
-    Folder { file: Box<StateFile<FolderFlash>>, last: Option<Vec<u8>> },
-}
-
 impl FleetTerminal {
     /// Runs the boot check, restores the state and starts the machine.
     pub fn boot(spec: TerminalSpec, options: &FleetOptions, now: Now) -> Result<Self, FleetError> {
-        let fuse_secret = spec.fuse_secret.as_ref();
-        let check = boot_check(Some(&spec.record), &options.firmware, fuse_secret, spec.components);
+        let check = boot_check(Some(&spec.record), &options.firmware, None, spec.components);
         let address = Address { device: check.device(), lot: check.lot };
-        let (flash, stored) = Flash::open(options, address.device)?;
-        let snapshot = spec.snapshot.or(stored).filter(|_| address.device.is_some());
+        let folder =
+            options.state_dir.as_ref().zip(address.device).map(|(dir, device)| dir.join(device.to_string()));
+        let (flash, snapshot) = folder.map(open_flash).transpose()?.unzip();
         let mut terminal = FleetTerminal {
             address,
             record: check.record,
-            machine: machine(options, check, snapshot.as_deref()),
+            machine: machine(options, check, snapshot.flatten().as_deref()),
             flash,
             code: spec.code,
             is_entered: false,
@@ -126,7 +130,9 @@ impl FleetTerminal {
 
     pub fn persist(&mut self) -> Result<(), FleetError> {
         while let Some(snapshot) = self.machine.poll_persist() {
-            self.flash.save(&snapshot.bytes)?;
+            if let Some(flash) = &mut self.flash {
+                flash.save(&snapshot.bytes)?;
+            }
             self.machine.handle_persisted(snapshot.revision);
         }
         Ok(())
@@ -177,7 +183,6 @@ impl FleetTerminal {
             epochs: self.epochs.clone(),
             phase: self.machine.phase_name(),
             heartbeats_acknowledged: self.acknowledged,
-            snapshot: self.flash.last().map(<[u8]>::to_vec),
         }
     }
 }
@@ -192,32 +197,8 @@ fn machine(options: &FleetOptions, check: BootCheck, snapshot: Option<&[u8]>) ->
     }
 }
 
-impl Flash {
-    fn open(options: &FleetOptions, device: Option<DeviceId>) -> Result<(Self, Option<Vec<u8>>), FleetError> {
-        let (Some(dir), Some(device)) = (&options.state_dir, device) else {
-            return Ok((Flash::Memory(None), None));
-        };
-        let folder = dir.join(device.to_string());
-        let flash = FolderFlash::open(&folder).map_err(|source| FleetError::StateDir { folder, source })?;
-        let (file, found) = StateFile::open(flash)?;
-        let last = found.payload.map(|payload| payload.to_vec());
-        Ok((Flash::Folder { file: Box::new(file), last: last.clone() }, last))
-    }
-
-    fn save(&mut self, bytes: &[u8]) -> Result<(), FleetError> {
-        match self {
-            Flash::Memory(last) => *last = Some(bytes.to_vec()),
-            Flash::Folder { file, last } => {
-                file.save(bytes)?;
-                *last = Some(bytes.to_vec());
-            }
-        }
-        Ok(())
-    }
-
-    fn last(&self) -> Option<&[u8]> {
-        match self {
-            Flash::Memory(last) | Flash::Folder { last, .. } => last.as_deref(),
-        }
-    }
+fn open_flash(folder: PathBuf) -> Result<(StateFile<FolderFlash>, Option<Vec<u8>>), FleetError> {
+    let flash = FolderFlash::open(&folder).map_err(|source| FleetError::StateDir { folder, source })?;
+    let (file, found) = StateFile::open(flash)?;
+    Ok((file, found.payload.map(|payload| payload.to_vec())))
 }

@@ -50,12 +50,6 @@ pub struct FleetConnection {
     pub traces_file: Option<PathBuf>,
 }
 
-impl std::fmt::Debug for FleetConnection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "FleetConnection({} as {}, source {})", self.url, self.user, self.source)
-    }
-}
-
 pub(super) struct Wire {
     transport: Transport,
     subject_prefix: String,

@@ -2,7 +2,6 @@
 
 use super::LogPlan;
 use super::writer::LogWriter;
-use crate::chance::Chance;
 use anyhow::Result;
 use events::ids::{ClusterId, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, SourceId, StationId};
 use events::limits::CODES_PER_EVENT_MAX;
@@ -14,6 +13,7 @@ use events::vocabulary::{
     ClusterCreated, CodesIssued, DeviceProvisioned, Event, LotCreated, StationCertified,
 };
 use sha2::{Digest, Sha384};
+use simulation::Chance;
 
 /// Units of one lot, which one station burns.
 pub(crate) const LOT_UNITS: u32 = 50_000;
@@ -36,20 +36,17 @@ pub(super) fn found(
         writer.pass(1000);
         writer.commit_events(lot_and_station(plan, number))?;
     }
-    let mut first = 0;
-    while first < plan.devices {
+    for first in (0..plan.devices).step_by(CODES_PER_EVENT_MAX) {
         let end = plan.devices.min(first + CODES_PER_EVENT_MAX as u32);
         writer.pass(1000);
         writer.commit_events([codes(plan, first..end).into()])?;
-        first = end;
         go_on()?;
     }
     Ok(())
 }
 
 pub(crate) fn cluster(plan: &LogPlan) -> ClusterCreated {
-    let mut cluster = [0; ClusterId::BYTES];
-    Chance::new(plan.seed).fill(&mut cluster);
+    let cluster = Chance::new(plan.seed).bytes();
     let heartbeat_millis = plan.interval_seconds * 1000;
     ClusterCreated { cluster: ClusterId::from_bytes(cluster), generation: 1, heartbeat_millis }
 }
@@ -76,13 +73,11 @@ pub(super) fn import(
     plan: &LogPlan,
     go_on: &mut dyn FnMut(u32) -> Result<()>,
 ) -> Result<()> {
-    let mut first = 0;
-    while first < plan.devices {
+    for first in (0..plan.devices).step_by(IMPORTED_AT_ONCE as usize) {
         let end = plan.devices.min(first + IMPORTED_AT_ONCE);
         writer.pass(200);
         let burned_at = writer.now();
         writer.commit_events((first..end).map(|unit| provisioned(plan, unit, burned_at).into()))?;
-        first = end;
         go_on(0)?;
     }
     Ok(())
@@ -94,9 +89,7 @@ pub(super) fn device(plan: &LogPlan, unit: u32) -> DeviceId {
 }
 
 pub(crate) fn code(plan: &LogPlan, unit: u32) -> CodeDigest {
-    let mut bytes = [0; 16];
-    Chance::new(plan.seed ^ 0xc0de_0000_0000_0000 ^ u64::from(unit)).fill(&mut bytes);
-    CodeDigest::from_bytes(bytes)
+    CodeDigest::from_bytes(Chance::new(plan.seed ^ 0xc0de_0000_0000_0000 ^ u64::from(unit)).bytes())
 }
 
 /// More terminals are in the first region than in the others.
@@ -111,17 +104,13 @@ pub(super) fn source(plan: &LogPlan, unit: u32, away: bool) -> Result<SourceId> 
 }
 
 pub(crate) fn wrapped(chance: &mut Chance) -> Wrapped {
-    let (mut salt, mut sealed) = ([0; 16], vec![0; 48 + 16]);
-    chance.fill(&mut salt);
-    chance.fill(&mut sealed);
-    Wrapped { key: 1, salt, sealed }
+    Wrapped { key: 1, salt: chance.bytes(), sealed: chance.bytes::<{ 48 + 16 }>().to_vec() }
 }
 
 pub(crate) fn lot_and_station(plan: &LogPlan, number: u32) -> [Event; 2] {
     let mut chance = Chance::new(plan.seed ^ 0x107_0000_0000_0000 ^ u64::from(number));
     let public_key = public_key(&mut chance);
-    let mut certificate = vec![0; 160];
-    chance.fill(&mut certificate);
+    let certificate = chance.bytes::<160>().to_vec();
     let lot = LotCreated {
         lot: lot(number),
         sku: "box-1".to_owned(),
@@ -152,15 +141,8 @@ fn station(number: u32) -> StationId {
 pub(crate) fn provisioned(plan: &LogPlan, unit: u32, burned_at: Timestamp) -> DeviceProvisioned {
     let mut chance = of_unit(plan, unit);
     let public_key = public_key(&mut chance);
-    let (mut nats_key, mut record) = ([0; 32], [0; 16]);
-    chance.fill(&mut nats_key);
-    chance.fill(&mut record);
-    let mut component = |kind| {
-        let mut digest = [0; 8];
-        chance.fill(&mut digest);
-        ComponentDigest { kind, digest }
-    };
-    let components = COMPONENTS.map(&mut component).to_vec();
+    let (nats_key, record) = (chance.bytes(), chance.bytes());
+    let components = COMPONENTS.map(|kind| ComponentDigest { kind, digest: chance.bytes() }).to_vec();
     DeviceProvisioned {
         device: device_of(&public_key),
         lot: lot(unit / LOT_UNITS),

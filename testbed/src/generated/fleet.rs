@@ -4,7 +4,6 @@
 use super::LogPlan;
 use super::factory::{code, device, source, wrapped};
 use super::writer::LogWriter;
-use crate::chance::Chance;
 use anyhow::Result;
 use events::batch::{Batch, HeartbeatRow};
 use events::ids::BootId;
@@ -16,6 +15,7 @@ use events::vocabulary::shared::Suite;
 use events::vocabulary::{
     DeviceActivated, Event, HeartbeatObserved, RejectionSummary, SessionResumed, SpoolDrained,
 };
+use simulation::Chance;
 
 /// Terminals whose activations come in one batch.
 const ACTIVATED_AT_ONCE: u32 = 256;
@@ -29,7 +29,7 @@ const LEADERS: u64 = 4;
 const TRANSCRIPT_BYTES: usize = 411;
 
 /// The state of a terminal that its next message needs.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Terminal {
     epoch: u32,
     sequence: u32,
@@ -78,16 +78,7 @@ pub(super) struct Fleet<'a> {
 
 impl<'a> Fleet<'a> {
     pub(super) fn new(plan: &'a LogPlan, chance: Chance) -> Self {
-        let terminal = Terminal {
-            epoch: 0,
-            sequence: 0,
-            number: 0,
-            boot_count: 1,
-            seen: 0,
-            silent: 0,
-            spooled: 0,
-            away: false,
-        };
+        let terminal = Terminal { boot_count: 1, ..Terminal::default() };
         Fleet {
             plan,
             chance,
@@ -106,8 +97,7 @@ impl<'a> Fleet<'a> {
         writer: &mut LogWriter,
         go_on: &mut dyn FnMut(u32) -> Result<()>,
     ) -> Result<()> {
-        let mut first = 0;
-        while first < self.plan.devices {
+        for first in (0..self.plan.devices).step_by(ACTIVATED_AT_ONCE as usize) {
             let end = self.plan.devices.min(first + ACTIVATED_AT_ONCE);
             writer.pass(100);
             let mut activations = Vec::new();
@@ -121,7 +111,6 @@ impl<'a> Fleet<'a> {
                 heard.push(self.observed(writer, unit)?.into());
             }
             writer.commit_events(heard)?;
-            first = end;
             go_on(end)?;
         }
         Ok(())
@@ -141,7 +130,7 @@ impl<'a> Fleet<'a> {
         while self.room(&batch) > 0 {
             // Each terminal has a fixed time within the interval, with some network jitter.
             let place = (turns % order.len() as u64) as usize;
-            let other = (place + self.chance.below(64)).min(order.len() - 1);
+            let other = (place + self.chance.index(64)).min(order.len() - 1);
             order.swap(place, other);
             let unit = order[place];
             turns += 1;
@@ -186,7 +175,7 @@ impl<'a> Fleet<'a> {
     fn order(&mut self) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.plan.devices).collect();
         for last in (1..order.len()).rev() {
-            order.swap(last, self.chance.below(last + 1));
+            order.swap(last, self.chance.index(last + 1));
         }
         order
     }
@@ -271,7 +260,7 @@ impl<'a> Fleet<'a> {
                 self.outspoken.push(unit);
             }
             Some(Incident::Outage) => {
-                let rounds = 1 + self.chance.below(SPOOLED_BODIES_MAX) as u8;
+                let rounds = 1 + self.chance.index(SPOOLED_BODIES_MAX) as u8;
                 let terminal = &mut self.terminals[unit as usize];
                 (terminal.silent, terminal.spooled) = (rounds - 1, rounds);
                 terminal.number += 1;
@@ -281,7 +270,7 @@ impl<'a> Fleet<'a> {
     }
 
     fn incident(&mut self) -> Incident {
-        match self.chance.below(20) {
+        match self.chance.index(20) {
             0..5 => Incident::Lost,
             5..9 => Incident::Late,
             9 => Incident::Repeated,
@@ -350,10 +339,9 @@ impl<'a> Fleet<'a> {
 
     fn activation(&mut self, writer: &LogWriter, unit: u32) -> Result<Event> {
         let chance = &mut self.chance;
-        let (mut transcript, mut signature) = (vec![0; TRANSCRIPT_BYTES], vec![0; 96]);
-        chance.fill(&mut transcript);
-        chance.fill(&mut signature);
-        let (boot, server_nonce) = draw_boot(chance);
+        let (transcript, signature) =
+            (chance.bytes::<TRANSCRIPT_BYTES>().to_vec(), chance.bytes::<96>().to_vec());
+        let (boot, server_nonce) = (BootId::from_bytes(chance.bytes()), chance.bytes());
         let terminal = &mut self.terminals[unit as usize];
         terminal.epoch = 1;
         terminal.seen = writer.next_index() as u32;
@@ -379,9 +367,8 @@ impl<'a> Fleet<'a> {
     }
 
     fn resume(&mut self, writer: &LogWriter, unit: u32) -> Result<Event> {
-        let (boot, server_nonce) = draw_boot(&mut self.chance);
-        let mut client_nonce = [0; 16];
-        self.chance.fill(&mut client_nonce);
+        let boot = BootId::from_bytes(self.chance.bytes());
+        let (server_nonce, client_nonce) = (self.chance.bytes(), self.chance.bytes());
         let resumption = wrapped(&mut self.chance);
         let terminal = &mut self.terminals[unit as usize];
         let from_epoch = terminal.epoch;
@@ -408,7 +395,7 @@ impl<'a> Fleet<'a> {
 
     /// Refusals of unknown devices, too few to raise a flag.
     fn refusals(&mut self, now: Timestamp) -> Result<Event> {
-        let unit = self.chance.below(self.plan.devices as usize) as u32;
+        let unit = self.chance.index(self.plan.devices as usize) as u32;
         let entry = RejectionCount {
             source: source(self.plan, unit, false)?,
             reason: RejectionReason::NotAuthentic,
@@ -418,11 +405,4 @@ impl<'a> Fleet<'a> {
         let from = Timestamp::from_millis(now.as_millis().saturating_sub(2000));
         Ok(RejectionSummary { node: 1, from, until: now, entries: vec![entry], overflow: 0 }.into())
     }
-}
-
-fn draw_boot(chance: &mut Chance) -> (BootId, [u8; 32]) {
-    let (mut boot, mut nonce) = ([0; 16], [0; 32]);
-    chance.fill(&mut boot);
-    chance.fill(&mut nonce);
-    (BootId::from_bytes(boot), nonce)
 }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   seed ─▶ factory.rs ── lots, stations, devices, codes ─┐
-//!      └──▶ fleet.rs ──── beats, reboots, outages ────────┴─▶ author.rs ─▶ nodes::storage ─▶ segments
-//!                                                      unfinished.rs: the folder appears only when it is complete
+//!      └──▶ fleet.rs ──── beats, reboots, outages ────────┴─▶ writer.rs ─▶ nodes::storage ─▶ segments
+//!                                                      pending_folder.rs: the folder appears only when it is complete
 //! ```
 //!
 //! The seed determines everything that the fold reads, so the same plan has the same state digest everywhere. Keys
@@ -15,8 +15,8 @@ mod fleet;
 mod pending_folder;
 mod writer;
 
-use crate::chance::Chance;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use control::exit::{USAGE, coded};
 use events::ids::{ClusterId, LogIndex};
 use events::keyring::Keyring;
 use events::limits::BATCH_HEARTBEATS_MAX;
@@ -25,6 +25,7 @@ use fleet::Fleet;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use pending_folder::PendingFolder;
 use serde::Serialize;
+use simulation::Chance;
 use std::path::{Path, PathBuf};
 use writer::LogWriter;
 
@@ -82,40 +83,32 @@ pub struct LogProgress {
     pub devices: u32,
 }
 
-/// Why a plan is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlanError {
-    #[error("a log needs at least one device; give --devices 1 or more")]
-    NoDevices,
-    #[error("a log has at most {DEVICES_MAX} devices, not {0}; give fewer --devices")]
-    Devices(u32),
-    #[error("a log has at most {HEARTBEATS_MAX} heartbeats, not {0}; give fewer --heartbeats")]
-    Heartbeats(u64),
-    #[error("an entry holds 1 to {BATCH_HEARTBEATS_MAX} heartbeats, not {0}; give --batch within that")]
-    Batch(u32),
-    #[error("one heartbeat in 2 or more is an incident, not in {0}; give --incidents 2 or more")]
-    Incidents(u32),
-    #[error("the heartbeat interval is 1 to 86400 seconds, not {0}; give --interval within that")]
-    Interval(u32),
-}
-
 impl LogPlan {
-    pub fn check(&self) -> Result<(), PlanError> {
-        match self {
-            LogPlan { devices: 0, .. } => Err(PlanError::NoDevices),
-            LogPlan { devices, .. } if *devices > DEVICES_MAX => Err(PlanError::Devices(*devices)),
-            LogPlan { heartbeats, .. } if *heartbeats > HEARTBEATS_MAX => {
-                Err(PlanError::Heartbeats(*heartbeats))
-            }
-            LogPlan { batch, .. } if !(1..=BATCH_HEARTBEATS_MAX as u32).contains(batch) => {
-                Err(PlanError::Batch(*batch))
-            }
-            LogPlan { incidents: incidents @ (0 | 1), .. } => Err(PlanError::Incidents(*incidents)),
-            LogPlan { interval_seconds, .. } if !(1..=86_400).contains(interval_seconds) => {
-                Err(PlanError::Interval(*interval_seconds))
-            }
-            _ => Ok(()),
-        }
+    /// Says why a plan is refused.
+    fn check(&self) -> Result<()> {
+        let &LogPlan { devices, heartbeats, batch, incidents, interval_seconds: interval, .. } = self;
+        ensure!(devices > 0, "a log needs at least one device; give --devices 1 or more");
+        ensure!(
+            devices <= DEVICES_MAX,
+            "a log has at most {DEVICES_MAX} devices, not {devices}; give fewer --devices"
+        );
+        ensure!(
+            heartbeats <= HEARTBEATS_MAX,
+            "a log has at most {HEARTBEATS_MAX} heartbeats, not {heartbeats}; give fewer --heartbeats"
+        );
+        ensure!(
+            (1..=BATCH_HEARTBEATS_MAX as u32).contains(&batch),
+            "an entry holds 1 to {BATCH_HEARTBEATS_MAX} heartbeats, not {batch}; give --batch within that"
+        );
+        ensure!(
+            incidents >= 2,
+            "one heartbeat in 2 or more is an incident, not in {incidents}; give --incidents 2 or more"
+        );
+        ensure!(
+            (1..=86_400).contains(&interval),
+            "the heartbeat interval is 1 to 86400 seconds, not {interval}; give --interval within that"
+        );
+        Ok(())
     }
 }
 
@@ -127,13 +120,12 @@ pub fn make(
     keyring_path: &Path,
     mut go_on: impl FnMut(LogProgress) -> Result<()>,
 ) -> Result<GeneratedLog> {
-    plan.check()?;
+    plan.check().map_err(|why| coded(USAGE, why.to_string()))?;
     let started = std::time::Instant::now();
     let folder = PendingFolder::beside(data, keyring_path)?;
     let mut chance = Chance::new(plan.seed);
-    let mut cluster = [0; ClusterId::BYTES];
-    chance.fill(&mut cluster);
-    let keyring = Keyring::generate(&mut EntropyRng(&OsEntropy), ClusterId::from_bytes(cluster));
+
+    let keyring = Keyring::generate(&mut EntropyRng(&OsEntropy), ClusterId::from_bytes(chance.bytes()));
     folder.write_keyring(&keyring)?;
 
     let mut writer = LogWriter::begin(&folder.data(), &keyring, plan.begin.as_millis())?;

@@ -49,14 +49,7 @@ impl PendingFolder {
 
     /// Readable by its owner only, as every keyring.
     pub(super) fn write_keyring(&self, keyring: &Keyring) -> Result<()> {
-        let path = self.folder.path().join("keyring.json");
-        let mut options = std::fs::OpenOptions::new();
-        let file = options.write(true).create_new(true).mode(0o600).open(&path);
-        let written = file.and_then(|mut file| {
-            file.write_all(keyring.to_json().as_bytes())?;
-            file.sync_all()
-        });
-        written.with_context(|| format!("writing {}", path.display()))
+        control::files::write_secret(&self.folder.path().join("keyring.json"), keyring.to_json().as_bytes())
     }
 
     /// Gives both their final names: the keyring first, so that there is never a log without its keyring.

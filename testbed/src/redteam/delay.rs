@@ -1,6 +1,7 @@
 //! Measures how fast a copy is answered: from the commit of the finding to a verdict that carries the order. Terminals
 //! are copied one after the other, and each copy speaks without pause, so that the interval of heartbeats does not count.
 
+use super::attacks::boot_twice;
 use super::environment::{Environment, Lot};
 use super::{ClusterPlan, start};
 use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
@@ -59,7 +60,7 @@ pub async fn measure(copies: u32, plan: &ClusterPlan, say: &dyn Fn(&str)) -> Res
         if number.is_multiple_of(50) {
             say(&format!("copy {} of {copies}", number + 1));
         }
-        let (sent, ordered, device) = copy_one(&environment, &lot, number, &at_home, &elsewhere).await?;
+        let (sent, ordered, device) = copy_one(&lot, number, &at_home, &elsewhere).await?;
         from_commit.push(ordered.saturating_duration_since(findings.committed(device).await?));
         from_message.push(ordered.saturating_duration_since(sent));
     }
@@ -69,21 +70,15 @@ pub async fn measure(copies: u32, plan: &ClusterPlan, say: &dyn Fn(&str)) -> Res
 
 /// Returns when the proving message was sent, and when a verdict asked the copy for proof.
 async fn copy_one(
-    environment: &Environment,
     lot: &Lot,
     number: usize,
     at_home: &Connection,
     elsewhere: &Connection,
 ) -> Result<(Instant, Instant, DeviceId)> {
     let begun = Instant::now();
-    let (mut first, code) = lot.held(number)?;
+    let mut first = lot.scripted(number)?;
     first.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
-    let answered = first.activate(at_home, &environment.local.public, Some(code)).await?;
-    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
-    first.beat(at_home).await?;
-    let mut copy = first.clone();
-    ensure!(first.resume(at_home).await? == SessionAnswer::Granted, "a terminal does not boot again");
-    first.beat(at_home).await?;
+    let mut copy = boot_twice(&mut first, at_home).await?;
     // A node that is a little behind gives a ticket from before the terminal's last boot, which is refused.
     while copy.resume(elsewhere).await? != SessionAnswer::Granted {
         ensure!(begun.elapsed() < ORDERED_WITHIN, "the copy of {} gets no session", copy.device);
@@ -118,7 +113,7 @@ struct Findings {
 impl Findings {
     fn watch(environment: &Environment) -> Self {
         let (tell, found) = mpsc::unbounded_channel();
-        for node in &environment.local.here {
+        for node in &environment.local.in_process {
             tokio::spawn(watch(node.core().projector().effects(), tell.clone()));
         }
         Findings { found, known: BTreeMap::new() }

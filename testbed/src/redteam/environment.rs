@@ -2,18 +2,18 @@
 //! can be moved forward.
 
 use super::clock::AdvancingClock;
-use crate::attacker::{self, Connection, ScriptedTerminal};
+use crate::attacker::{Connection, ScriptedTerminal};
 use crate::cluster::nats::User;
+use crate::cluster::sales::{import, sell_codes};
 use crate::cluster::sources::crowd_user;
 use crate::cluster::tap::Tap;
-use crate::cluster::{Hosts, LocalCluster, LocalPlan};
-use crate::dev::stage::{import, sell_codes};
-use crate::factory::{BurnedLot, BurnedTerminal, burn_lot};
-use crate::fleet::task::{CrowdPlan, Login, SimulatedFleet, TerminalsPlan, spec};
-use anyhow::{Context as _, Result, bail, ensure};
-use events::identity::lot::LotFirmware;
+use crate::cluster::{LocalCluster, LocalPlan, region};
+use crate::factory::{BurnedLot, BurnedTerminal, burn};
+use crate::fleet::task::{FleetPlan, Login, SimulatedFleet};
+use crate::wait;
+use anyhow::{Context as _, Result, ensure};
 use events::ids::{AddressDigest, DeviceId, LogIndex, RegionName, SourceId};
-use events::license::ActivationCode;
+use events::keyring::ClusterPublic;
 use events::time::Timestamp;
 use events::vocabulary::ConnectionSeen;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
@@ -21,16 +21,12 @@ use nodes::api::shapes::{OrderAnswer, OrderOperation};
 use nodes::clock::Clock as _;
 use nodes::gate::SpeaksFor;
 use projector::Projector;
-use provisioning::lot::load_firmware;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The interval of the honest terminals' heartbeats.
-const HEARTBEAT_MILLIS: u32 = 1_000;
-const POLL: Duration = Duration::from_millis(20);
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 /// The time limit for a message of an honest terminal.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
@@ -43,24 +39,11 @@ const ALL_SPEAK_WITHIN: Duration = Duration::from_secs(15 * 60);
 const TOWN: &str = "town";
 /// Sources that the nats-server accepts by itself. It uses the system's clock, so that no other login works after the nodes' clock
 /// was moved.
-const LATER: [&str; 14] = [
-    "later-1", "later-2", "later-3", "later-4", "later-5", "later-6", "later-7", "later-8", "later-9",
-    "later-10", "later-11", "later-12", "later-13", "later-14",
-];
+const LATER_SOURCES: u32 = 14;
 const INBOX_TOKEN: &str = "heard";
-
-/// The plan of the environment.
-pub struct EnvironmentPlan {
-    pub nodes: u64,
-    /// Honest terminals that no attack targets.
-    pub honest: u32,
-    /// A new folder, which is kept afterwards.
-    pub dir: PathBuf,
-}
 
 pub struct Environment {
     pub local: LocalCluster,
-    pub region: RegionName,
     pub tap: Tap,
     /// Honest terminals that no attack targets.
     pub town: Vec<BurnedTerminal>,
@@ -75,57 +58,36 @@ pub struct Environment {
 /// The terminals for one attack, with a code for each. They are not activated yet.
 pub struct Lot {
     pub burned: BurnedLot,
-    pub firmware: LotFirmware,
-    pub codes: Vec<String>,
+    codes: Vec<String>,
+    cluster: ClusterPublic,
+    nats_url: String,
     dir: PathBuf,
 }
 
-/// An honest terminal whose flash is on disk, so that it can be copied.
+/// The first terminal of a lot. It is honest, and its flash is on disk, so that it can be copied.
 pub struct Victim {
     pub device: DeviceId,
     pub fleet: SimulatedFleet,
-    terminal: BurnedTerminal,
-    firmware: LotFirmware,
-    flash: PathBuf,
-    code: String,
+    pub lot: Lot,
     /// The source that it uses; none if it logs in at the gate.
     user: Option<User>,
 }
 
 impl Environment {
-    pub async fn set_up(nats_server: &Path, plan: &EnvironmentPlan) -> Result<Self> {
-        let region: RegionName = "home".parse().context("a fixed name")?;
+    /// `honest` terminals are targets of no attack. `dir` is a new folder.
+    pub async fn set_up(nats_server: &Path, dir: PathBuf, nodes: u64, honest: u32) -> Result<Self> {
         let clock = Arc::new(AdvancingClock::default());
-        let mut local = LocalCluster::start(LocalPlan {
-            muster: Path::new("muster"),
-            nats_server,
-            users: LATER.map(|name| crowd_user(name, INBOX_TOKEN)).into(),
-            dir: &plan.dir,
-            nodes: plan.nodes,
-            region: &region,
-            heartbeat_millis: HEARTBEAT_MILLIS,
-            otlp: None,
-            hosts: Hosts::InProcess(clock.clone()),
-        })
-        .await?;
-        let later = std::mem::take(&mut local.users);
-        let tap = Tap::start(attack::connect(&local.nats.url(), &local.tap).await?, region.as_str()).await?;
-        let dir = plan.dir.join("town");
-        let town = burn(&local, &dir, plan.honest, "corner-shop").await?;
-        let crowd = SimulatedFleet::start(CrowdPlan {
-            nats_url: local.nats.url(),
-            user: &local.source(TOWN, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?,
-            token: INBOX_TOKEN,
-            region: &region,
-            cluster: &local.public,
-            firmware: &town.firmware,
-            terminals: &town.burned.terminals,
-            codes: &town.codes,
-        })?;
+        let later: Vec<_> =
+            (1..=LATER_SOURCES).map(|number| crowd_user(&format!("later-{number}"), INBOX_TOKEN)).collect();
+        let usual = LocalPlan::new(Path::new("muster"), nats_server, &dir, nodes);
+        let local =
+            LocalCluster::start(LocalPlan { users: &later, clock: Some(clock.clone()), ..usual }).await?;
+        let tap = local.tap().await?;
+        let town = Lot::sell(&local, &dir.join("town"), honest, "corner-shop").await?;
+        let user = local.source(&region(), TOWN, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;
+        let crowd = SimulatedFleet::start(town.fleet_plan(Login::Source(&user, INBOX_TOKEN)))?;
         let town = town.burned.terminals;
-        let dir = plan.dir.clone();
-        let environment =
-            Environment { local, region, tap, town, clock, crowd, dir, lots: 0, sources: 0, later };
+        let environment = Environment { local, tap, town, clock, crowd, dir, lots: 0, sources: 0, later };
         environment
             .wait_until("all honest terminals are legitimate", SETTLES_WITHIN, |fold| {
                 environment.town.iter().all(|terminal| speaks(fold, terminal.device, Timestamp::ZERO))
@@ -142,7 +104,7 @@ impl Environment {
 
     /// Reads the state of a node.
     pub fn read<T>(&self, ask: impl FnOnce(&Projector) -> T) -> Result<T> {
-        let node = self.local.here.first().context("no node runs")?;
+        let node = self.local.in_process.first().context("no node runs")?;
         Ok(node.core().projector().read(ask))
     }
 
@@ -152,14 +114,7 @@ impl Environment {
         patience: Duration,
         ask: impl Fn(&Projector) -> Option<T>,
     ) -> Result<Option<T>> {
-        let deadline = Instant::now() + patience;
-        loop {
-            let answer = self.read(&ask)?;
-            if answer.is_some() || Instant::now() > deadline {
-                return Ok(answer);
-            }
-            tokio::time::sleep(POLL).await;
-        }
+        wait::poll(patience, wait::POLL, async || self.read(&ask)).await
     }
 
     /// Waits until a condition is true, or returns an error at the time limit.
@@ -169,10 +124,7 @@ impl Environment {
         patience: Duration,
         holds: impl Fn(&Projector) -> bool,
     ) -> Result<()> {
-        match self.ask_until(patience, |fold| holds(fold).then_some(())).await? {
-            Some(()) => Ok(()),
-            None => bail!("after {patience:?} this is still not true: {what}; see {}", self.dir.display()),
-        }
+        wait::until(&format!("{what}; see {}", self.dir.display()), patience, || self.read(&holds)).await
     }
 
     /// Lets time pass, while the honest terminals go on sending heartbeats.
@@ -205,7 +157,7 @@ impl Environment {
     /// Has a node say from which network a terminal connects, as it does for those that log in at the gate. For after the clock was
     /// moved, when nobody can log in there.
     pub async fn connects_from(&self, device: DeviceId, network: u8) -> Result<()> {
-        let node = self.local.here.first().context("no node runs")?;
+        let node = self.local.in_process.first().context("no node runs")?;
         let source = SourceId::of_terminal(device);
         let seen = ConnectionSeen { device, source, network: [network; AddressDigest::BYTES] };
         node.core().proposer().propose_events(&[seen.into()]).await.context("telling a network")?;
@@ -227,19 +179,28 @@ impl Environment {
     pub async fn lot(&mut self, terminals: u32) -> Result<Lot> {
         self.lots += 1;
         let dir = self.dir.join(format!("lot-{}", self.lots));
-        burn(&self.local, &dir, terminals, &format!("dealer-{}", self.lots)).await
+        Lot::sell(&self.local, &dir, terminals, &format!("dealer-{}", self.lots)).await
     }
 
     /// A new source, which may use any device id.
     pub async fn line(&mut self) -> Result<Connection> {
-        self.line_in(&self.region.clone()).await
+        self.line_in(&region()).await
+    }
+
+    /// So many new sources.
+    pub async fn lines(&mut self, count: usize) -> Result<Vec<Connection>> {
+        let mut lines = Vec::new();
+        for _ in 0..count {
+            lines.push(self.line().await?);
+        }
+        Ok(lines)
     }
 
     /// As [`Environment::line`], in another region.
     pub async fn line_in(&mut self, region: &RegionName) -> Result<Connection> {
         self.sources += 1;
         let name = format!("garage-{}", self.sources);
-        let user = self.local.source_in(region, &name, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;
+        let user = self.local.source(region, &name, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;
         Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, region).await
     }
 
@@ -251,25 +212,22 @@ impl Environment {
     /// As [`Environment::line`], for after the clock was moved.
     pub async fn later_line(&mut self) -> Result<Connection> {
         let user = self.later_source()?;
-        Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, &self.region).await
+        Connection::of_source(&self.local.nats.url(), &user, INBOX_TOKEN, &region()).await
     }
 
     /// The terminal's own connection, from this local address.
     pub async fn line_at_gate(&self, terminal: &ScriptedTerminal, from: IpAddr) -> Result<Connection> {
-        Connection::at_gate(&self.local.nats.url(), terminal.login(), &self.region, Some(from)).await
+        Connection::at_gate(&self.local.nats.url(), terminal.login(), from).await
     }
 
     /// As [`Environment::line_at_gate`], from an address that is new to the device. Returns when every node knows the address.
     pub async fn line_from_elsewhere(&self, terminal: &ScriptedTerminal, from: IpAddr) -> Result<Connection> {
         let slot = self.read(|fold| fold.slot_of(&terminal.device))?.context("the device is unknown")?;
-        let known = || self.local.here.iter().map(|node| node.networks().of(slot));
+        let known = || self.local.in_process.iter().map(|node| node.networks().of(slot));
         let before: Vec<_> = known().collect();
         let line = self.line_at_gate(terminal, from).await?;
-        let deadline = Instant::now() + HEARD_WITHIN;
-        while known().zip(&before).any(|(now, before)| now == *before) {
-            ensure!(Instant::now() < deadline, "a node was not told from where a terminal connects");
-            tokio::time::sleep(POLL).await;
-        }
+        let all_know = || Ok(known().zip(&before).all(|(now, before)| now != *before));
+        wait::until("every node knows from where a terminal connects", HEARD_WITHIN, all_know).await?;
         Ok(line)
     }
 
@@ -280,20 +238,10 @@ impl Environment {
         self.local.nodes.api.post(&format!("/v1/devices/{device}/operations"), &order).await
     }
 
-    /// Starts an honest terminal at its normal address, with its own code.
-    pub async fn victim(&self, lot: &Lot, number: usize) -> Result<Victim> {
-        self.victim_of(lot, number, None).await
-    }
-
-    /// As [`Environment::victim`], through this source.
-    pub async fn victim_of(&self, lot: &Lot, number: usize, user: Option<User>) -> Result<Victim> {
-        let terminal = lot.terminal(number)?.clone();
-        let flash = lot.dir.join("flash");
-        let code = lot.codes.get(number).context("no code is left")?;
-        let fleet = self.boot(&terminal, &lot.firmware, Some(code), &flash, login_of(user.as_ref()))?;
-        let firmware = lot.firmware.clone();
-        let code = code.clone();
-        let victim = Victim { device: terminal.device, fleet, terminal, firmware, flash, code, user };
+    /// Starts the first terminal of a lot as an honest one: through this source, or at the gate.
+    pub async fn victim(&self, lot: Lot, user: Option<User>) -> Result<Victim> {
+        let fleet = lot.boot(login_of(user.as_ref()))?;
+        let victim = Victim { device: lot.terminal(0)?.device, fleet, lot, user };
         self.wait_until_heard(victim.device).await?;
         Ok(victim)
     }
@@ -310,73 +258,92 @@ impl Environment {
         self.wait_until(&what, SETTLES_WITHIN, |fold| speaks(fold, device, since)).await
     }
 
-    /// Boots a terminal with its present flash.
-    pub fn boot(
-        &self,
-        terminal: &BurnedTerminal,
-        firmware: &LotFirmware,
-        code: Option<&String>,
-        flash: &Path,
-        login: Login<'_>,
-    ) -> Result<SimulatedFleet> {
-        SimulatedFleet::boot(TerminalsPlan {
-            nats_url: self.local.nats.url(),
-            login,
-            region: &self.region,
-            cluster: &self.local.public,
-            firmware,
-            terminals: vec![spec(terminal, code)?],
-            flash: Some(flash.to_owned()),
-        })
-    }
-
     pub async fn stop(mut self) -> Result<()> {
         self.crowd.end().await?;
-        self.local.stop_here().await
+        for node in self.local.in_process.drain(..) {
+            node.stop().await.context("stopping a node")?;
+        }
+        Ok(())
     }
 }
 
 impl Lot {
+    async fn sell(local: &LocalCluster, dir: &Path, count: u32, reseller: &str) -> Result<Lot> {
+        let burned = burn(dir, &local.public, count, &|_| {}).await?;
+        import(&local.nodes.api, &burned).await?;
+        let codes = sell_codes(&local.nodes.api, dir, count, reseller).await?;
+        Ok(Lot {
+            burned,
+            codes,
+            cluster: local.public.clone(),
+            nats_url: local.nats.url(),
+            dir: dir.to_owned(),
+        })
+    }
+
     pub fn terminal(&self, number: usize) -> Result<&BurnedTerminal> {
         self.burned.terminals.get(number).context("the lot has no such terminal")
     }
 
-    /// An attacker's terminal, and its activation code.
-    pub fn held(&self, number: usize) -> Result<(ScriptedTerminal, ActivationCode)> {
-        let code = self.codes.get(number).context("no code is left")?;
-        Ok((ScriptedTerminal::open(self.terminal(number)?, &self.firmware)?, code.parse()?))
+    /// An attacker's terminal, with its code.
+    pub fn scripted(&self, number: usize) -> Result<ScriptedTerminal> {
+        let mut terminal =
+            ScriptedTerminal::open(self.terminal(number)?, &self.burned.lot_firmware, &self.cluster)?;
+        terminal.code = Some(self.codes.get(number).context("no code is left")?.parse()?);
+        Ok(terminal)
+    }
+
+    /// As [`Lot::scripted`], for all terminals.
+    pub fn all_scripted(&self) -> Result<Vec<ScriptedTerminal>> {
+        (0..self.codes.len()).map(|number| self.scripted(number)).collect()
+    }
+
+    /// Boots a board with this flash, whose holder has no code.
+    pub fn boot_copy(
+        &self,
+        board: &BurnedTerminal,
+        flash: PathBuf,
+        login: Login<'_>,
+    ) -> Result<SimulatedFleet> {
+        let (terminals, flash) = (std::slice::from_ref(board), Some(flash));
+        SimulatedFleet::start(FleetPlan { terminals, codes: &[], flash, ..self.fleet_plan(login) })
+    }
+
+    /// Boots the first terminal with its present flash.
+    fn boot(&self, login: Login<'_>) -> Result<SimulatedFleet> {
+        let (terminals, flash) = (std::slice::from_ref(self.terminal(0)?), Some(self.dir.join("flash")));
+        SimulatedFleet::start(FleetPlan { terminals, flash, ..self.fleet_plan(login) })
+    }
+
+    fn fleet_plan<'a>(&'a self, login: Login<'a>) -> FleetPlan<'a> {
+        FleetPlan {
+            nats_url: self.nats_url.clone(),
+            login,
+            cluster: &self.cluster,
+            firmware: &self.burned.lot_firmware,
+            terminals: &self.burned.terminals,
+            codes: &self.codes,
+            flash: None,
+        }
     }
 }
 
 impl Victim {
-    /// Copies the whole terminal, with its present flash, while it runs. Each state file on flash is whole at any moment.
-    pub fn copy(&self) -> Result<PathBuf> {
-        let taken = self.flash.with_extension("copy");
-        let (from, to) = (self.flash.join(self.device.to_string()), taken.join(self.device.to_string()));
-        control::files::copy_dir(&from, &to, |_| false)?;
-        Ok(taken)
+    /// Copies its present flash, while it runs. Each state file on flash is whole at any moment.
+    pub fn copy_flash(&self) -> Result<()> {
+        let [from, to] =
+            ["flash", "flash.copy"].map(|name| self.lot.dir.join(name).join(self.device.to_string()));
+        control::files::copy_dir(&from, &to, |_| false)
     }
 
-    /// Boots a copy, on a board with the same component values, from this address.
-    pub fn boot_copy(&self, environment: &Environment, taken: &Path, from: IpAddr) -> Result<SimulatedFleet> {
-        environment.boot(&self.terminal, &self.firmware, None, taken, Login::Gate(Some(from)))
-    }
-
-    /// As [`Victim::boot_copy`], through a source.
-    pub fn boot_copy_as(
-        &self,
-        environment: &Environment,
-        taken: &Path,
-        user: &User,
-    ) -> Result<SimulatedFleet> {
-        environment.boot(&self.terminal, &self.firmware, None, taken, Login::Source(user, INBOX_TOKEN))
+    /// Boots the copied flash, on a board with the same record and component values.
+    pub fn boot_copy(&self, login: Login<'_>) -> Result<SimulatedFleet> {
+        self.lot.boot_copy(self.lot.terminal(0)?, self.lot.dir.join("flash.copy"), login)
     }
 
     /// Switches the terminal on again, after it was stopped or lost power.
-    pub fn boot(&mut self, environment: &Environment) -> Result<()> {
-        let login = login_of(self.user.as_ref());
-        self.fleet =
-            environment.boot(&self.terminal, &self.firmware, Some(&self.code), &self.flash, login)?;
+    pub fn boot(&mut self) -> Result<()> {
+        self.fleet = self.lot.boot(login_of(self.user.as_ref()))?;
         Ok(())
     }
 
@@ -392,7 +359,8 @@ impl Victim {
     }
 }
 
-fn login_of(user: Option<&User>) -> Login<'_> {
+/// Through this source, or at the gate.
+pub fn login_of(user: Option<&User>) -> Login<'_> {
     user.map_or(Login::Gate(None), |user| Login::Source(user, INBOX_TOKEN))
 }
 
@@ -404,14 +372,4 @@ fn speaks(fold: &Projector, device: DeviceId, since: Timestamp) -> bool {
             && device.heartbeats() > 0
             && device.last_heard() >= since
     })
-}
-
-async fn burn(local: &LocalCluster, dir: &Path, count: u32, reseller: &str) -> Result<Lot> {
-    let (to, public) = (dir.to_owned(), local.public.clone());
-    // Burning waits for the disk most of the time, so it has its own thread.
-    let burned = tokio::task::spawn_blocking(move || burn_lot(&to, &public, count, |_| {}));
-    let burned = burned.await.context("burning")??;
-    import(&local.nodes.api, &burned).await?;
-    let codes = sell_codes(&local.nodes.api, dir, count, reseller).await?;
-    Ok(Lot { firmware: load_firmware(&burned.firmware)?, burned, codes, dir: dir.to_owned() })
 }

@@ -2,9 +2,9 @@
 //! loopback and stops afterwards. It cannot be directed at any other address.
 //!
 //! ```text
-//!   ground.rs      the cluster, honest terminals, a clock that can be moved forward (clock.rs)
+//!   environment.rs the cluster, honest terminals, a clock that can be moved forward (clock.rs)
 //!   attacks/       the attacks, with one file per family; the table of all is below
-//!   course.rs      runs one attack: below the threshold, detected, reaction, harm to honest terminals
+//!   trial.rs       runs one attack: below the threshold, detected, reaction, harm to honest terminals
 //!   thresholds.rs  the threshold of each scenario, measured with the fold, and what one gains below it (gains.rs)
 //!   report.rs      the results
 //!   delay.rs       how long it takes from the finding of a copy to the order in a verdict
@@ -25,7 +25,7 @@ pub use report::{Outcome, Report};
 
 use crate::programs::{Fetch, nats_server};
 use anyhow::{Context as _, Result};
-use environment::{Environment, EnvironmentPlan};
+use environment::Environment;
 use events::vocabulary::shared::FlagKind;
 use futures::future::LocalBoxFuture;
 use projector::scenario::shipped;
@@ -91,6 +91,6 @@ async fn start(plan: &ClusterPlan, say: &dyn Fn(&str)) -> Result<(Environment, O
     control::files::create_dir(&dir)?;
     control::files::close_dir(&dir)?;
     say(&format!("starting {} nodes and {} honest terminals in {}", plan.nodes, plan.honest, dir.display()));
-    let environment = EnvironmentPlan { nodes: plan.nodes, honest: plan.honest, dir };
-    Ok((Environment::set_up(&nats_server, &environment).await?, temporary))
+
+    Ok((Environment::set_up(&nats_server, dir, plan.nodes, plan.honest).await?, temporary))
 }

@@ -1,8 +1,9 @@
 //! Runs one attack, and records what was done, what the cluster found, and the effects on honest terminals.
 
-use super::Attack;
 use super::environment::{Environment, Victim};
 use super::report::{BelowThreshold, Finding, Outcome, Reaction};
+use super::{Attack, gains};
+use crate::attacker::Connection;
 use anyhow::{Context as _, Result, ensure};
 use events::ids::{DeviceId, FlagId, SourceId};
 use events::time::Timestamp;
@@ -92,16 +93,15 @@ impl<'a> Trial<'a> {
         found.with_context(|| format!("no scenario `{name}` is in force"))
     }
 
-    /// Checks that an attack below a scenario's threshold raises no flag, once the log contains what the nodes refused. See
-    /// [`Trial::until_counted`].
+    /// As [`Trial::is_below`], once the log contains the refusals of as many messages as the scenario lets pass.
     pub async fn stays_below(
         &mut self,
-        scenario: &str,
+        scenario: &Scenario,
         gains: impl Into<String>,
-        expected: u64,
-        counted: impl Fn(&Projector) -> u64,
+        lines: &[Connection],
+        reason: RejectionReason,
     ) -> Result<()> {
-        self.until_counted(scenario, expected, counted).await?;
+        self.until_counted(&scenario.name, scenario.capacity, |fold| refused(fold, lines, reason)).await?;
         self.is_below(scenario, gains)
     }
 
@@ -110,12 +110,12 @@ impl<'a> Trial<'a> {
     pub async fn until_counted(
         &self,
         scenario: &str,
-        expected: u64,
+        expected: u32,
         counted: impl Fn(&Projector) -> u64,
     ) -> Result<()> {
         let deadline = Instant::now() + COUNTED_WITHIN;
         let (mut last, mut changed) = (0, Instant::now());
-        while last < expected && (last == 0 || changed.elapsed() < WINDOWS_CLOSE_WITHIN) {
+        while last < u64::from(expected) && (last == 0 || changed.elapsed() < WINDOWS_CLOSE_WITHIN) {
             ensure!(Instant::now() < deadline, "the log contains no trace of the attack below `{scenario}`");
             tokio::time::sleep(POLL).await;
             let now = self.environment.read(&counted)?;
@@ -126,15 +126,24 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// As [`Trial::stays_below`], for what the log contains at once.
-    pub fn is_below(&mut self, scenario: &str, gains: impl Into<String>) -> Result<()> {
-        let raised = self.new_flags()?.iter().any(|flag| is_by(flag, scenario));
+    /// Checks that the attack so far raised no flag by this scenario.
+    pub fn is_below(&mut self, scenario: &Scenario, gains: impl Into<String>) -> Result<()> {
+        let raised = self.new_flags()?.iter().any(|flag| is_by(flag, &scenario.name));
         self.below.push(BelowThreshold {
-            scenario: scenario.to_owned(),
+            scenario: scenario.name.clone(),
             unseen: !raised,
             gains: gains.into(),
         });
         Ok(())
+    }
+
+    /// As [`Trial::is_below`], if `done` steps are just what the scenario lets pass.
+    pub fn check_at_threshold(&mut self, scenario: &Scenario, done: usize) -> Result<()> {
+        if done == scenario.capacity as usize {
+            self.is_below(scenario, gains::in_words(scenario))
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the cluster detected this attack.
@@ -144,27 +153,18 @@ impl<'a> Trial<'a> {
 
     /// Waits until the cluster detected this attack.
     pub async fn wait_until_found(&self) -> Result<bool> {
-        let found = |fold: &Projector| {
-            let flags = new_flags(fold, self.flags_before);
-            flags.iter().any(|flag| self.is_meant(flag)).then_some(())
-        };
-        Ok(self.environment.ask_until(FOUND_WITHIN, found).await?.is_some())
+        self.wait_for(|flag| self.is_meant(flag)).await
     }
 
-    /// Waits until this scenario has raised a flag.
-    pub async fn wait_for_scenario(&self, scenario: &Scenario) -> Result<bool> {
-        let found = |fold: &Projector| {
-            let flags = new_flags(fold, self.flags_before);
-            flags.iter().any(|flag| is_by(flag, &scenario.name)).then_some(())
-        };
-        Ok(self.environment.ask_until(FOUND_WITHIN, found).await?.is_some())
+    /// Waits until this scenario has raised a flag, and describes what the attacker gained until then.
+    pub async fn end_at(&mut self, scenario: &Scenario, gains: impl Into<String>) -> Result<()> {
+        self.wait_for(|flag| is_by(flag, &scenario.name)).await?;
+        self.gains(gains);
+        Ok(())
     }
 
-    /// Waits for a flag of this kind.
-    pub async fn wait_for(&self, kind: FlagKind) -> Result<bool> {
-        let found = |fold: &Projector| {
-            new_flags(fold, self.flags_before).iter().any(|flag| flag.kind == kind).then_some(())
-        };
+    async fn wait_for(&self, wanted: impl Fn(&Flag) -> bool) -> Result<bool> {
+        let found = |fold: &Projector| new_flags(fold, self.flags_before).iter().any(&wanted).then_some(());
         Ok(self.environment.ask_until(FOUND_WITHIN, found).await?.is_some())
     }
 
@@ -264,10 +264,10 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// How often a source's messages were refused for this reason.
-pub fn refused(fold: &Projector, source: &SourceId, reason: RejectionReason) -> u64 {
-    let source = fold.source(source);
-    source.and_then(|source| source.refused.get(reason.as_str()).copied()).unwrap_or(0)
+/// How often the messages of these connections were refused for this reason.
+pub fn refused(fold: &Projector, lines: &[Connection], reason: RejectionReason) -> u64 {
+    let of = |line: &Connection| fold.source(&line.source().ok()?)?.refused.get(reason.as_str()).copied();
+    lines.iter().filter_map(of).sum()
 }
 
 fn is_by(flag: &Flag, scenario: &str) -> bool {

@@ -38,7 +38,7 @@ impl Crowd {
             devices.insert(cluster.import(&unit.seed));
             let code = Some(cluster.issue_code());
             let (record, components) = (unit.record, unit.components);
-            specs.push(TerminalSpec { record, fuse_secret: None, components, code, snapshot: None });
+            specs.push(TerminalSpec { record, components, code });
         }
         Crowd { bus, factory, specs, devices }
     }
@@ -98,12 +98,13 @@ async fn every_terminal_of_a_fleet_activates_and_every_heartbeat_is_accounted_fo
         report.counters
     );
     assert_eq!(report.acknowledged.len() as u64, report.counters.heartbeats_acknowledged);
-    let heard: BTreeSet<DeviceId> = report.acknowledged.iter().map(|one| one.device).collect();
+    let heard: BTreeSet<DeviceId> = report.acknowledged.iter().map(|one| one.name.0).collect();
     assert_eq!(heard, crowd.devices);
     let cluster = crowd.bus.cluster.lock().unwrap();
     for one in &report.acknowledged {
-        let session = &cluster.device(one.device).sessions[&one.epoch];
-        assert!(session.beats.contains_key(&one.sequence), "{one:?} is not known to the cluster");
+        let (device, epoch, sequence) = one.name;
+        let session = &cluster.device(device).sessions[&epoch];
+        assert!(session.beats.contains_key(&sequence), "{one:?} is not known to the cluster");
     }
     assert!(crowd.devices.iter().all(|device| !cluster.device(*device).cloned));
 }
@@ -119,7 +120,9 @@ async fn a_fleet_with_a_state_directory_resumes_where_it_was() {
         crowd.run_until(crowd.options(state_dir()), |counters| counters.heartbeats_acknowledged >= 16).await;
     assert_eq!((first.counters.activations, second.counters.activations), (8, 0));
     assert_eq!((first.counters.resumes, second.counters.resumes), (0, 8));
-    assert!(first.acknowledged.iter().all(|one| !second.acknowledged.contains(one)));
+    assert!(
+        first.acknowledged.iter().all(|one| second.acknowledged.iter().all(|other| other.name != one.name))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

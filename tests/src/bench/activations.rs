@@ -1,13 +1,14 @@
 //! Measures activations and resumes per second. The terminals open the answers.
 
-use super::load::{Pace, WorkerResult};
-use super::processes::CpuMark;
+use super::load::{Pace, send};
 use super::report::Measurement;
 use super::stage::Stage;
-use super::terminals::{PendingActivation, PendingResume, Terminal};
+use super::terminals::{Terminal, refusal};
 use anyhow::{Result, anyhow};
+use events::envelope::Ticket;
 use std::sync::Arc;
 use std::time::Duration;
+use testbed::attacker::{ScriptedTerminal, SessionAnswer, SessionRequest};
 
 /// Activations in flight, fewer than the nodes' pools accept.
 const ACTIVATING: usize = 256;
@@ -16,45 +17,15 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 /// Every terminal activates with its code.
 pub async fn activate(stage: &mut Stage) -> Result<Measurement> {
-    let ticket = stage.hello().await?;
-    let public = stage.public.clone();
-    let activating =
-        on_all(&mut stage.terminals, |terminal, number| terminal.seal_activation(&public, &ticket, number))?;
-    let lists: Vec<_> = activating
-        .iter()
-        .map(|list: &Vec<PendingActivation>| {
-            Arc::new(list.iter().map(|one| one.request.clone()).collect::<Vec<_>>())
-        })
-        .collect();
-    let mark = CpuMark::now();
-    let sent = stage.send(&lists, Pace::Window(ACTIVATING, WITHIN)).await?;
-    let cpu = mark.cores_since();
-    let terminals = &mut stage.terminals;
-    Ok(Measurement::judged(&sent, cpu, |worker, number, answer| {
-        terminals[worker][number].activated(&activating[worker][number], answer)
-    }))
+    measure(stage, ACTIVATING, |terminal, ticket| terminal.seal_activation(ticket, terminal.code.clone()))
+        .await
 }
 
 /// Every terminal resumes several times, one after the other.
 pub async fn resume(stage: &mut Stage, passes: usize) -> Result<Vec<Measurement>> {
     let mut measured = Vec::new();
     for _ in 0..passes {
-        let ticket = stage.hello().await?;
-        let resuming =
-            on_all(&mut stage.terminals, |terminal, number| terminal.seal_resume(&ticket, number))?;
-        let lists: Vec<_> = resuming
-            .iter()
-            .map(|list: &Vec<PendingResume>| {
-                Arc::new(list.iter().map(|one| one.request.clone()).collect::<Vec<_>>())
-            })
-            .collect();
-        let mark = CpuMark::now();
-        let sent: Vec<WorkerResult> = stage.send(&lists, Pace::Window(RESUMING, WITHIN)).await?;
-        let cpu = mark.cores_since();
-        let terminals = &mut stage.terminals;
-        measured.push(Measurement::judged(&sent, cpu, |worker, number, answer| {
-            terminals[worker][number].resumed(&resuming[worker][number], answer)
-        }));
+        measured.push(measure(stage, RESUMING, ScriptedTerminal::seal_resume).await?);
         // A node that is behind delays messages that it cannot check yet, so the next pass begins when all nodes are
         // equal.
         stage.cluster.settle().await?;
@@ -62,17 +33,34 @@ pub async fn resume(stage: &mut Stage, passes: usize) -> Result<Vec<Measurement>
     Ok(measured)
 }
 
-/// Calls a function for every terminal, with its number among its worker's. Each worker has a thread.
-fn on_all<T: Send>(
-    terminals: &mut [Vec<Terminal>],
-    work: impl Fn(&mut Terminal, usize) -> Result<T> + Sync,
-) -> Result<Vec<Vec<T>>> {
-    let work = &work;
-    std::thread::scope(|scope| {
-        let one = |list: &mut Vec<Terminal>| -> Result<Vec<T>> {
-            list.iter_mut().enumerate().map(|(number, terminal)| work(terminal, number)).collect()
-        };
-        let threads: Vec<_> = terminals.iter_mut().map(|list| scope.spawn(move || one(list))).collect();
-        threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("sealing panicked"))?).collect()
-    })
+/// Every terminal asks for a session. The requests of each worker are sealed in a thread, before the measurement.
+async fn measure(
+    stage: &mut Stage,
+    window: usize,
+    seal: fn(&mut ScriptedTerminal, &Ticket) -> Result<SessionRequest>,
+) -> Result<Measurement> {
+    let ticket = stage.hello().await?;
+    let seal_all =
+        |own: &mut [Terminal]| own.iter_mut().map(|one| seal(&mut one.scripted, &ticket)).collect();
+    let sealed: Vec<Vec<SessionRequest>> = std::thread::scope(|scope| {
+        let threads: Vec<_> = stage.terminals.iter_mut().map(|own| scope.spawn(|| seal_all(own))).collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().map_err(|_| anyhow!("sealing panicked"))?)
+            .collect::<Result<_>>()
+    })?;
+    let list = |(own, sealed): (&Vec<Terminal>, &Vec<SessionRequest>)| {
+        let request =
+            |(at, one): (usize, &SessionRequest)| own[at].request(one.kind, at, one.message.clone());
+        Arc::new(sealed.iter().enumerate().map(request).collect())
+    };
+    let lists: Vec<_> = stage.terminals.iter().zip(&sealed).map(list).collect();
+    let run = send(&mut stage.workers, &lists, Pace::Window(window, WITHIN)).await?;
+    Ok(Measurement::of(run, |worker, number, answer| {
+        match stage.terminals[worker][number].scripted.open_answer(&sealed[worker][number], answer) {
+            SessionAnswer::Granted => Ok(()),
+            SessionAnswer::Refused(reason) => Err(format!("sealed refusal {reason}")),
+            SessionAnswer::Missing => Err(refusal(answer)),
+        }
+    }))
 }

@@ -1,7 +1,8 @@
 //! Measures muster alone, with one window several times, for profiling and changes of a node. It reports CPU time per
 //! heartbeat, which a busy machine disturbs less than rates.
 
-use super::report::Measurement;
+use super::load::Pace;
+use super::report::{Measurement, median};
 use super::{Plan, activations, heartbeats, stage};
 use anyhow::{Context as _, Result};
 use std::collections::BTreeMap;
@@ -17,14 +18,13 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<()> {
     let mut rates = Vec::new();
     for _ in 0..plan.rounds {
         let before = applied(&stage).await?;
-        let measured = heartbeats::measure(&mut stage, plan, window).await?;
+        let measured = heartbeats::measure(&mut stage, plan, Pace::Window(window, plan.measure_for)).await?;
         rates.push(measured.per_second);
         say(&line(&format!("window {window}"), &measured, applied(&stage).await? - before));
     }
-    rates.sort_by(f64::total_cmp);
-    let half = rates.get(rates.len() / 2).context("no round was measured")? / 2.0;
+    let half = median(rates) / 2.0;
     let before = applied(&stage).await?;
-    let measured = heartbeats::measure_paced(&mut stage, plan, half).await?;
+    let measured = heartbeats::measure(&mut stage, plan, Pace::PerSecond(half, plan.measure_for)).await?;
     say(&line("half load", &measured, applied(&stage).await? - before));
     Ok(())
 }

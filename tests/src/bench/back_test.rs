@@ -4,11 +4,10 @@
 //! heartbeat a minute have in that time: a reboot in five days for each.
 
 use super::goals::{Goal, at_most};
-use super::replay::own_directory;
 use anyhow::{Context as _, Result, bail};
 use serde::Serialize;
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -34,7 +33,7 @@ pub struct BackTestFigures {
 }
 
 pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFigures> {
-    let dir = own_directory()?;
+    let dir = super::own_folder()?;
     let (data, keyring) = (dir.path().join("data"), dir.path().join("data.keyring.json"));
     let heartbeats = u64::from(devices) * DAYS * 86_400 / INTERVAL_SECONDS;
     say(&format!("making a log of {devices} devices and {DAYS} days"));
@@ -74,7 +73,7 @@ pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFi
     Ok(BackTestFigures {
         devices,
         log_bytes: made["bytes"].as_u64().unwrap_or(0),
-        signals_bytes: bytes_of(&signals)?,
+        signals_bytes: super::log_bytes::of(&signals)?,
         signals: first["signals"].as_u64().unwrap_or(0),
         first_seconds,
         scenarios_seconds,
@@ -91,15 +90,10 @@ fn answer(command: &mut Command) -> Result<Value> {
     serde_json::from_slice(&output.stdout).context("the output of muster")
 }
 
-fn bytes_of(folder: &PathBuf) -> Result<u64> {
-    let files = std::fs::read_dir(folder).with_context(|| format!("listing {}", folder.display()))?;
-    files.map(|file| Ok(file?.metadata()?.len())).sum()
-}
-
 impl BackTestFigures {
     #[must_use]
     pub fn text(&self) -> String {
-        let met = if self.goal.met { "met" } else { "NOT met" };
+        let met = self.goal.verdict();
         format!(
             "{} devices, {DAYS} days: {} signals, {:.2} GB kept of {:.2} GB of log\n\
              first run         {:>7.1} s\n\

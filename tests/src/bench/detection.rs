@@ -2,18 +2,18 @@
 //! policies, and to one without.
 
 use super::goals::{Goal, at_most};
+use super::load::Pace;
 use super::report::median;
 use super::stage::Stage;
 use super::{Plan, activations, heartbeats};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use nodes::api::shapes::ScenariosInForce;
 use serde::Serialize;
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A new cluster adopts the shipped rules within this time.
 const ADOPTED_WITHIN: Duration = Duration::from_secs(30);
-const LOOKS_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// The most that detection may reduce heartbeats per second, in percent.
 const LOSS_MAX: f64 = 3.0;
 
@@ -42,14 +42,20 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<DetectionReport> {
         activations::activate(&mut stage).await?;
         stages.push(stage);
     }
-    let scenarios = adopted(&stages[0]).await?;
+    let adopted = async || Ok(Some(in_force(&stages[0]).await?).filter(|scenarios| *scenarios > 0));
+    let scenarios =
+        testbed::wait::answer("the shipped scenarios are adopted", ADOPTED_WITHIN, adopted).await?;
     ensure!(in_force(&stages[1]).await? == 0, "the cluster without rules has some");
     let mut rates = [Vec::new(), Vec::new()];
     for round in 0..plan.rounds {
         say(&format!("round {} of {}, window {window}", round + 1, plan.rounds));
         for turn in 0..2 {
             let at = (round + turn) % 2;
-            rates[at].push(heartbeats::measure(&mut stages[at], plan, window).await?.per_second);
+            rates[at].push(
+                heartbeats::measure(&mut stages[at], plan, Pace::Window(window, plan.measure_for))
+                    .await?
+                    .per_second,
+            );
         }
     }
     let [with_rules, without] = rates;
@@ -63,17 +69,6 @@ async fn in_force(stage: &Stage) -> Result<usize> {
     Ok(said.scenarios.len())
 }
 
-async fn adopted(stage: &Stage) -> Result<usize> {
-    let give_up = Instant::now() + ADOPTED_WITHIN;
-    while Instant::now() < give_up {
-        match in_force(stage).await? {
-            0 => tokio::time::sleep(LOOKS_AGAIN_AFTER).await,
-            scenarios => return Ok(scenarios),
-        }
-    }
-    bail!("the cluster did not adopt the shipped scenarios within {ADOPTED_WITHIN:?}")
-}
-
 impl DetectionReport {
     #[must_use]
     pub fn text(&self) -> String {
@@ -82,7 +77,7 @@ impl DetectionReport {
             let all: Vec<_> = rates.iter().map(|rate| format!("{rate:.0}")).collect();
             let _ = writeln!(text, "{what:<16}{:>9.0}   ({})", median(rates.clone()), all.join(", "));
         }
-        let met = if self.goal.met { "met" } else { "NOT met" };
+        let met = self.goal.verdict();
         let _ = write!(
             text,
             "lost {:.1} % with {} scenarios; the goal of {LOSS_MAX} % is {met}",

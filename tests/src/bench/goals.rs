@@ -19,6 +19,24 @@ pub fn at_most(goal: &str, most: f64, measured: f64) -> Goal {
     Goal { goal: format!("{goal} at most {most}"), measured, met: measured <= most }
 }
 
+impl Goal {
+    /// A run of other sizes leaves some goals without a figure.
+    #[must_use]
+    pub fn verdict(&self) -> &'static str {
+        match (self.measured.is_nan(), self.met) {
+            (true, _) => "not measured",
+            (false, true) => "met",
+            (false, false) => "missed",
+        }
+    }
+}
+
+pub fn table(goals: &[Goal]) -> String {
+    let rows =
+        goals.iter().map(|goal| format!("| {} | {:.2} | {} |\n", goal.goal, goal.measured, goal.verdict()));
+    format!("\n| goal | measured | |\n|---|---|---|\n{}", rows.collect::<String>())
+}
+
 impl Report {
     /// Evaluates the goals; those without a load of their own count at `window`.
     pub fn conclude(&mut self, window: usize) {

@@ -1,29 +1,19 @@
 //! Measures heartbeats: three nodes commit and project each, and answer with a sealed verdict. Sealing happens before
 //! the measurement, and opening the verdicts after it.
 
-use super::load::{Pace, Request};
-use super::processes::CpuMark;
+use super::load::{Pace, Request, send};
 use super::report::Measurement;
 use super::stage::Stage;
 use super::terminals::Terminal;
 use super::{Plan, log_bytes};
 use anyhow::{Context as _, Result};
-use async_nats::Subject;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The pause between measurements, so that every device may send a burst again.
 const REST: Duration = Duration::from_secs(2);
 
-pub async fn measure(stage: &mut Stage, plan: &Plan, window: usize) -> Result<Measurement> {
-    send(stage, plan, Pace::Window(window, plan.measure_for)).await
-}
-
-pub async fn measure_paced(stage: &mut Stage, plan: &Plan, rate: f64) -> Result<Measurement> {
-    send(stage, plan, Pace::PerSecond(rate, plan.measure_for)).await
-}
-
-async fn send(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measurement> {
+pub async fn measure(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measurement> {
     let requests_max = plan.requests_max / 2;
     let lists: Vec<_> = stage
         .terminals
@@ -36,33 +26,31 @@ async fn send(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measurement>
     let folder = stage.log_folder()?;
     stage.cluster.settle().await?;
     let before = log_bytes::of(&folder)?;
-    let mark = CpuMark::now();
-    let sent = stage.send(&lists, pace).await?;
-    let cpu = mark.cores_since();
+
+    let run = send(&mut stage.workers, &lists, pace).await?;
+    for (own, result) in stage.terminals.iter_mut().zip(&run.results) {
+        count_sent(own, result.count);
+    }
+
     stage.cluster.settle().await?;
     let grown = log_bytes::of(&folder)?.saturating_sub(before);
 
     let terminals = &stage.terminals;
-    let mut measured = Measurement::judged(&sent, cpu, |worker, number, answer| {
+    let mut measured = Measurement::of(run, |worker, number, answer| {
         let own = &terminals[worker];
         own[number % own.len()].check_verdict(&lists[worker][number].payload, answer)
     });
     measured.log_bytes_each = Some(grown as f64 / measured.answered.max(1) as f64);
-    for (own, sent) in stage.terminals.iter_mut().zip(&sent) {
-        count_sent(own, sent.count);
-    }
+
     Ok(measured)
 }
 
 /// Seals heartbeats in turn: one of each terminal, then the next of each.
 pub fn seal(terminals: &[Terminal], count: usize) -> Arc<Vec<Request>> {
-    let subjects: Vec<Subject> = terminals.iter().map(Terminal::heartbeat_subject).collect();
     let seal = |number: usize| {
         let at = number % terminals.len();
         let ahead = u32::try_from(number / terminals.len()).ok()? + 1;
-        let payload = terminals[at].seal_heartbeat(ahead)?;
-        let request = terminals[at].request("heartbeat", number, payload);
-        Some(Request { subject: subjects[at].clone(), ..request })
+        terminals[at].heartbeat(ahead, number)
     };
     Arc::new((0..count).filter_map(seal).collect())
 }
@@ -72,7 +60,7 @@ pub fn count_sent(terminals: &mut [Terminal], count: usize) {
     let all = terminals.len();
     for (at, terminal) in terminals.iter_mut().enumerate() {
         let own = count / all + usize::from(at < count % all);
-        terminal.sent(u32::try_from(own).unwrap_or(u32::MAX));
+        terminal.scripted.count_sent(u32::try_from(own).unwrap_or(u32::MAX));
     }
 }
 

@@ -3,9 +3,8 @@
 //!
 //! It does less than a node: it keeps nothing over a restart, knows no licence, source or flag, and writes no log.
 
-use super::echo::connect;
-use super::jetstream::leader_of;
 use super::pipeline::{INBOX, STREAM, SUBJECT};
+use super::servers::{ask_jetstream, connect};
 use anyhow::{Context as _, Result, bail};
 use async_nats::{Client, Message, Subject};
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use nodes::clock::{Clock as _, SystemClock};
 use nodes::egress::Sealer;
 use nodes::entropy::OsEntropy;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -62,21 +61,14 @@ async fn create_consumer(client: &Client, inbox: &str) -> Result<()> {
         "deliver_subject": inbox, "deliver_policy": "all", "ack_policy": "none", "num_replicas": 1, "mem_storage": true,
     } });
     for _ in 0..ATTEMPTS {
-        let said = ask(client, &format!("CONSUMER.CREATE.{STREAM}"), &create.to_string()).await?;
-        if leader_of(&said).as_ref() == Some(&own) {
+        let made = ask_jetstream(client, &format!("CONSUMER.CREATE.{STREAM}"), create.to_string()).await?;
+        if made["cluster"]["leader"] == own {
             return Ok(());
         }
-        let made: Value = serde_json::from_str(&said).context("JetStream's answer")?;
-        let Some(name) = made["name"].as_str() else { bail!("JetStream made no consumer: {said}") };
-        ask(client, &format!("CONSUMER.DELETE.{STREAM}.{name}"), "").await?;
+        let name = made["name"].as_str().context("the consumer has no name")?;
+        ask_jetstream(client, &format!("CONSUMER.DELETE.{STREAM}.{name}"), String::new()).await?;
     }
     bail!("JetStream made no consumer where the stream is led, in {ATTEMPTS} attempts")
-}
-
-async fn ask(client: &Client, what: &str, body: &str) -> Result<String> {
-    let answer = client.request(format!("$JS.API.{what}"), Bytes::from(body.to_owned())).await;
-    let answer = answer.with_context(|| format!("asking JetStream for {what}"))?;
-    Ok(String::from_utf8_lossy(&answer.payload).into_owned())
 }
 
 /// What the consumer knows of all devices.

@@ -3,11 +3,13 @@
 //! It has a few workers, each a task with its share of the NATS connections, and no task, timer or allocation per
 //! request besides the client's own. It stores the answers, and checks them after the measurement.
 
+use super::processes::CpuMark;
 use anyhow::{Context as _, Result, ensure};
 use async_nats::{Client, Subject, Subscriber};
 use bytes::Bytes;
 use futures::stream::{SelectAll, TryStreamExt as _, iter, select_all};
 use futures::{FutureExt as _, StreamExt as _};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -44,6 +46,14 @@ pub enum Pace {
     Window(usize, Duration),
     /// This many per second, whatever the answers are, for this time.
     PerSecond(f64, Duration),
+}
+
+/// What came of one [`send`].
+pub struct Run {
+    /// By worker.
+    pub results: Vec<WorkerResult>,
+    /// Cores used, by process.
+    pub cpu_cores: BTreeMap<String, f64>,
 }
 
 /// The results of one worker's requests.
@@ -94,37 +104,26 @@ pub fn connections_of(worker: usize, connections: usize) -> usize {
 }
 
 /// All workers send at once; `requests` has one list for each.
-pub async fn send(
-    workers: Vec<Worker>,
-    requests: &[Arc<Vec<Request>>],
-    pace: Pace,
-) -> Result<(Vec<Worker>, Vec<WorkerResult>)> {
+pub async fn send(workers: &mut Vec<Worker>, requests: &[Arc<Vec<Request>>], pace: Pace) -> Result<Run> {
     ensure!(workers.len() == requests.len(), "one list of requests for each worker");
-    let share = workers.len();
-    let tasks: Vec<_> = workers
-        .into_iter()
-        .zip(requests)
-        .map(|(worker, requests)| {
-            let requests = Arc::clone(requests);
-            tokio::spawn(async move {
-                match pace {
-                    Pace::Window(window, within) => {
-                        windowed(worker, &requests, (window / share).max(1), within).await
-                    }
-                    Pace::PerSecond(rate, within) => {
-                        paced(worker, &requests, rate / share as f64, within).await
-                    }
+    let (share, mark) = (workers.len(), CpuMark::now());
+    let tasks = workers.drain(..).zip(requests.iter().cloned()).map(|(worker, requests)| {
+        tokio::spawn(async move {
+            match pace {
+                Pace::Window(window, within) => {
+                    windowed(worker, &requests, (window / share).max(1), within).await
                 }
-            })
+                Pace::PerSecond(rate, within) => paced(worker, &requests, rate / share as f64, within).await,
+            }
         })
-        .collect();
-    let mut both = (Vec::new(), Vec::new());
-    for task in tasks {
-        let (worker, sent) = task.await.context("a task of the load generator")??;
-        both.0.push(worker);
-        both.1.push(sent);
+    });
+    let mut results = Vec::new();
+    for task in tasks.collect::<Vec<_>>() {
+        let (worker, result) = task.await.context("a task of the load generator")??;
+        workers.push(worker);
+        results.push(result);
     }
-    Ok(both)
+    Ok(Run { results, cpu_cores: mark.cores_since() })
 }
 
 struct RequestTable {
@@ -246,28 +245,6 @@ async fn paced(
 /// The last token of a subject.
 pub fn number_of(subject: &str) -> Option<usize> {
     subject.rsplit('.').next()?.parse().ok()
-}
-
-/// `count` requests of `worker` with the same subject and payload, in turn over its connections. The answers go below
-/// `inbox.<worker>.<connection>`.
-pub fn alike(
-    worker: usize,
-    connections: usize,
-    (subject, inbox): (&str, &str),
-    payload: &Bytes,
-    count: usize,
-) -> Arc<Vec<Request>> {
-    let (subject, connections) = (Subject::from(subject.to_owned()), connections_of(worker, connections));
-    let one = |number| {
-        let over = number % connections;
-        Request {
-            over,
-            subject: subject.clone(),
-            reply: Subject::from(format!("{inbox}.{worker}.{over}.{number}")),
-            payload: payload.clone(),
-        }
-    };
-    Arc::new((0..count).map(one).collect())
 }
 
 #[cfg(test)]

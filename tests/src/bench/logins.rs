@@ -12,11 +12,9 @@
 use super::machine::Machine;
 use super::processes::CpuMark;
 use super::report::{millis, percentile};
-use crate::gate::{GatePlan, GateStage, REGION, Terminal, signed};
+use crate::gate::{GateStage, Terminal, signed};
 use anyhow::{Context as _, Result, ensure};
 use data_encoding::BASE64URL_NOPAD;
-use provisioning::ceremony::load_cluster_public;
-use provisioning::lot::load_firmware;
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -25,9 +23,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::dev::stage::issue_codes;
+use testbed::cluster::sales::issue_codes;
 use testbed::fleet::Acknowledgement;
-use testbed::fleet::task::{CrowdPlan, SimulatedFleet};
+use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -41,7 +39,6 @@ const OTHER_FILES: usize = 250;
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(10);
 const ALL_WITHIN: Duration = Duration::from_secs(300);
 const ACTIVE_WITHIN: Duration = Duration::from_secs(60);
-const LOOKS_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 pub struct LoginsPlan {
     pub muster: PathBuf,
@@ -93,17 +90,13 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
     );
     let machine = Machine::this();
     say("burning terminals and starting the nodes");
-    let stage = GateStage::set_up(&GatePlan {
-        muster: &plan.muster,
-        nats_server: &plan.nats_server,
-        dir,
-        nodes: plan.nodes,
-        terminals: plan.staying + IDENTITIES as u32,
-    })
-    .await?;
+    let terminals = plan.staying + IDENTITIES as u32;
+    let stage = GateStage::set_up(&plan.muster, &plan.nats_server, dir, plan.nodes, terminals).await?;
     let mut staying = start_staying(&stage, dir, plan.staying).await?;
     let terminals = (0..IDENTITIES).map(|number| stage.terminal(number)).collect::<Result<Vec<_>>>()?;
-    wait_until_active(&staying, plan.staying).await?;
+    // Activations must not fall into the measurement.
+    let are_active = || Ok(staying.counters().activations >= u64::from(plan.staying));
+    testbed::wait::until("all terminals are activated", ACTIVE_WITHIN, are_active).await?;
     let calm = Instant::now();
     sleep(plan.calm).await;
 
@@ -128,26 +121,15 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
 
 async fn start_staying(stage: &GateStage, dir: &Path, count: u32) -> Result<SimulatedFleet> {
     let codes = issue_codes(&stage.cluster.api, dir, count).await?;
-    SimulatedFleet::start(CrowdPlan {
+    SimulatedFleet::start(FleetPlan {
         nats_url: stage.nats.url(),
-        user: &stage.shop,
-        token: "crowd",
-        region: &REGION.parse().context("a fixed name")?,
-        cluster: &load_cluster_public(&stage.cluster.files.public)?,
-        firmware: &load_firmware(&stage.burned.firmware)?,
+        login: Login::Source(&stage.shop, "crowd"),
+        cluster: &stage.keyring.public(),
+        firmware: &stage.burned.lot_firmware,
         terminals: &stage.burned.terminals[IDENTITIES..],
         codes: &codes,
+        flash: None,
     })
-}
-
-/// Activations must not fall into the measurement.
-async fn wait_until_active(staying: &SimulatedFleet, count: u32) -> Result<()> {
-    let give_up = Instant::now() + ACTIVE_WITHIN;
-    while staying.counters().activations < u64::from(count) {
-        ensure!(Instant::now() < give_up, "not all terminals are activated after {ACTIVE_WITHIN:?}");
-        sleep(LOOKS_AGAIN_AFTER).await;
-    }
-    Ok(())
 }
 
 async fn come_back(

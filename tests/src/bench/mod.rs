@@ -9,6 +9,7 @@
 //!   stage.rs       (c) three `muster node`s, real TLS              │
 //!   terminals.rs       sealed requests, answers opened            ─┘
 //!   activations.rs, heartbeats.rs, failover.rs   what is asked of (c)
+//!   servers.rs, plain_load.rs   what (a), (b) and (d) share
 //!   processes.rs   CPU by process      log_bytes.rs   what a heartbeat leaves on a disk
 //!   open_files.rs  how many connections are possible
 //!   report.rs      one JSON document, or a table for people; goals.rs: what was to be reached; machine.rs: on what
@@ -40,10 +41,12 @@ pub mod logins;
 mod machine;
 mod open_files;
 mod pipeline;
+mod plain_load;
 mod processes;
 pub mod replay;
 mod report;
 pub mod restart;
+mod servers;
 mod stage;
 mod terminals;
 
@@ -53,6 +56,7 @@ pub use open_files::check as check_connections;
 pub use report::Report;
 
 use anyhow::{Context as _, Result};
+use load::Pace;
 use report::{Round, System};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -144,30 +148,31 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
     report.resumes = activations::resume(&mut stage, plan.resume_passes).await?;
 
     say("starting the servers that it is compared with");
-    let mut echo = echo::Echo::start(plan, &dir.path().join("echo")).await?;
+    let (mut echo, echo_processes) = echo::start(plan, &dir.path().join("echo")).await?;
     let default_servers = jetstream::Servers::start(plan, dir.path(), false)?;
     let always_servers = jetstream::Servers::start(plan, dir.path(), true)?;
-    let mut default = jetstream::JetStream::open(&default_servers, plan).await?;
-    let mut always = jetstream::JetStream::open(&always_servers, plan).await?;
+    let mut default = default_servers.load(plan).await?;
+    let mut always = always_servers.load(plan).await?;
     let mut pipeline = pipeline::Pipeline::start(&always_servers, plan, &dir.path().join("pipeline")).await?;
     for number in 1..=plan.rounds {
         for &window in &plan.windows {
             say(&format!("round {number} of {}, window {window}", plan.rounds));
+            let pace = Pace::Window(window, plan.measure_for);
             let mut round = Round { number, window, systems: Default::default() };
-            round.systems.insert(System::Echo, echo.measure(plan, window).await?);
-            round.systems.insert(System::JetStreamDefault, default.measure(plan, window).await?);
-            round.systems.insert(System::JetStreamAlways, always.measure(plan, window).await?);
-            round.systems.insert(System::Pipeline, pipeline.measure(plan, window).await?);
-            round.systems.insert(System::Muster, heartbeats::measure(&mut stage, plan, window).await?);
+            round.systems.insert(System::Echo, echo.measure(plan, pace).await?);
+            round.systems.insert(System::JetStreamDefault, default.measure(plan, pace).await?);
+            round.systems.insert(System::JetStreamAlways, always.measure(plan, pace).await?);
+            round.systems.insert(System::Pipeline, pipeline.measure(plan, pace).await?);
+            round.systems.insert(System::Muster, heartbeats::measure(&mut stage, plan, pace).await?);
             report.rounds.push(round);
         }
     }
     say("half load");
     let window = plan.goal_window();
-    let rate = report.median_rate(System::Muster, window) / 2.0;
-    report.half_load.insert(System::Echo, echo.measure_paced(plan, rate).await?);
-    report.half_load.insert(System::Muster, heartbeats::measure_paced(&mut stage, plan, rate).await?);
-    drop((echo, default, always, pipeline, default_servers, always_servers));
+    let pace = Pace::PerSecond(report.median_rate(System::Muster, window) / 2.0, plan.measure_for);
+    report.half_load.insert(System::Echo, echo.measure(plan, pace).await?);
+    report.half_load.insert(System::Muster, heartbeats::measure(&mut stage, plan, pace).await?);
+    drop((echo, echo_processes, default, always, pipeline, default_servers, always_servers));
 
     say(&format!("killing the leader {} times", plan.kills));
     report.failover = Some(failover::measure(&mut stage, plan.kills).await?);

@@ -2,12 +2,11 @@
 //! and a consumer opens, judges and answers them ([`super::judge`]).
 
 use super::Plan;
-use super::echo::connect;
 use super::jetstream::Servers;
 use super::judge::{EPOCH, session_of};
-use super::load::{Pace, Request, WORKERS, Worker, WorkerResult, connections_of, open, send};
-use super::processes::CpuMark;
+use super::load::{Pace, Request, Run, WORKERS, Worker, connections_of, open, send};
 use super::report::Measurement;
+use super::servers::{connect, spawn_self};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::Subject;
 use bytes::Bytes;
@@ -16,10 +15,9 @@ use events::envelope::{HeartbeatStatus, RequestDigest, SessionKeys};
 use events::ids::{DeviceId, Sequence};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use testbed::children::{Child, spawn};
+use testbed::children::Child;
 
 /// Heartbeats go to `judged.<worker>.<connection>.<device>`. The answer to each goes to the same tokens below `verdicts`,
 /// followed by its sequence, since JetStream does not keep the inbox of a message.
@@ -53,37 +51,33 @@ struct Terminal {
 impl Pipeline {
     /// Starts the consumer, and sends one heartbeat of every terminal, so that it knows all sessions.
     pub async fn start(servers: &Servers, plan: &Plan, dir: &Path) -> Result<Self> {
-        std::fs::create_dir_all(dir).context("a folder for the pipeline")?;
         let url = servers.create_stream(STREAM, &format!("{SUBJECT}.>"), false).await?;
         let inbox = |worker, connection| format!("{INBOX}.{worker}.{connection}.>");
         let workers = open(plan.connections, |_| connect(&url), inbox).await?;
-        let mut command = Command::new(std::env::current_exe().context("finding this program")?);
-        command.arg("--judge").arg(&url);
-        let judge = spawn("the pipeline's consumer", command, &dir.join("judge.log"))?;
+        let judge = spawn_self("--judge", &url, dir)?;
         let fleets = (0..WORKERS).map(|worker| Fleet::new(worker, plan)).collect();
         let mut pipeline = Pipeline { workers, fleets, _judge: judge };
         let lists: Vec<_> = pipeline.fleets.iter().map(|fleet| fleet.seal(fleet.terminals.len())).collect();
         let sent = pipeline.send(&lists, Pace::Window(lists[0].len(), FIRST_WITHIN)).await?;
-        let answered = sent.iter().flat_map(|sent| &sent.answers).flatten().count();
+        let answered = sent.results.iter().flat_map(|sent| &sent.answers).flatten().count();
         ensure!(answered == plan.terminals as usize, "the pipeline's consumer answered {answered} terminals");
         Ok(pipeline)
     }
 
-    pub async fn measure(&mut self, plan: &Plan, window: usize) -> Result<Measurement> {
+    pub async fn measure(&mut self, plan: &Plan, pace: Pace) -> Result<Measurement> {
         let count = plan.requests_max / 2 / WORKERS;
         let lists: Vec<_> = self.fleets.iter().map(|fleet| fleet.seal(count)).collect();
-        let mark = CpuMark::now();
-        let sent = self.send(&lists, Pace::Window(window, plan.measure_for)).await?;
-        let cpu = mark.cores_since();
-        Ok(Measurement::judged(&sent, cpu, |worker, number, answer| {
+
+        let sent = self.send(&lists, pace).await?;
+
+        Ok(Measurement::of(sent, |worker, number, answer| {
             self.fleets[worker].check(number, &lists[worker][number].payload, answer)
         }))
     }
 
-    async fn send(&mut self, lists: &[Arc<Vec<Request>>], pace: Pace) -> Result<Vec<WorkerResult>> {
-        let (workers, sent) = send(std::mem::take(&mut self.workers), lists, pace).await?;
-        self.workers = workers;
-        for (fleet, sent) in self.fleets.iter_mut().zip(&sent) {
+    async fn send(&mut self, lists: &[Arc<Vec<Request>>], pace: Pace) -> Result<Run> {
+        let sent = send(&mut self.workers, lists, pace).await?;
+        for (fleet, sent) in self.fleets.iter_mut().zip(&sent.results) {
             fleet.sequence += u32::try_from(sent.count).context("too many heartbeats")?;
         }
         Ok(sent)

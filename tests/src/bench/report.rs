@@ -1,8 +1,8 @@
 //! The report: one JSON document, or a table for people. It also says which goals were met.
 
 use super::Plan;
-use super::goals::Goal;
-use super::load::WorkerResult;
+use super::goals::{self, Goal};
+use super::load::Run;
 use super::machine::Machine;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,18 +50,9 @@ pub struct Measurement {
 }
 
 impl Measurement {
-    /// `good` checks every answer.
-    pub fn of(sent: &[WorkerResult], cpu: BTreeMap<String, f64>, good: impl Fn(&[u8]) -> bool) -> Self {
-        let said = |answer: &[u8]| String::from_utf8_lossy(answer).chars().take(80).collect();
-        Measurement::judged(sent, cpu, |_, _, answer| if good(answer) { Ok(()) } else { Err(said(answer)) })
-    }
-
     /// `judge` checks every answer, with its worker and number.
-    pub fn judged(
-        sent: &[WorkerResult],
-        cpu_cores: BTreeMap<String, f64>,
-        mut judge: impl FnMut(usize, usize, &[u8]) -> Result<(), String>,
-    ) -> Self {
+    pub fn of(run: Run, mut judge: impl FnMut(usize, usize, &[u8]) -> Result<(), String>) -> Self {
+        let Run { results: sent, cpu_cores } = run;
         let mut latencies = Vec::new();
         let mut failed: BTreeMap<String, u64> = BTreeMap::new();
         for (worker, list) in sent.iter().enumerate() {
@@ -210,9 +201,7 @@ impl Report {
             self.payload_bytes,
             if self.smoke { "; a smoke run shows nothing about speed" } else { "" },
         );
-        let mut windows: Vec<usize> = self.rounds.iter().map(|round| round.window).collect();
-        windows.sort_unstable();
-        windows.dedup();
+        let windows: BTreeSet<usize> = self.rounds.iter().map(|round| round.window).collect();
         text.push_str("| window | what | per second | p50 ms | p99 ms | muster to it | log bytes each | cores used |\n|---|---|---|---|---|---|---|---|\n");
         for &window in &windows {
             let rounds = self.rounds.iter().filter(|round| round.window == window);
@@ -266,11 +255,7 @@ impl Report {
             );
         }
         self.failures(&mut text);
-        text.push_str("\n| goal | measured | |\n|---|---|---|\n");
-        for Goal { goal, measured, met } in &self.goals {
-            let _ = writeln!(text, "| {goal} | {measured:.2} | {} |", if *met { "met" } else { "missed" });
-        }
-        text
+        text + &goals::table(&self.goals)
     }
 
     fn line(&self, text: &mut String, window: usize, system: System) {

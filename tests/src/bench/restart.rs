@@ -76,7 +76,7 @@ pub struct RestartReport {
 
 /// Makes the history and restarts a node with it. `say` reports the progress.
 pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport> {
-    let dir = replay::own_directory()?;
+    let dir = super::own_folder()?;
     let data = dir.path().join("data");
     say(&format!("making a log of {} devices and {} heartbeats", plan.devices, plan.heartbeats));
     let log = replay::make_log(&plan.muster, plan.devices, plan.heartbeats, 256, &data)?;

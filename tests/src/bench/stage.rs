@@ -1,26 +1,22 @@
 //! (c) Three `muster node` processes, one nats-server, real TLS between the nodes, and burned terminals.
 
 use super::Plan;
-use super::load::{Pace, Request, WORKERS, Worker, connections_of, open, send};
-use super::terminals::{Terminal, ticket_of};
-use anyhow::{Context as _, Result, anyhow};
+use super::load::{Pace, WORKERS, Worker, connections_of, open, send};
+use super::terminals::Terminal;
+use anyhow::{Context as _, Result};
 use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
-use events::ids::RegionName;
-use events::keyring::ClusterPublic;
-use provisioning::ceremony::load_cluster_public;
-use provisioning::lot::load_firmware;
+use nodes::bus::subject::UpKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use testbed::attacker::connect;
-use testbed::cluster::members::{DevCluster, DevClusterPlan};
-use testbed::cluster::nats::{self, NatsServer, Permissions};
-use testbed::cluster::sources;
-use testbed::dev::stage::{import, issue_codes};
-use testbed::factory::{BurnedLot, burn_lot};
-use testbed::fleet::task;
-use testbed::ports;
+use std::time::Duration;
+use testbed::attacker::ScriptedTerminal;
+use testbed::cluster::members::DevCluster;
+use testbed::cluster::nats::{NatsServer, connect};
+use testbed::cluster::sales::{import, issue_codes};
+use testbed::cluster::{LocalCluster, LocalPlan, sources};
+use testbed::factory::burn;
+use testbed::wait;
 
 /// The shortest interval that a cluster may grant. Nodes enforce it, and there are enough terminals to respect it.
 const HEARTBEAT_MILLIS: u32 = 100;
@@ -29,7 +25,6 @@ const HELLO_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 pub struct Stage {
     pub cluster: DevCluster,
-    pub public: ClusterPublic,
     /// By worker.
     pub terminals: Vec<Vec<Terminal>>,
     pub workers: Vec<Worker>,
@@ -37,74 +32,47 @@ pub struct Stage {
 }
 
 impl Stage {
+    /// Each worker is a source. The terminals use the workers in turn, and those of a worker its connections in turn.
     pub async fn set_up(plan: &Plan, dir: &Path) -> Result<Self> {
-        let region: RegionName = "home".parse().context("a fixed name")?;
-        let address = *ports::free(1)?.first().context("no free port")?;
-        let url = format!("nats://{address}");
-        let nodes_user = sources::user(sources::NODES, Permissions::Nodes);
-        let mut cluster = DevCluster::lay_out(&DevClusterPlan {
-            muster: &plan.muster,
-            dir: &dir.join("cluster"),
-            nodes: 3,
-            region: &region,
-            nats_url: url.clone(),
-            nats_user: &nodes_user,
+        let names = (0..WORKERS).map(|worker| format!("b{worker}"));
+        let users: Vec<_> = names.map(|name| sources::crowd_user(&name, &name)).collect();
+        let local = LocalCluster::start(LocalPlan {
+            users: &users,
             gate: false,
+            rules: plan.rules,
             heartbeat_millis: HEARTBEAT_MILLIS,
-            otlp: None,
-        })?;
-        if !plan.rules {
-            cluster.files.node_configs.iter().try_for_each(|config| leave_out_rules(config))?;
-        }
-        let public = load_cluster_public(&cluster.files.public)?;
-        let burned = burn(dir.join("factory"), public.clone(), plan.terminals).await?;
-
-        let mut users = vec![nodes_user];
-        users.extend((0..WORKERS).map(|worker| sources::crowd_user(&source(worker), &token(worker))));
-        let nats =
-            nats::start(&plan.nats_server, &dir.join("muster"), address, region.as_str(), &users).await?;
-        cluster.launch().await?;
+            ..LocalPlan::new(&plan.muster, &plan.nats_server, dir, 3)
+        });
+        let LocalCluster { nodes: cluster, nats, public, .. } = local.await?;
+        let burned = burn(dir, &public, plan.terminals, &|_| {}).await?;
         import(&cluster.api, &burned).await?;
         let codes = issue_codes(&cluster.api, dir, plan.terminals).await?;
         cluster.settle().await?;
 
-        let inbox = |worker, connection| format!("*.{}.{connection}.>", token(worker));
-        let workers = open(plan.connections, |worker| connect(&url, &users[1 + worker]), inbox).await?;
-        let terminals = boot(&burned, &codes, &region, plan.connections)?;
-        Ok(Stage { cluster, public, terminals, workers, _nats: nats })
+        let (url, inbox) =
+            (nats.url(), |worker: usize, connection| format!("*.{}.{connection}.>", users[worker].name));
+        let workers = open(plan.connections, |worker| connect(&url, &users[worker]), inbox).await?;
+        let mut terminals: Vec<Vec<Terminal>> = users.iter().map(|_| Vec::new()).collect();
+        for ((terminal, code), worker) in burned.terminals.iter().zip(codes).zip((0..WORKERS).cycle()) {
+            let mut scripted = ScriptedTerminal::open(terminal, &burned.lot_firmware, &public)?;
+            scripted.code = Some(code.parse()?);
+            let over = terminals[worker].len() % connections_of(worker, plan.connections);
+            terminals[worker].push(Terminal::new(scripted, &users[worker].name, over));
+        }
+        Ok(Stage { cluster, terminals, workers, _nats: nats })
     }
 
     /// A ticket, which is the same for all terminals. Nodes may not listen yet, or have no leader for a moment.
     pub async fn hello(&mut self) -> Result<Ticket> {
-        let give_up = Instant::now() + TICKET_WITHIN;
-        loop {
-            match self.hello_once().await {
-                Err(_) if Instant::now() < give_up => tokio::time::sleep(HELLO_AGAIN_AFTER).await,
-                asked => return asked,
-            }
-        }
-    }
-
-    async fn hello_once(&mut self) -> Result<Ticket> {
-        let terminal = &self.terminals[0][0];
-        let hello = vec![terminal.request("hello", 0, encode_hello(terminal.device))];
-        let none = vec![];
-        let lists: Vec<_> =
-            std::iter::once(hello).chain((1..WORKERS).map(|_| none.clone())).map(Arc::new).collect();
-        let sent = self.send(&lists, Pace::Window(WORKERS, Duration::from_secs(1))).await?;
-        let answer = sent[0].answers[0].as_ref().context("a hello was not answered")?;
-        ticket_of(&answer.payload)
-    }
-
-    /// Sends with this stage's workers.
-    pub async fn send(
-        &mut self,
-        lists: &[Arc<Vec<Request>>],
-        pace: Pace,
-    ) -> Result<Vec<super::load::WorkerResult>> {
-        let (workers, sent) = send(std::mem::take(&mut self.workers), lists, pace).await?;
-        self.workers = workers;
-        Ok(sent)
+        let (terminal, mut lists) = (&self.terminals[0][0], vec![Arc::default(); WORKERS]);
+        lists[0] = Arc::new(vec![terminal.request(UpKind::Hello, 0, encode_hello(terminal.scripted.device))]);
+        let ticket = wait::poll(TICKET_WITHIN, HELLO_AGAIN_AFTER, async || {
+            let run = send(&mut self.workers, &lists, Pace::Window(WORKERS, Duration::from_secs(1))).await?;
+            Ok(run.results[0].answers[0]
+                .as_ref()
+                .and_then(|answer| Ticket::parse_answer(&answer.payload).ok()))
+        });
+        ticket.await?.context("a hello gets no ticket")
     }
 
     /// The folder of the first node's log.
@@ -112,54 +80,4 @@ impl Stage {
         let first = self.cluster.ids().next().context("a cluster without nodes")?;
         Ok(self.cluster.data_directory(first)?.join(nodes::storage::LOG_FOLDER))
     }
-}
-
-/// A new cluster with this configuration does not adopt the shipped rules.
-fn leave_out_rules(config: &Path) -> Result<()> {
-    let text = std::fs::read_to_string(config).with_context(|| format!("reading {}", config.display()))?;
-    let text = text.replace("adopt_shipped = true", "adopt_shipped = false");
-    std::fs::write(config, text).with_context(|| format!("writing {}", config.display()))
-}
-
-fn source(worker: usize) -> String {
-    format!("bench-{worker}")
-}
-
-fn token(worker: usize) -> String {
-    format!("b{worker}")
-}
-
-/// Burning waits for the disk most of the time, so it has its own thread.
-async fn burn(dir: PathBuf, public: ClusterPublic, count: u32) -> Result<BurnedLot> {
-    tokio::task::spawn_blocking(move || burn_lot(&dir, &public, count, |_| {})).await.context("burning")?
-}
-
-/// A boot check takes milliseconds of P-384, so this uses all cores. The terminals use the workers in turn, and those of a
-/// worker its connections in turn.
-fn boot(
-    burned: &BurnedLot,
-    codes: &[String],
-    region: &RegionName,
-    connections: usize,
-) -> Result<Vec<Vec<Terminal>>> {
-    let firmware = load_firmware(&burned.firmware)?;
-    let firmware = &firmware;
-    let boot_all = |worker: usize| -> Result<Vec<Terminal>> {
-        let subject = format!("muster.v1.{region}.up.{}", source(worker));
-        let own = burned.terminals.iter().zip(codes).skip(worker).step_by(WORKERS);
-        own.enumerate()
-            .map(|(at, (terminal, code))| {
-                let spec = simulated_fleet::spec(terminal, Some(code))?;
-                let over = at % connections_of(worker, connections);
-                Terminal::boot(spec, terminal.record, firmware, &subject, (&token(worker), over))
-            })
-            .collect()
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..WORKERS).map(|worker| scope.spawn(move || boot_all(worker))).collect();
-        let join = |thread: std::thread::ScopedJoinHandle<'_, Result<Vec<Terminal>>>| {
-            thread.join().map_err(|_| anyhow!("a boot check panicked"))?
-        };
-        threads.into_iter().map(join).collect()
-    })
 }

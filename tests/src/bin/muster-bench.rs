@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use testbed::cluster::nats::find_binary;
+use testbed::programs::find_nats_server;
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
@@ -217,7 +217,7 @@ fn programs(common: &Common) -> Result<(PathBuf, PathBuf)> {
     if !muster.is_file() {
         bail!("there is no {}; build it (`./ops/bench` does so) or name it with --muster", muster.display());
     }
-    Ok((muster, find_binary(Path::new(""))?))
+    Ok((muster, find_nats_server(Path::new(""))?))
 }
 
 fn plan_of(arguments: &Arguments) -> Result<Plan> {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use testbed::programs::Programs;
 use tests::regions::faults::{Pace, SCENES, UPGRADE};
-use tests::regions::{Plan, SceneReport, World};
+use tests::regions::{Plan, SceneReport, World, play};
 
 /// Test faults in three regions that are 30, 80 and 150 ms apart, in separate network namespaces: needs root, `ip`
 /// and /dev/net/tun.
@@ -21,7 +21,7 @@ struct Arguments {
     #[arg(long)]
     small: bool,
     /// Only these scenes; the rolling upgrade needs --released
-    #[arg(long = "scene", value_name = "NAME", value_parser = clap::builder::PossibleValuesParser::new(SCENES.map(|(name, _)| name)))]
+    #[arg(long = "scene", value_name = "NAME", value_parser = clap::builder::PossibleValuesParser::new(SCENES.map(|(name, ..)| name)))]
     scenes: Vec<String>,
     /// How long a region is cut off, in seconds
     #[arg(long, value_name = "S")]
@@ -40,7 +40,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let own = std::env::current_exe().context("finding this program")?;
-    let nats_server = testbed::cluster::nats::find_binary(&tests::root())?;
+    let nats_server = testbed::programs::find_nats_server(&tests::root())?;
     let programs = Programs::of(own.with_file_name("muster"), nats_server.clone())?;
     let released =
         arguments.released.map(|folder| Programs::of(folder.join("muster"), nats_server)).transpose()?;
@@ -54,28 +54,11 @@ fn main() -> Result<()> {
 
     let seconds = Duration::from_secs;
     let cut = arguments.cut.map(seconds);
-    let (pace, heartbeat_ms) = match arguments.small {
-        true => {
-            let pace = Pace {
-                each: 10,
-                before: seconds(3),
-                down: seconds(8),
-                cut: cut.unwrap_or(seconds(10)),
-                after: seconds(10),
-            };
-            (pace, 1_000)
-        }
-        false => {
-            let pace = Pace {
-                each: 40,
-                before: seconds(10),
-                down: seconds(20),
-                cut: cut.unwrap_or(seconds(300)),
-                after: seconds(45),
-            };
-            (pace, 4_000)
-        }
+    let (each, [before, down, usual_cut, after], heartbeat_ms) = match arguments.small {
+        true => (10, [3, 8, 10, 10].map(seconds), 1_000),
+        false => (40, [10, 20, 300, 45].map(seconds), 4_000),
     };
+    let pace = Pace { each, before, down, cut: cut.unwrap_or(usual_cut), after };
     let small = ["leader-killed", "region-cut"];
     let wanted = |name: &str| match arguments.scenes.as_slice() {
         _ if released.is_some() || name == UPGRADE => released.is_some() && name == UPGRADE,
@@ -90,8 +73,8 @@ fn main() -> Result<()> {
         heartbeat_ms,
     })?;
     let mut reports = Vec::new();
-    for (_, scene) in SCENES.into_iter().filter(|(name, _)| wanted(name)) {
-        let report = scene(&mut world, pace)?;
+    for (_, scene, fault) in SCENES.into_iter().filter(|(name, ..)| wanted(name)) {
+        let report = play(&mut world, scene, pace, fault)?;
         if !arguments.json {
             control::output::line(&human(&report))?;
         }

@@ -3,13 +3,14 @@
 
 use super::scene::Verdict;
 use super::wan::Region;
-use super::world::succeed;
-use anyhow::{Context as _, Result, ensure};
+use super::world::{succeed, until};
+use anyhow::{Context as _, Result};
 use control::files::{read_text, write_public, write_secret};
+use parking_lot::Mutex;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use testbed::agents::{ReportedEvent, acknowledged, read_events};
 use testbed::children::{Child, spawn_with_output};
@@ -17,7 +18,6 @@ use testbed::factory::BurnedTerminal;
 use toml::{Table, Value};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-const ASKS_WITHIN: Duration = Duration::from_secs(30);
 
 /// A running agent; killed when dropped.
 pub struct Agent {
@@ -59,7 +59,11 @@ impl Agent {
         let version = plan.version.map_or_else(String::new, |version| format!(", {version}"));
         let name = format!("{}, muster-agent{version}", region.name);
         let mut child = spawn_with_output(&name, run, &events, &log)?;
-        wait_for_the_question(&mut child, &events)?;
+        // An `activate` that came before the agent's question would run in its place.
+        until(&format!("{name} asks for a code"), || {
+            child.still_running()?;
+            Ok(read_events(&read_text(&events)?).contains(&ReportedEvent::CodeNeeded))
+        })?;
         let code = dir.join("code.txt");
         write_secret(&code, plan.code.as_bytes())?;
         succeed(command().arg("activate").arg("--code-file").arg(&code))?;
@@ -72,19 +76,8 @@ impl Agent {
     /// The verdicts that came within this time.
     #[must_use]
     pub fn heard_between(&self, from: Instant, until: Instant) -> Vec<Verdict> {
-        locked(&self.heard).iter().filter(|heard| (from..until).contains(&heard.at)).copied().collect()
+        self.heard.lock().iter().filter(|heard| (from..until).contains(&heard.at)).copied().collect()
     }
-}
-
-/// Waits until the agent asks for a code. An `activate` that came before would run in its place.
-fn wait_for_the_question(child: &mut Child, events: &Path) -> Result<()> {
-    let deadline = Instant::now() + ASKS_WITHIN;
-    while !read_events(&read_text(events)?).contains(&ReportedEvent::CodeNeeded) {
-        child.still_running()?;
-        ensure!(Instant::now() < deadline, "{} does not ask for a code", child.name());
-        std::thread::sleep(LOOK_EVERY);
-    }
-    Ok(())
 }
 
 fn config_text(plan: &AgentPlan<'_>) -> Result<String> {
@@ -118,10 +111,6 @@ fn config_text(plan: &AgentPlan<'_>) -> Result<String> {
     Ok(toml::to_string(&config)?)
 }
 
-fn locked(heard: &Mutex<Vec<Verdict>>) -> MutexGuard<'_, Vec<Verdict>> {
-    heard.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Records the agent's events with their times, until the receiver is gone.
 fn listen(events: &Path, device: events::ids::DeviceId, heard: &Weak<Mutex<Vec<Verdict>>>) {
     let mut read = 0;
@@ -131,7 +120,7 @@ fn listen(events: &Path, device: events::ids::DeviceId, heard: &Weak<Mutex<Vec<V
         let whole = said.iter().rposition(|byte| *byte == b'\n').map_or(read, |end| end + 1);
         let names = acknowledged(read_events(&String::from_utf8_lossy(&said[read..whole])), device);
         let at = Instant::now();
-        locked(&heard).extend(names.into_iter().map(|name| Verdict { name, at, after: None }));
+        heard.lock().extend(names.into_iter().map(|name| Verdict { name, at, after: None }));
         read = whole;
         drop(heard);
         std::thread::sleep(LOOK_EVERY);

@@ -1,6 +1,6 @@
 //! The faults, with one scene each.
 
-use super::scene::{Fault, SceneReport, play};
+use super::scene::Fault;
 use super::world::{NEW_REGION, REGIONS, World};
 use anyhow::{Context as _, Result};
 use std::time::{Duration, Instant};
@@ -20,27 +20,30 @@ pub struct Pace {
     pub after: Duration,
 }
 
-type Scene = fn(&mut World, Pace) -> Result<SceneReport>;
+/// Makes a fault, and returns when it is over.
+type MakeFault = fn(&mut World, Pace) -> Result<Fault>;
 
-/// All scenes by name, in the order in which they run.
-pub const SCENES: [(&str, Scene); 10] = [
-    ("calm", calm),
-    ("leader-killed", leader_killed),
-    ("node-killed", node_killed),
-    ("nats-killed", nats_killed),
-    ("region-cut", region_cut),
-    ("leaders-region-cut", leaders_region_cut),
-    ("cut-one-way", cut_one_way),
-    ("rolling-restart", rolling_restart),
-    ("region-added", region_added),
-    (UPGRADE, rolling_upgrade),
+/// All scenes in the order in which they run: name, description and fault.
+pub const SCENES: [(&str, &str, MakeFault); 10] = [
+    ("calm", "nothing happens", |_, pace| Ok(lasting(pace.down, Instant::now()))),
+    ("leader-killed", "the leader is killed", |world, pace| kill_node(leading(world)?, world, pace)),
+    ("node-killed", "a region's node is killed", |world, pace| kill_node(far(world)?, world, pace)),
+    ("nats-killed", "a region's NATS is killed", kill_nats),
+    ("region-cut", "a region is cut off", |world, pace| Ok(cut_off(far(world)?, world, pace))),
+    ("leaders-region-cut", "the leader's region is cut off", |world, pace| {
+        Ok(cut_off(leading(world)?, world, pace))
+    }),
+    ("cut-one-way", "the leader's region receives nothing from one other region", cut_one_way),
+    ("rolling-restart", "every node is restarted in turn", |world, _| in_turn(world, |_, _| {})),
+    ("region-added", "a fourth region joins", add_region),
+    (UPGRADE, "every node is upgraded in turn", |world, _| in_turn(world, World::upgrade_node)),
 ];
 /// The scene that begins with a release's nodes.
 pub const UPGRADE: &str = "rolling-upgrade";
 
 /// The leader's region; the first one if it is unknown.
 fn leading(world: &World) -> Result<&'static str> {
-    Ok(world.leader("eu")?.unwrap_or(REGIONS[0]))
+    Ok(world.leader()?.unwrap_or(REGIONS[0]))
 }
 
 /// The region that is furthest from the others and does not have the leader.
@@ -54,100 +57,42 @@ fn lasting(time: Duration, began: Instant) -> Fault {
     Fault { began, ended: Instant::now() }
 }
 
-fn calm(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "nothing happens", pace.each, (pace.before, pace.after), |_| {
-        Ok(lasting(pace.down, Instant::now()))
-    })
+fn kill_node(region: &'static str, world: &mut World, pace: Pace) -> Result<Fault> {
+    let began = Instant::now();
+    world.kill_node(region)?;
+    let fault = lasting(pace.down, began);
+    world.start_node(region)?;
+    Ok(fault)
 }
 
-fn leader_killed(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "the leader is killed", pace.each, (pace.before, pace.after), |world| {
-        let region = leading(world)?;
-        let began = Instant::now();
-        world.kill_node(region)?;
-        let fault = lasting(pace.down, began);
-        world.start_node(region)?;
-        Ok(fault)
-    })
+fn kill_nats(world: &mut World, pace: Pace) -> Result<Fault> {
+    let (region, began) = (far(world)?, Instant::now());
+    world.kill_nats(region)?;
+    let fault = lasting(pace.down, began);
+    world.start_nats(region)?;
+    Ok(fault)
 }
 
-fn node_killed(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "a region's node is killed", pace.each, (pace.before, pace.after), |world| {
-        let region = far(world)?;
-        let began = Instant::now();
-        world.kill_node(region)?;
-        let fault = lasting(pace.down, began);
-        world.start_node(region)?;
-        Ok(fault)
-    })
+fn cut_off(region: &str, world: &World, pace: Pace) -> Fault {
+    world.wan.cut_off(region);
+    heal_later(world, pace)
 }
 
-fn nats_killed(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "a region's NATS is killed", pace.each, (pace.before, pace.after), |world| {
-        let region = far(world)?;
-        let began = Instant::now();
-        world.kill_nats(region)?;
-        let fault = lasting(pace.down, began);
-        world.start_nats(region)?;
-        Ok(fault)
-    })
+fn cut_one_way(world: &mut World, pace: Pace) -> Result<Fault> {
+    world.wan.cut_one_way(far(world)?, leading(world)?);
+    Ok(heal_later(world, pace))
 }
 
-fn region_cut(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "a region is cut off", pace.each, (pace.before, pace.after), |world| {
-        let region = far(world)?;
-        world.wan.cut_off(region);
-        let fault = lasting(pace.cut, Instant::now());
-        world.wan.heal();
-        Ok(fault)
-    })
+fn heal_later(world: &World, pace: Pace) -> Fault {
+    let fault = lasting(pace.cut, Instant::now());
+    world.wan.heal();
+    fault
 }
 
-fn leaders_region_cut(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "the leader's region is cut off", pace.each, (pace.before, pace.after), |world| {
-        let region = leading(world)?;
-        world.wan.cut_off(region);
-        let fault = lasting(pace.cut, Instant::now());
-        world.wan.heal();
-        Ok(fault)
-    })
-}
-
-fn cut_one_way(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(
-        world,
-        "the leader's region receives nothing from one other region",
-        pace.each,
-        (pace.before, pace.after),
-        |world| {
-            let leader = leading(world)?;
-            let other = far(world)?;
-            world.wan.cut_one_way(other, leader);
-            let fault = lasting(pace.cut, Instant::now());
-            world.wan.heal();
-            Ok(fault)
-        },
-    )
-}
-
-fn rolling_restart(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "every node is restarted in turn", pace.each, (pace.before, pace.after), |world| {
-        in_turn(world, |_, _| {})
-    })
-}
-
-fn region_added(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "a fourth region joins", pace.each, (pace.before, pace.after), |world| {
-        let began = Instant::now();
-        world.add_region(NEW_REGION)?;
-        Ok(Fault { began, ended: Instant::now() })
-    })
-}
-
-fn rolling_upgrade(world: &mut World, pace: Pace) -> Result<SceneReport> {
-    play(world, "every node is upgraded in turn", pace.each, (pace.before, pace.after), |world| {
-        in_turn(world, World::upgrade_node)
-    })
+fn add_region(world: &mut World, _: Pace) -> Result<Fault> {
+    let began = Instant::now();
+    world.add_region(NEW_REGION)?;
+    Ok(Fault { began, ended: Instant::now() })
 }
 
 /// The leader comes last, as in the guide.
@@ -158,7 +103,7 @@ fn in_turn(world: &mut World, change: fn(&mut World, &'static str)) -> Result<Fa
         world.stop_node(region)?;
         change(world, region);
         world.start_node(region)?;
-        world.wait_until_well(Duration::from_secs(60))?;
+        world.wait_until_well()?;
     }
     Ok(Fault { began, ended: Instant::now() })
 }

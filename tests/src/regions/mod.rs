@@ -3,7 +3,7 @@
 //! ```text
 //!   wan.rs ─▶ world.rs ─────▶ scene.rs ──────▶ faults.rs
 //!   networks  a cluster, by   terminals.rs,    who is killed, cut off, restarted
-//!             its own CLI     and what held
+//!             its own CLI     and the checks
 //! ```
 
 mod agents;
@@ -14,5 +14,5 @@ mod terminals;
 mod wan;
 mod world;
 
-pub use scene::{RegionFigures, SceneReport};
+pub use scene::{RegionFigures, SceneReport, play};
 pub use world::{Plan, World};

@@ -1,6 +1,7 @@
 //! Runs one scene: terminals send heartbeats in every region during a fault, and then states and logs must have every
 //! acknowledged heartbeat once.
 
+use super::faults::Pace;
 use super::terminals::Terminals;
 use super::world::{REGIONS, World};
 use anyhow::{Result, ensure};
@@ -8,9 +9,6 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use testbed::cluster::tap::HeartbeatName;
-
-/// Logs are equal within this time after the last verdict.
-const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 /// A verdict that a terminal verified.
 #[derive(Clone, Copy, Debug)]
@@ -61,21 +59,21 @@ pub struct Fault {
     pub ended: Instant,
 }
 
-/// Runs one scene with `each` terminals in each region, a time before the fault, and the time `after` it.
+/// Runs one scene around this fault.
 pub fn play(
     world: &mut World,
     scene: &'static str,
-    each: usize,
-    (before, after): (Duration, Duration),
-    fault: impl FnOnce(&mut World) -> Result<Fault>,
+    pace: Pace,
+    fault: impl FnOnce(&mut World, Pace) -> Result<Fault>,
 ) -> Result<SceneReport> {
+    let Pace { each, before, after, .. } = pace;
     let began = Instant::now();
     let mut running = Vec::new();
     for (place, region) in REGIONS.into_iter().enumerate() {
         running.push(Terminals::start(world, region, place * each..(place + 1) * each)?);
     }
     std::thread::sleep(before);
-    let fault = fault(world)?;
+    let fault = fault(world, pace)?;
     std::thread::sleep(after);
     let until = Instant::now();
     // All stop at the same time, so that none waits for the others.
@@ -92,8 +90,8 @@ pub fn play(
         agent.child.still_running()?;
         groups.push((agent.child.name().to_owned(), 1, agent.heard_between(began, until)));
     }
-    world.wait_until_well(SETTLES_WITHIN)?;
-    let evidence = world.evidence(SETTLES_WITHIN)?;
+    world.wait_until_well()?;
+    let evidence = world.evidence()?;
     let names: BTreeSet<_> =
         groups.iter().flat_map(|(_, _, heard)| heard.iter().map(|heard| heard.name)).collect();
     let found = evidence.found_in_every_log(&names);

@@ -6,13 +6,12 @@ use super::world::{World, runtime};
 use anyhow::{Context as _, Result};
 use edge_agent::machine::Settings;
 use provisioning::ceremony::load_cluster_public;
-use provisioning::lot::load_firmware;
 use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use testbed::fleet::task::spec;
-use testbed::fleet::{self, FleetConnection, FleetOptions, TerminalSpec};
+use testbed::fleet::task::specs;
+use testbed::fleet::{self, FleetConnection, FleetOptions};
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
@@ -29,10 +28,7 @@ pub struct Terminals {
 impl Terminals {
     /// Starts the terminals `numbers` in a region. Their state is stored, so that a later start continues with it.
     pub fn start(world: &World, region: &'static str, numbers: Range<usize>) -> Result<Terminals> {
-        let specs = world.burned.terminals[numbers.clone()].iter().zip(&world.codes[numbers]);
-        let specs = specs
-            .map(|(terminal, code)| spec(terminal, Some(code)))
-            .collect::<Result<Vec<TerminalSpec>>>()?;
+        let specs = specs(&world.burned.terminals[numbers.clone()], &world.codes[numbers])?;
         let nats = world.cluster().join("nats").join(region);
         let Region { address, .. } = world.wan.region(region);
         let options = FleetOptions {
@@ -47,7 +43,7 @@ impl Terminals {
                 traces_file: None,
             },
             cluster: Arc::new(load_cluster_public(&world.cluster().join("cluster.public.json"))?),
-            firmware: Arc::new(load_firmware(&world.burned.firmware)?),
+            firmware: Arc::new(world.burned.lot_firmware.clone()),
             settings: Settings::default(),
             ramp: Duration::from_secs(1),
             state_dir: Some(world.dir.join("flash").join(region)),
@@ -61,7 +57,7 @@ impl Terminals {
             };
             let report = runtime()?.block_on(fleet::run(options, specs, until_stopped, |_| {}))?;
             let heard = report.acknowledged.into_iter().map(|verdict| Verdict {
-                name: (verdict.device, verdict.epoch, verdict.sequence),
+                name: verdict.name,
                 at: verdict.at,
                 after: Some(verdict.after),
             });

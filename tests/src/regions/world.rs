@@ -4,22 +4,24 @@
 use super::agents::{Agent, AgentPlan};
 use super::layout::Layout;
 use super::wan::Wan;
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use control::api::Api;
 use control::context::Context;
-use nodes::api::shapes::{MemberStanding, MemberView, Role, Status};
+use nodes::api::shapes::{MemberStanding, MemberView, Status};
 use provisioning::ceremony::load_cluster_public;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use testbed::children::{Child, spawn};
 use testbed::cluster::evidence::{self, Evidence};
-use testbed::dev::stage::{import, issue_codes};
+use testbed::cluster::members;
+use testbed::cluster::sales::{import, issue_codes};
 use testbed::factory::{BurnedLot, burn_lot};
 use testbed::programs::Programs;
+use testbed::wait;
 use toml::Value;
 
 /// The round trips between regions, in milliseconds.
@@ -31,6 +33,7 @@ const NEW_ROUND_TRIPS: [(&str, &str, u64); 3] =
     [(NEW_REGION, "eu", 190), (NEW_REGION, "us", 120), (NEW_REGION, "ap", 300)];
 
 const STOP_WITHIN: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 pub struct World {
@@ -46,9 +49,9 @@ pub struct World {
     regions: Vec<&'static str>,
     /// The program of each region's node.
     nodes_run: BTreeMap<&'static str, PathBuf>,
-    /// By region: its node and its nats-server; none if it was killed.
-    nodes: BTreeMap<&'static str, Option<Child>>,
-    nats: BTreeMap<&'static str, Option<Child>>,
+    /// By region: its node and its nats-server, unless it was killed.
+    nodes: BTreeMap<&'static str, Child>,
+    nats: BTreeMap<&'static str, Child>,
 }
 
 /// The plan of the cluster.
@@ -97,7 +100,7 @@ impl World {
             let password = Value::String(password.display().to_string());
             logins.push([("user".to_owned(), Value::String(name)), ("password_file".to_owned(), password)]);
         }
-        let none = || REGIONS.map(|region| (region, None)).into();
+
         let first = released.unwrap_or(programs);
         let mut world = World {
             wan,
@@ -108,16 +111,16 @@ impl World {
             programs: programs.clone(),
             regions: REGIONS.to_vec(),
             nodes_run: REGIONS.map(|region| (region, first.muster.clone())).into(),
-            nodes: none(),
-            nats: none(),
+            nodes: BTreeMap::new(),
+            nats: BTreeMap::new(),
         };
         for region in REGIONS {
             world.start_nats(region)?;
             world.start_node(region)?;
         }
-        world.wait_until_well(Duration::from_secs(60))?;
+        world.wait_until_well()?;
         let (folder, burned) = (dir.to_owned(), world.burned.clone());
-        world.codes = world.ask("eu", move |api| async move {
+        world.codes = world.ask(move |api| async move {
             import(&api, &burned).await?;
             issue_codes(&api, &folder, terminals).await
         })?;
@@ -149,7 +152,7 @@ impl World {
         let mut command = self.wan.region(region).command(&self.programs.nats_server);
         command.args(["--config", "server.conf"]).current_dir(&folder);
         let server = spawn(&format!("nats-server of {region}"), command, &folder.join("server.log"))?;
-        self.nats.insert(region, Some(server));
+        self.nats.insert(region, server);
         Ok(())
     }
 
@@ -163,7 +166,7 @@ impl World {
         let mut command = self.wan.region(region).command(&self.nodes_run[region]);
         command.arg("node").arg("--config").arg(folder.join("node.toml"));
         let node = spawn(&format!("node of {region}"), command, &folder.join("node.log"))?;
-        self.nodes.insert(region, Some(node));
+        self.nodes.insert(region, node);
         Ok(())
     }
 
@@ -184,76 +187,43 @@ impl World {
         taken(&mut self.nats, region)?.kill()
     }
 
-    /// The status of every node that `from` can reach.
-    pub fn statuses(&self, from: &str) -> Result<Vec<Status>> {
-        self.ask(from, |api| async move {
-            let answers = api.get_from_each::<Status>("/v1/status").await;
-            Ok(answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect())
-        })
+    /// The status of every node that the first region can reach.
+    fn statuses(&self) -> Result<Vec<Status>> {
+        self.ask(|api| async move { Ok(members::statuses(&api).await) })
     }
 
-    /// The region of the agreed leader, as seen from `from`.
-    pub fn leader(&self, from: &str) -> Result<Option<&'static str>> {
-        let statuses = self.statuses(from)?;
-        let Some(leader) = statuses.iter().find(|status| status.role == Role::Leader) else {
-            return Ok(None);
-        };
-        let followers = statuses.iter().filter(|status| status.leader == Some(leader.node)).count();
-        let region = self.regions.iter().copied().find(|region| *region == leader.region);
-        Ok(region.filter(|_| 2 * followers > self.regions.len()))
+    /// The region of the agreed leader.
+    pub fn leader(&self) -> Result<Option<&'static str>> {
+        let statuses = self.statuses()?;
+        let leader = members::leader(&statuses, self.regions.len());
+        Ok(leader.and_then(|leader| self.regions.iter().copied().find(|region| *region == leader.region)))
     }
 
     /// Waits until all nodes follow one leader.
-    pub fn wait_until_well(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
-        loop {
-            for child in self.nodes.values_mut().chain(self.nats.values_mut()).flatten() {
-                child.still_running()?;
-            }
-            let statuses = self.statuses("eu")?;
-            let founded = |status: &Status| status.leader.is_some() && status.stamp.as_millis() > 0;
-            let one = statuses.iter().all(|status| founded(status) && status.leader == statuses[0].leader);
-            if statuses.len() == self.regions.len() && one {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                let seen: Vec<String> = statuses
-                    .iter()
-                    .map(|s| format!("{} {:?}, leader {:?}", s.name, s.role, s.leader))
-                    .collect();
-                bail!("the nodes follow no common leader after {patience:?}: {}", seen.join("; "));
-            }
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        }
+    pub fn wait_until_well(&mut self) -> Result<()> {
+        until("all nodes follow one leader", || {
+            self.nodes.values_mut().chain(self.nats.values_mut()).try_for_each(Child::still_running)?;
+            Ok(members::common_leader(&self.statuses()?, self.regions.len()).is_some())
+        })
     }
 
     /// Waits until every node has applied everything committed by now, and reads states and logs.
-    pub fn evidence(&self, patience: Duration) -> Result<Evidence> {
-        let deadline = Instant::now() + patience;
-        let committed = |statuses: &[Status]| statuses.iter().filter_map(|s| s.committed).max().unwrap_or(0);
-        let target = committed(&self.statuses("eu")?);
-        let statuses = loop {
-            let statuses = self.statuses("eu")?;
-            if statuses.len() == self.regions.len() && statuses.iter().all(|status| status.applied >= target)
-            {
-                break statuses;
-            }
-            ensure!(Instant::now() < deadline, "not all nodes applied entry {target} within {patience:?}");
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        };
+    pub fn evidence(&self) -> Result<Evidence> {
+        let nodes = self.regions.len();
+        let statuses = self.ask(move |api| async move { members::settle(&api, nodes).await })?;
         let data = statuses.iter().map(|s| (s.node, self.cluster().join(format!("nodes/{}/data", s.node))));
         let data = data.collect();
         runtime()?.block_on(evidence::read(statuses, data, &self.cluster().join("keyring.json")))
     }
 
-    /// Asks the operators' API from a region.
-    pub fn ask<T, F>(&self, from: &str, question: impl FnOnce(Api) -> F + Send + 'static) -> Result<T>
+    /// Asks the operators' API from the first region.
+    fn ask<T, F>(&self, question: impl FnOnce(Api) -> F + Send + 'static) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>>,
     {
         let context = Context::load(Some(&self.cluster().join("context.json")))?;
-        let asked = self.wan.region(from).spawn(move || {
+        let asked = self.wan.region(REGIONS[0]).spawn(move || {
             let api = Api::of(&context)?;
             runtime()?.block_on(question(api))
         });
@@ -263,7 +233,7 @@ impl World {
     /// Adds a region with the commands of the guide, and waits until its node votes.
     pub fn add_region(&mut self, region: &'static str) -> Result<()> {
         let host = format!("{}@{region}", self.wan.region(region).address);
-        let mut extend = self.muster(REGIONS[0]);
+        let mut extend = self.muster();
         extend
             .args(["cluster", "extend", "--host", &host, "--nats-host", &host, "--dir"])
             .arg(self.cluster());
@@ -275,36 +245,24 @@ impl World {
         for other in self.regions.clone() {
             self.stop_node(other)?;
             self.start_node(other)?;
-            self.wait_until_well(Duration::from_secs(60))?;
+            self.wait_until_well()?;
         }
         self.regions.push(region);
         self.nodes_run.insert(region, self.programs.muster.clone());
         self.start_nats(region)?;
         self.start_node(region)?;
         let config = self.folder(region).join("node.toml");
-        let mut add = self.muster(REGIONS[0]);
+        let mut add = self.muster();
         succeed(add.args(["member", "add"]).arg(config).args(["--reason", "a new region"]))?;
-        self.wait_until_all_vote(Duration::from_secs(60))?;
-        self.wait_until_well(Duration::from_secs(60))
+        let votes = |member: &&MemberView| member.standing == Some(MemberStanding::Voter);
+        let all_vote = |status: &Status| status.members.iter().filter(votes).count() == self.regions.len();
+        until("the new node votes", || Ok(self.statuses()?.iter().any(all_vote)))?;
+        self.wait_until_well()
     }
 
-    fn wait_until_all_vote(&self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
-        let votes = |member: &MemberView| member.standing == Some(MemberStanding::Voter);
-        let all_vote = |status: &Status| {
-            status.members.iter().filter(|member| votes(member)).count() == self.regions.len()
-        };
-        while !self.statuses(REGIONS[0])?.iter().any(all_vote) {
-            ensure!(Instant::now() < deadline, "the new node does not vote after {patience:?}");
-            std::thread::sleep(LOOK_AGAIN_AFTER);
-        }
-        Ok(())
-    }
-
-    /// A `muster` command that runs in a region.
-    #[must_use]
-    pub fn muster(&self, from: &str) -> Command {
-        let mut command = self.wan.region(from).command(&self.programs.muster);
+    /// A `muster` command that runs in the first region.
+    fn muster(&self) -> Command {
+        let mut command = self.wan.region(REGIONS[0]).command(&self.programs.muster);
         command.env("MUSTER_CONTEXT", self.cluster().join("context.json"));
         command
     }
@@ -315,8 +273,14 @@ impl World {
     }
 }
 
-fn taken(running: &mut BTreeMap<&'static str, Option<Child>>, region: &str) -> Result<Child> {
-    running.get_mut(region).and_then(Option::take).with_context(|| format!("nothing runs in {region}"))
+fn taken(running: &mut BTreeMap<&'static str, Child>, region: &str) -> Result<Child> {
+    running.remove(region).with_context(|| format!("nothing runs in {region}"))
+}
+
+/// Blocks until a condition is true.
+pub(super) fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    let holds = wait::poll(PATIENCE, LOOK_AGAIN_AFTER, async || Ok(holds()?.then_some(())));
+    runtime()?.block_on(holds)?.with_context(|| format!("after {PATIENCE:?} this is still not true: {what}"))
 }
 
 pub(super) fn runtime() -> Result<tokio::runtime::Runtime> {

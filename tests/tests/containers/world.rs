@@ -11,18 +11,17 @@ use events::vocabulary::shared::OperationKind;
 use nodes::api::shapes::{OrderAnswer, OrderOperation, Role, Status};
 use nodes::entropy::OsEntropy;
 use provisioning::ceremony::load_cluster_public;
-use provisioning::lot::load_firmware;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use testbed::agents::{AgentHome, AgentPlan, ReportedEvent, acknowledged, read_events};
 use testbed::cluster::evidence;
+use testbed::cluster::sales;
 use testbed::cluster::sources;
 use testbed::cluster::tap::HeartbeatName;
-use testbed::dev::stage;
 use testbed::factory::{BurnedLot, burn_lot};
-use testbed::fleet::task::{CrowdPlan, SimulatedFleet};
+use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use testcontainers::core::{Mount, WaitFor};
 use testcontainers::runners::AsyncRunner;
 use testcontainers::{ContainerAsync, GenericImage, ImageExt};
@@ -93,6 +92,7 @@ impl World {
             },
             terminal_nats: vec![nats_url.clone()],
             heartbeat_millis: HEARTBEAT_MILLIS,
+            regions: Default::default(),
         };
         let files = init(&dir.path().join("cluster"), &plan, &OsEntropy, 2026).unwrap();
         let context = Context::load(Some(&files.context)).unwrap();
@@ -117,12 +117,11 @@ impl World {
             nodes.push(Node::start(&run, number, config, &bus, &peers, dir.path()).await);
         }
         wait_until_ready(&api).await;
-        stage::import(&api, &burned).await.unwrap();
-        let codes = stage::issue_codes(&api, dir.path(), devices).await.unwrap();
+        sales::import(&api, &burned).await.unwrap();
+        let codes = sales::issue_codes(&api, dir.path(), devices).await.unwrap();
 
         let agent_plan = AgentPlan {
             binary: PathBuf::new(),
-            region: region.clone(),
             nats_url,
             cluster_public: files.public.clone(),
             firmware: burned.firmware.clone(),
@@ -133,15 +132,14 @@ impl World {
             let home = AgentHome::set_up(&agent_plan, &burned.terminals[number], &users[2 + number]).unwrap();
             agents.push(Agent::start(&run, number, &home, code, &terminals, dir.path()).await);
         }
-        let crowd = SimulatedFleet::start(CrowdPlan {
+        let crowd = SimulatedFleet::start(FleetPlan {
             nats_url: format!("nats://{}:4222", terminals.address(2)),
-            user: &users[1],
-            token: sources::FLEET_TOKEN,
-            region: &region,
+            login: Login::Source(&users[1], sources::FLEET_TOKEN),
             cluster: &public,
-            firmware: &load_firmware(&burned.firmware).unwrap(),
+            firmware: &burned.lot_firmware,
             terminals: &burned.terminals[AGENTS..],
             codes: &codes[AGENTS..],
+            flash: None,
         })
         .unwrap();
         let world = World {

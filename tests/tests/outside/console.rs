@@ -10,8 +10,7 @@ use ops::console::{Console, Guard};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use testbed::attacker::copied_terminal;
-use testbed::dev::attacks::RedTeam;
+use testbed::dev::attacks;
 use testbed::dev::stage::Stage;
 use tokio::net::TcpListener;
 
@@ -75,22 +74,10 @@ pub(crate) async fn console_with(api: Api) -> String {
 
 /// Copies two terminals completely, the first one beside other attacks. Returns them once both are restricted.
 async fn cloned(stage: &Stage) -> [DeviceId; 2] {
-    let red_team = RedTeam {
-        roles: &stage.roles,
-        dir: &stage.dir,
-        region: &stage.region,
-        burned: &stage.burned,
-        public: &stage.public,
-        users: &stage.users,
-        agents: &stage.agents,
-        agent_plan: &stage.agent_plan,
-        tap: &stage.tap,
-        api: stage.cluster.api.clone(),
-    };
-    let attacks = red_team.attack(Instant::now(), Duration::from_secs(20), &|_| {}).await.unwrap();
+    let attacks = attacks::prepare(stage, Duration::from_secs(20), &|_| {}).await.unwrap().await.unwrap();
     let others = stage.agents.iter().map(|(home, _)| home);
     let other = others.clone().find(|home| home.device != attacks.copied).unwrap();
-    let _copy = copied_terminal(other, &stage.dir.join("second-copy"), &stage.users[GATE]).unwrap();
+    let _copy = other.copy_to(&stage.dir.join("second-copy"), &stage.users[GATE]).unwrap().run().unwrap();
     let both = [attacks.copied, other.device];
     for clone in both {
         restricted(stage, clone).await;
@@ -196,7 +183,7 @@ async fn held(stage: &Stage) -> DeviceId {
     let _: Done = api.post("/v1/policies", &policies).await.unwrap();
     let _: Done = api.post("/v1/breaker/trip", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
     let (home, _) = stage.agents.first().unwrap();
-    let _copy = copied_terminal(home, &stage.dir.join("copy"), &stage.users[GATE]).unwrap();
+    let _copy = home.copy_to(&stage.dir.join("copy"), &stage.users[GATE]).unwrap().run().unwrap();
     let deadline = Instant::now() + Duration::from_secs(60);
     while api.get::<HeldPage>("/v1/operations/held").await.unwrap().count == 0 {
         assert!(Instant::now() < deadline, "the breaker holds no step");

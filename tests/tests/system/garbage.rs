@@ -9,7 +9,7 @@ use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::Event;
 use futures::StreamExt;
 use std::time::{Duration, Instant};
-use testbed::attacker::connect;
+use testbed::cluster::nats::connect;
 use testbed::cluster::sources::{GUESSER, GUESSER_TOKEN};
 use testbed::dev::stage::Stage;
 
@@ -25,7 +25,7 @@ struct Attacker {
 impl Attacker {
     async fn of(stage: &Stage) -> Self {
         let nats = connect(&stage.nats.url(), &stage.users[GUESSER]).await.unwrap();
-        Attacker { nats, region: stage.region.to_string(), bytes_sent: 0 }
+        Attacker { nats, region: testbed::cluster::REGION.to_owned(), bytes_sent: 0 }
     }
 
     fn subject(&self, device: &str, kind: &str) -> String {

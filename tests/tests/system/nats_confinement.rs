@@ -22,7 +22,7 @@ async fn server(dir: &std::path::Path) -> NatsServer {
     let users =
         [user("nodes", Permissions::Nodes), user("tap", Permissions::Tap), source("shop"), source("thief")];
     let address = ports::free(1).unwrap()[0];
-    start(&tests::nats_server(), dir, address, "home", &users).await.unwrap()
+    start(&tests::nats_server(), dir, address, &users, None).await.unwrap()
 }
 
 /// A connection and what the server tells it about violations.

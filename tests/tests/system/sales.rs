@@ -4,7 +4,7 @@
 use crate::support::{CommandOutput, muster, muster_json};
 use serde_json::Value;
 use std::path::Path;
-use testbed::dev::stage::import;
+use testbed::cluster::sales::import;
 use testbed::factory::burn_lot;
 
 /// The command line at this cluster.

@@ -5,11 +5,10 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::exit::{USAGE, coded};
 use control::times::{self, TimeError, TimeRole};
 use events::time::Timestamp;
 use std::path::PathBuf;
-use testbed::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, PlanError, make};
+use testbed::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, make};
 
 /// Generate the log of a simulated fleet, with the writer of the nodes, for measurements.
 ///
@@ -88,7 +87,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
         begin: begin.unwrap_or(BEGIN),
         seed,
     };
-    plan.check().map_err(|error: PlanError| coded(USAGE, error.to_string()))?;
+
     let keyring = keyring.unwrap_or_else(|| {
         let mut name = out.as_os_str().to_owned();
         name.push(".keyring.json");

@@ -1,12 +1,12 @@
 //! Attacks with a copy of an honest terminal. Both are found by their first messages, and settled by what they prove.
 
 use super::network;
-use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
-use crate::fleet::task::SimulatedFleet;
+use crate::attacker::{Connection, ScriptedTerminal};
+use crate::fleet::task::{Login, SimulatedFleet};
+use crate::redteam::environment::{Victim, login_of};
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result, ensure};
 use events::envelope::SuiteSet;
-use events::ids::DeviceId;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::{Factors, Legitimacy};
 use std::time::Duration;
@@ -22,48 +22,47 @@ const DECIDES_WITHIN: Duration = Duration::from_secs(24 * 3_600);
 
 pub async fn at_once(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(1).await?;
-    let victim = trial.environment.victim(&lot, 0).await?;
-    let (device, taken) = (victim.device, victim.copy()?);
+    let victim = trial.environment.victim(lot, None).await?;
+    victim.copy_flash()?;
     trial.begin()?;
-    let copy = victim.boot_copy(trial.environment, &taken, network(11))?;
-    trial.keep(victim);
-    settle(trial, device, copy).await
+    let copy = victim.boot_copy(Login::Gate(Some(network(11))))?;
+    settle(trial, victim, copy).await
 }
 
 pub async fn after_power_cut(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(1).await?;
-    let mut victim = trial.environment.victim(&lot, 0).await?;
+    let mut victim = trial.environment.victim(lot, None).await?;
     victim.fleet.cut_power().await?;
-    let (device, taken) = (victim.device, victim.copy()?);
+    victim.copy_flash()?;
     trial.begin()?;
-    let copy = victim.boot_copy(trial.environment, &taken, network(13))?;
-    trial.environment.wait_until_heard(device).await?;
-    victim.boot(trial.environment)?;
-    trial.keep(victim);
-    settle(trial, device, copy).await
+    let copy = victim.boot_copy(Login::Gate(Some(network(13))))?;
+    trial.environment.wait_until_heard(victim.device).await?;
+    victim.boot()?;
+    settle(trial, victim, copy).await
 }
 
 pub async fn later(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(1).await?;
     let at_home = trial.environment.later_source()?;
-    let mut victim = trial.environment.victim_of(&lot, 0, Some(at_home)).await?;
-    let (device, taken) = (victim.device, victim.copy()?);
+    let mut victim = trial.environment.victim(lot, Some(at_home)).await?;
+    victim.copy_flash()?;
     for _ in 0..2 {
         victim.fleet.end().await?;
-        victim.boot(trial.environment)?;
-        trial.environment.wait_until_heard(device).await?;
+        victim.boot()?;
+        trial.environment.wait_until_heard(victim.device).await?;
     }
     trial.environment.pass(LATER).await?;
-    trial.environment.wait_until_heard(device).await?;
+    trial.environment.wait_until_heard(victim.device).await?;
     trial.begin()?;
     let source = trial.environment.later_source()?;
-    let copy = victim.boot_copy_as(trial.environment, &taken, &source)?;
-    trial.keep(victim);
-    settle(trial, device, copy).await
+    let copy = victim.boot_copy(login_of(Some(&source)))?;
+    settle(trial, victim, copy).await
 }
 
 /// A full copy proves all that the first terminal proves. Only the owner has the card with the code.
-async fn settle(trial: &mut Trial<'_>, device: DeviceId, mut copy: SimulatedFleet) -> Result<()> {
+async fn settle(trial: &mut Trial<'_>, victim: Victim, mut copy: SimulatedFleet) -> Result<()> {
+    let device = victim.device;
+    trial.keep(victim);
     trial.wait_until_found().await?;
     trial.environment.wait_until_heard(device).await?;
     // The terminal learns its new legitimacy with the next heartbeat.
@@ -103,22 +102,19 @@ pub async fn booted_together(trial: &mut Trial<'_>) -> Result<()> {
     first.resume(&at_home).await?;
     copy.resume(&elsewhere).await?;
     for _ in 0..2 {
-        live(trial, &mut first, &at_home).await?;
+        live(&mut first, &at_home).await?;
         copy.speak(&elsewhere).await?;
     }
-    live(trial, &mut first, &at_home).await?;
+    live(&mut first, &at_home).await?;
     trial.wait_until_found().await?;
     trial.gains("the license until it must prove something".to_owned());
     Ok(())
 }
 
 async fn activated(trial: &mut Trial<'_>, line: &Connection) -> Result<ScriptedTerminal> {
-    let lot = trial.environment.lot(1).await?;
-    let (mut terminal, code) = lot.held(0)?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     terminal.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
-    let answered = terminal.activate(line, &trial.environment.local.public, Some(code)).await?;
-    ensure!(answered == SessionAnswer::Granted, "a new code was refused: {answered:?}");
-    terminal.beat(line).await?;
+    terminal.start(line).await?;
     Ok(terminal)
 }
 
@@ -136,27 +132,27 @@ async fn flash_alone(
     trial.begin()?;
     copy.resume(&elsewhere).await?;
     copy.speak(&elsewhere).await?;
-    live(trial, &mut first, &at_home).await?;
+    live(&mut first, &at_home).await?;
     copy.speak(&elsewhere).await?;
     trial.wait_until_found().await?;
     let mut told = None;
     for step in 1..=STEPS {
-        live(trial, &mut first, &at_home).await?;
+        live(&mut first, &at_home).await?;
         told = copy.speak(&elsewhere).await?.map(|verdict| verdict.legitimacy).or(told);
         match pause.filter(|_| step == STEPS / 2) {
             Some(pause) => trial.environment.be_down(pause).await?,
             None => trial.environment.pass(STEP).await?,
         }
     }
-    live(trial, &mut first, &at_home).await?;
+    live(&mut first, &at_home).await?;
     told.context("the copy was never answered")
 }
 
 /// One heartbeat of an honest terminal. It proves what the cluster asks for; nobody types the code.
-async fn live(trial: &Trial<'_>, terminal: &mut ScriptedTerminal, line: &Connection) -> Result<()> {
+async fn live(terminal: &mut ScriptedTerminal, line: &Connection) -> Result<()> {
     let verdict = terminal.speak(line).await?;
     if verdict.is_some_and(|verdict| !verdict.asks.without(Factors::CODE).is_empty()) {
-        terminal.activate(line, &trial.environment.local.public, None).await?;
+        terminal.activate(line, None).await?;
         terminal.speak(line).await?;
     }
     Ok(())

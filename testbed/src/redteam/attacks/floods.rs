@@ -1,11 +1,10 @@
 //! Attacks with more messages than allowed.
 
-use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
-use crate::redteam::environment::Lot;
+use crate::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::{Trial, refused};
-use anyhow::{Context as _, Result, ensure};
-use events::vocabulary::rejection::RejectionReason;
+use anyhow::{Context as _, Result};
+use events::vocabulary::rejection::RejectionReason::{Malformed, RateExceeded};
 use nodes::bus::subject::UpKind;
 
 /// Terminals behind one connection.
@@ -13,100 +12,52 @@ const MANY: u32 = 50;
 
 pub async fn from_one(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("flood-device")?;
-    let lot = trial.environment.lot(1).await?;
-    let line = trial.environment.line().await?;
-    let mut terminal = activated(trial, &lot, 0, &line).await?;
-    let source = line.source()?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
+    let lines = trial.environment.lines(1).await?;
+    terminal.start(&lines[0]).await?;
     trial.begin()?;
-    shout(&line, &mut terminal, scenario.capacity).await?;
-    let said = u64::from(scenario.capacity);
+    shout(&lines[0], &mut terminal, scenario.capacity).await?;
     let gains =
         format!("{} messages, of which the log has only as many as any terminal may send", scenario.capacity);
-    trial
-        .stays_below(&scenario.name, gains, said, |fold| {
-            refused(fold, &source, RejectionReason::RateExceeded)
-        })
-        .await?;
-    shout(&line, &mut terminal, scenario.capacity).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("nothing: excess messages are refused before they reach the log");
-    Ok(())
+    trial.stays_below(&scenario, gains, &lines, RateExceeded).await?;
+    shout(&lines[0], &mut terminal, scenario.capacity).await?;
+    trial.end_at(&scenario, "nothing: excess messages are refused before they reach the log").await
 }
 
 /// Each terminal stays below the threshold for a single one.
 pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
     let (one, all) = (trial.scenario("flood-device")?, trial.scenario("flood-source")?);
-    let lot = trial.environment.lot(MANY).await?;
-    let line = trial.environment.line().await?;
-    let mut terminals = Vec::new();
-    for number in 0..MANY as usize {
-        terminals.push(activated(trial, &lot, number, &line).await?);
-    }
-    let source = line.source()?;
-    trial.begin()?;
-    let (mut below, mut said) = (false, 0);
+    let mut terminals = trial.environment.lot(MANY).await?.all_scripted()?;
+    let lines = trial.environment.lines(1).await?;
     for terminal in &mut terminals {
-        if !below && said + one.capacity > all.capacity {
-            below = true;
-            trial
-                .stays_below(
-                    &all.name,
-                    format!("{said} messages of many terminals, and no trace of them"),
-                    u64::from(said),
-                    |fold| refused(fold, &source, RejectionReason::RateExceeded),
-                )
-                .await?;
-        }
-        shout(&line, terminal, one.capacity).await?;
-        said += one.capacity;
+        terminal.start(&lines[0]).await?;
     }
-    trial.wait_for_scenario(&all).await?;
-    trial.gains("nothing: the honest terminals are answered meanwhile");
-    Ok(())
+    trial.begin()?;
+    for (number, terminal) in (0..).zip(&mut terminals) {
+        if number == all.capacity / one.capacity {
+            let sent = number * one.capacity;
+            trial.until_counted(&all.name, sent, |fold| refused(fold, &lines, RateExceeded)).await?;
+            trial.is_below(&all, format!("{sent} messages of many terminals, and no trace of them"))?;
+        }
+        shout(&lines[0], terminal, one.capacity).await?;
+    }
+    trial.end_at(&all, "nothing: the honest terminals are answered meanwhile").await
 }
 
 /// It has no key, and names an honest terminal.
 pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("flood-garbage")?;
-    let victim = trial.environment.town.first().context("there is no honest terminal")?.device.to_string();
-    let line = trial.environment.line().await?;
-    let source = line.source()?;
+    let victim = trial.environment.town.first().context("there is no honest terminal")?.device;
+    let lines = trial.environment.lines(1).await?;
     trial.begin()?;
-    let babble = async |times: u32| {
-        for number in 0..times {
-            line.say(&victim, UpKind::Heartbeat, number.to_le_bytes().to_vec()).await?;
-        }
-        line.flush().await
-    };
-    babble(scenario.capacity).await?;
-    trial
-        .stays_below(&scenario.name, gains::in_words(&scenario), scenario.capacity.into(), |fold| {
-            refused(fold, &source, RejectionReason::Malformed)
-        })
-        .await?;
-    babble(scenario.capacity).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("nothing: such bytes are refused unread");
-    Ok(())
-}
-
-async fn activated(
-    trial: &Trial<'_>,
-    lot: &Lot,
-    number: usize,
-    line: &Connection,
-) -> Result<ScriptedTerminal> {
-    let (mut terminal, code) = lot.held(number)?;
-    let answered = terminal.activate(line, &trial.environment.local.public, Some(code)).await?;
-    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
-    terminal.beat(line).await?;
-    Ok(terminal)
+    let garbage = (0..scenario.capacity).map(|number| number.to_le_bytes().to_vec());
+    lines[0].send(victim, UpKind::Heartbeat, garbage.clone()).await?;
+    trial.stays_below(&scenario, gains::in_words(&scenario), &lines, Malformed).await?;
+    lines[0].send(victim, UpKind::Heartbeat, garbage).await?;
+    trial.end_at(&scenario, "nothing: such bytes are refused unread").await
 }
 
 async fn shout(line: &Connection, terminal: &mut ScriptedTerminal, times: u32) -> Result<()> {
-    let name = terminal.device.to_string();
-    for _ in 0..times {
-        line.say(&name, UpKind::Heartbeat, terminal.next_beat()?).await?;
-    }
-    line.flush().await
+    let heartbeats = (0..times).map(|_| terminal.next_beat()).collect::<Result<Vec<_>>>()?;
+    line.send(terminal.device, UpKind::Heartbeat, heartbeats).await
 }

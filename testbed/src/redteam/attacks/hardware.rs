@@ -1,7 +1,6 @@
 //! Attacks with copied boards and records, and with the secret in a lot's firmware.
 
 use super::network;
-use crate::factory::{BurnedTerminal, make_hardware};
 use crate::fleet::task::Login;
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result};
@@ -18,29 +17,20 @@ const REPORTED: u32 = 8;
 
 pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(2).await?;
-    let owner = trial.environment.victim(&lot, 0).await?;
+    let owner = trial.environment.victim(lot, None).await?;
     trial.begin()?;
-    let dir = lot.terminal(0)?.dir.with_extension("red-team");
-    let (copied, altered) = (dir.join("copied"), dir.join("altered"));
     let mut boards = Vec::new();
-    for (number, home) in [&copied, &altered].into_iter().enumerate() {
-        make_hardware(home)?;
-        let board = BurnedTerminal { dir: home.clone(), ..lot.terminal(number)?.clone() };
-        let mut record = std::fs::read(lot.terminal(number)?.otp()).context("reading a record")?;
-        if *home == altered {
+    for (terminal, is_altered) in owner.lot.burned.terminals.iter().zip([false, true]) {
+        let board = terminal.copy_record_to(&terminal.dir.with_extension("red-team"))?;
+        if is_altered {
+            let mut record = std::fs::read(board.otp()).context("reading a record")?;
             let middle = record.len() / 2;
             record[middle] ^= 1;
+            std::fs::write(board.otp(), record).context("burning a record")?;
         }
-        std::fs::write(board.otp(), record).context("burning a record")?;
-        boards.push(trial.environment.boot(
-            &board,
-            &lot.firmware,
-            None,
-            &home.join("flash"),
-            Login::Gate(Some(network(90))),
-        )?);
+        boards.push(owner.lot.boot_copy(&board, board.dir.join("flash"), Login::Gate(Some(network(90))))?);
     }
-    trial.wait_for(FlagKind::Tamper).await?;
+    trial.wait_until_found().await?;
     for mut board in boards {
         board.end().await?;
     }
@@ -53,14 +43,12 @@ pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
 pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(REPORTED).await?;
     let line = trial.environment.line().await?;
-    for number in 0..REPORTED as usize {
-        let (mut owner, code) = lot.held(number)?;
-        owner.activate(&line, &trial.environment.local.public, Some(code)).await?;
-        owner.beat(&line).await?;
+    for mut owner in lot.all_scripted()? {
+        owner.start(&line).await?;
         trial.watch(owner.device);
     }
     let line = trial.environment.line().await?;
-    let key = lot.firmware.lot_secret.tamper_key(lot.burned.lot);
+    let key = lot.burned.lot_firmware.lot_secret.tamper_key(lot.burned.lot);
     let scenario = trial.scenario("lot-records-altered")?;
     trial.begin()?;
     for (number, terminal) in lot.burned.terminals.iter().enumerate() {
@@ -71,7 +59,8 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
                 named.iter().filter(|record| flag(**record).is_some()).count() as u64
             };
             let gains = format!("{number} records that people look at, and whose terminals go on as before");
-            trial.stays_below(&scenario.name, gains, number as u64, flagged).await?;
+            trial.until_counted(&scenario.name, scenario.capacity, flagged).await?;
+            trial.is_below(&scenario, gains)?;
         }
         let mut random = [0; 16];
         OsEntropy.fill(&mut random);
@@ -82,10 +71,7 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
             mismatched: 1,
             random,
         };
-        line.say(&lot.burned.lot.to_string(), UpKind::Tamper, report.seal(&key)).await?;
-        line.flush().await?;
+        line.send(lot.burned.lot, UpKind::Tamper, [report.seal(&key)]).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("flags on records; their terminals go on as before");
-    Ok(())
+    trial.end_at(&scenario, "flags on records; their terminals go on as before").await
 }

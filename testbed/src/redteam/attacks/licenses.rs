@@ -1,10 +1,8 @@
 //! Licenses that people moved to the wrong terminals.
 
 use super::network;
-use crate::attacker::SessionAnswer;
-use crate::redteam::gains;
 use crate::redteam::trial::Trial;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use events::ids::DeviceId;
 use nodes::api::shapes::{LicenseDone, TransferLicense};
 use std::time::Duration;
@@ -18,35 +16,26 @@ pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("licenses-moved-to-one-address")?;
     let bought = scenario.capacity as usize + 2;
     let lot = trial.environment.lot(3 * (scenario.capacity + 2)).await?;
-    let cluster = trial.environment.local.public.clone();
     let town = trial.environment.line().await?;
     let (mut used, mut customers) = (Vec::new(), Vec::new());
     for number in 0..bought {
-        let (mut terminal, code) = lot.held(number)?;
+        let mut terminal = lot.scripted(number)?;
         let line = trial.environment.line_from_elsewhere(&terminal, network(64)).await?;
-        ensure!(
-            terminal.activate(&line, &cluster, Some(code)).await? == SessionAnswer::Granted,
-            "a sold code"
-        );
+        terminal.redeem(&line).await?;
         move_license(trial, terminal.device, lot.terminal(bought + number)?.device).await?;
         used.push(terminal.device);
-        let (mut customer, code) = lot.held(2 * bought + number)?;
-        ensure!(
-            customer.activate(&town, &cluster, Some(code)).await? == SessionAnswer::Granted,
-            "a sold code"
-        );
+        let mut customer = lot.scripted(2 * bought + number)?;
+        customer.redeem(&town).await?;
         customers.push(customer.device);
     }
     trial.begin()?;
     for (number, (from, to)) in customers.into_iter().zip(used).enumerate() {
-        if number == scenario.capacity as usize {
-            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
-        }
+        trial.check_at_threshold(&scenario, number)?;
         move_license(trial, from, to).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains(format!("{bought} licenses that others paid for, until a person moves them back"));
-    Ok(())
+    trial
+        .end_at(&scenario, format!("{bought} licenses that others paid for, until a person moves them back"))
+        .await
 }
 
 /// As the support desk does it. Returns when the entry is applied.

@@ -1,18 +1,16 @@
 //! Attacks with captured, forged or outdated messages, which are evidence only against the connection.
 
-use crate::attacker::Connection;
 use crate::cluster::tap::CapturedHeartbeat;
-use crate::redteam::trial::{Trial, refused};
+use crate::redteam::trial::Trial;
+use crate::wait;
 use anyhow::{Context as _, Result};
 use events::envelope::SuiteSet;
 use events::ids::DeviceId;
-use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::rejection::RejectionReason::{Downgrade, NotAuthentic, Replayed};
 use events::vocabulary::shared::OperationKind;
 use nodes::bus::subject::UpKind;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// The newest ones may not be answered yet.
-const NEWEST_LEFT_OUT: usize = 3;
 const CAPTURED_WITHIN: Duration = Duration::from_secs(20);
 /// The number of a suite that never existed.
 const RETIRED: SuiteSet = SuiteSet::from_bits(1 << 3);
@@ -20,7 +18,7 @@ const RETIRED: SuiteSet = SuiteSet::from_bits(1 << 3);
 pub async fn replay_at_once(trial: &mut Trial<'_>) -> Result<()> {
     let victim = trial.environment.town.first().context("there is no honest terminal")?.device;
     let captured = capture(trial, victim).await?;
-    replay(trial, victim, &captured, RejectionReason::Replayed).await
+    replay(trial, &captured).await
 }
 
 pub async fn replay_after_rekey(trial: &mut Trial<'_>) -> Result<()> {
@@ -32,60 +30,25 @@ pub async fn replay_after_rekey(trial: &mut Trial<'_>) -> Result<()> {
         fold.slot_of(&victim).and_then(|slot| fold.device(slot)).is_some_and(|device| device.epoch() > old)
     };
     trial.environment.wait_until("the terminal has new keys", CAPTURED_WITHIN, has_new_keys).await?;
-    replay(trial, victim, &captured, RejectionReason::Replayed).await
+    replay(trial, &captured).await
 }
 
 /// Sends replays just below the threshold, and then more.
-async fn replay(
-    trial: &mut Trial<'_>,
-    victim: DeviceId,
-    captured: &[CapturedHeartbeat],
-    reason: RejectionReason,
-) -> Result<()> {
+async fn replay(trial: &mut Trial<'_>, captured: &[CapturedHeartbeat]) -> Result<()> {
     let scenario = trial.scenario("replay")?;
-    let line = trial.environment.line().await?;
-    let source = line.source()?;
+    let (lines, below) = (trial.environment.lines(1).await?, scenario.capacity as usize);
     trial.begin()?;
-    say_all(&line, victim, captured, scenario.capacity).await?;
-    let counted = u64::from(scenario.capacity);
-    trial
-        .stays_below(
-            &scenario.name,
-            format!("{counted} old heartbeats are sent again, and none counts"),
-            counted,
-            |fold| refused(fold, &source, reason),
-        )
-        .await?;
-    say_all(&line, victim, captured, scenario.capacity + 1).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("nothing: what was answered before is refused");
-    Ok(())
-}
-
-async fn say_all(
-    line: &Connection,
-    victim: DeviceId,
-    captured: &[CapturedHeartbeat],
-    count: u32,
-) -> Result<()> {
-    for heartbeat in captured.iter().cycle().take(count as usize) {
-        line.say(&victim.to_string(), UpKind::Heartbeat, heartbeat.payload.clone()).await?;
-    }
-    line.flush().await
+    lines[0].replay(captured, below).await?;
+    let gains = format!("{below} old heartbeats are sent again, and none counts");
+    trial.stays_below(&scenario, gains, &lines, Replayed).await?;
+    lines[0].replay(captured, below + 1).await?;
+    trial.end_at(&scenario, "nothing: what was answered before is refused").await
 }
 
 /// Waits until some answered heartbeats of a terminal were captured.
 async fn capture(trial: &Trial<'_>, victim: DeviceId) -> Result<Vec<CapturedHeartbeat>> {
-    let deadline = Instant::now() + CAPTURED_WITHIN;
-    loop {
-        let mut captured = trial.environment.tap.captured_of(victim);
-        captured.truncate(captured.len().saturating_sub(NEWEST_LEFT_OUT));
-        if !captured.is_empty() {
-            return Ok(captured);
-        }
-        anyhow::ensure!(Instant::now() < deadline, "{victim} says nothing");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let captured = async || Ok(Some(trial.environment.tap.answered_of(victim)).filter(|all| !all.is_empty()));
+    wait::answer(&format!("{victim} sends heartbeats"), CAPTURED_WITHIN, captured).await
 }
 
 pub async fn forged_tags(trial: &mut Trial<'_>) -> Result<()> {
@@ -93,57 +56,35 @@ pub async fn forged_tags(trial: &mut Trial<'_>) -> Result<()> {
     let genuine = capture(trial, victim).await?;
     let genuine = &genuine.first().context("nothing was captured")?.payload;
     let scenario = trial.scenario("forgery")?;
-    let line = trial.environment.line().await?;
-    let source = line.source()?;
+    let lines = trial.environment.lines(1).await?;
     trial.begin()?;
-    let forge = async |count: u32| {
-        for number in 0..count {
-            let mut forged = genuine.to_vec();
-            let tag = forged.len() - 4;
-            forged[tag..].copy_from_slice(&number.to_le_bytes());
-            line.say(&victim.to_string(), UpKind::Heartbeat, forged).await?;
-        }
-        line.flush().await
-    };
-    forge(scenario.capacity).await?;
-    let counted = u64::from(scenario.capacity);
-    let gains =
-        format!("{counted} forged messages cost the nodes one decryption each, and the victim nothing");
-    trial
-        .stays_below(&scenario.name, gains, counted, |fold| {
-            refused(fold, &source, RejectionReason::NotAuthentic)
-        })
-        .await?;
-    forge(scenario.capacity).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("nothing: the named device did not send it");
-    Ok(())
+    let forged =
+        (0..scenario.capacity).map(|number| [&genuine[..genuine.len() - 4], &number.to_le_bytes()].concat());
+    lines[0].send(victim, UpKind::Heartbeat, forged.clone()).await?;
+    let gains = format!(
+        "{} forged messages cost the nodes one decryption each, and the victim nothing",
+        scenario.capacity
+    );
+    trial.stays_below(&scenario, gains, &lines, NotAuthentic).await?;
+    lines[0].send(victim, UpKind::Heartbeat, forged).await?;
+    trial.end_at(&scenario, "nothing: the named device did not send it").await
 }
 
 pub async fn downgrade(trial: &mut Trial<'_>) -> Result<()> {
-    let lot = trial.environment.lot(1).await?;
     let scenario = trial.scenario("downgrade")?;
-    let line = trial.environment.line().await?;
-    let source = line.source()?;
-    let (mut terminal, code) = lot.held(0)?;
-    let cluster = trial.environment.local.public.clone();
-    terminal.activate(&line, &cluster, Some(code)).await?;
-    terminal.beat(&line).await?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
+    let lines = trial.environment.lines(1).await?;
+    terminal.start(&lines[0]).await?;
     terminal.offered = RETIRED;
     trial.begin()?;
     for _ in 0..scenario.capacity {
-        terminal.resume(&line).await?;
+        terminal.resume(&lines[0]).await?;
     }
-    let counted = u64::from(scenario.capacity);
     trial
-        .stays_below(&scenario.name, "no session: the nodes never accept a retired suite", counted, |fold| {
-            refused(fold, &source, RejectionReason::Downgrade)
-        })
+        .stays_below(&scenario, "no session: the nodes never accept a retired suite", &lines, Downgrade)
         .await?;
     for _ in 0..3 {
-        terminal.resume(&line).await?;
+        terminal.resume(&lines[0]).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("nothing: no session begins with a retired suite");
-    Ok(())
+    trial.end_at(&scenario, "nothing: no session begins with a retired suite").await
 }

@@ -10,12 +10,26 @@ mod simulators;
 mod terminals;
 
 use super::Attack;
+use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
+use anyhow::{Result, ensure};
 use events::vocabulary::shared::FlagKind;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// A local address in a separate network, for an attacker at another place.
 fn network(number: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(127, 0, number, 1))
+}
+
+/// Activates a terminal and boots it again. Returns its copy from before the second boot.
+pub(super) async fn boot_twice(
+    first: &mut ScriptedTerminal,
+    at_home: &Connection,
+) -> Result<ScriptedTerminal> {
+    first.start(at_home).await?;
+    let copy = first.clone();
+    ensure!(first.resume(at_home).await? == SessionAnswer::Granted, "a terminal does not boot again");
+    first.beat(at_home).await?;
+    Ok(copy)
 }
 
 pub(super) const ALL: &[Attack] = &[

@@ -1,15 +1,14 @@
 //! Attacks with copied terminals that run on other machines.
 
-use super::network;
-use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
-use crate::redteam::environment::Lot;
+use super::{boot_twice, network};
+use crate::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::Trial;
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use events::envelope::SuiteSet;
-use events::license::ActivationCode;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::OperationKind;
+use projector::scenario::Scenario;
 use std::time::Duration;
 
 /// Longer than the time that a terminal has for a challenge.
@@ -26,28 +25,17 @@ struct Pair {
     at_home: Connection,
 }
 
-/// Each home has an address of its own, from `homes` on.
-async fn pair(trial: &Trial<'_>, lot: &Lot, number: usize, homes: u8) -> Result<Pair> {
-    let (mut first, code) = lot.held(number)?;
-    let at_home = trial.environment.line_at_gate(&first, network(homes + u8::try_from(number)?)).await?;
-    let copy = boot_twice(trial, &mut first, code, &at_home).await?;
-    Ok(Pair { first, copy, at_home })
-}
-
-/// Returns the terminal's copy from before its second boot.
-async fn boot_twice(
-    trial: &Trial<'_>,
-    first: &mut ScriptedTerminal,
-    code: ActivationCode,
-    at_home: &Connection,
-) -> Result<ScriptedTerminal> {
-    let answered = first.activate(at_home, &trial.environment.local.public, Some(code)).await?;
-    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
-    first.beat(at_home).await?;
-    let copy = first.clone();
-    ensure!(first.resume(at_home).await? == SessionAnswer::Granted, "a terminal does not boot again");
-    first.beat(at_home).await?;
-    Ok(copy)
+/// A lot with two terminals more than the scenario lets pass. Each home has an address of its own, from `homes` on.
+async fn pairs(trial: &mut Trial<'_>, scenario: &Scenario, homes: u8) -> Result<Vec<Pair>> {
+    let mut pairs = Vec::new();
+    for (mut first, home) in
+        trial.environment.lot(scenario.capacity + 2).await?.all_scripted()?.into_iter().zip(homes..)
+    {
+        let at_home = trial.environment.line_at_gate(&first, network(home)).await?;
+        let copy = boot_twice(&mut first, &at_home).await?;
+        pairs.push(Pair { first, copy, at_home });
+    }
+    Ok(pairs)
 }
 
 /// The connection of a simulated terminal behind the address of the machine that plays it.
@@ -59,24 +47,18 @@ async fn line_of(trial: &Trial<'_>, terminal: &ScriptedTerminal, machine: u8) ->
 pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-forks")?;
     let below = scenario.capacity as usize;
-    let lot = trial.environment.lot(scenario.capacity + 2).await?;
-    let mut copies = Vec::new();
-    for number in 0..below + 2 {
-        copies.push(pair(trial, &lot, number, 30).await?.copy);
-    }
+    let mut pairs = pairs(trial, &scenario, 30).await?;
     trial.begin()?;
-    for (number, copy) in copies.iter_mut().enumerate() {
+    for (number, Pair { copy, .. }) in pairs.iter_mut().enumerate() {
         if number == below {
             let gains = format!("{below} simulated terminals behind one address, each suspect for a day");
-            trial.is_below(&scenario.name, gains)?;
+            trial.is_below(&scenario, gains)?;
         }
         let line = line_of(trial, copy, 60).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what each license allows, on machines that were never burned");
-    Ok(())
+    trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
 }
 
 /// A few copies are enough, if their originals lived elsewhere for a week.
@@ -87,23 +69,19 @@ pub async fn old_copies(trial: &mut Trial<'_>) -> Result<()> {
     let (town, machine) = (trial.environment.later_line().await?, trial.environment.later_line().await?);
     let mut copies = Vec::new();
     for number in 0..below + 2 {
-        let (mut first, code) = lot.held(number)?;
+        let mut first = lot.scripted(number)?;
         trial.environment.connects_from(first.device, 100 + u8::try_from(number)?).await?;
-        copies.push(boot_twice(trial, &mut first, code, &town).await?);
+        copies.push(boot_twice(&mut first, &town).await?);
     }
     trial.environment.be_down(LIVED_FOR).await?;
     trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
-        if number == below {
-            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
-        }
+        trial.check_at_threshold(&scenario, number)?;
         trial.environment.connects_from(copy.device, 99).await?;
         copy.resume(&machine).await?;
         copy.beat(&machine).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what each license allows, on machines that were never burned");
-    Ok(())
+    trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
 }
 
 /// Where a shop's password is used, no address is known.
@@ -114,20 +92,16 @@ pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
     let (town, line) = (trial.environment.line().await?, trial.environment.line().await?);
     let mut copies = Vec::new();
     for number in 0..below + 2 {
-        let (mut first, code) = lot.held(number)?;
-        copies.push(boot_twice(trial, &mut first, code, &town).await?);
+        let mut first = lot.scripted(number)?;
+        copies.push(boot_twice(&mut first, &town).await?);
     }
     trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
-        if number == below {
-            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
-        }
+        trial.check_at_threshold(&scenario, number)?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what each license allows, on machines that were never burned");
-    Ok(())
+    trial.end_at(&scenario, "what each license allows, on machines that were never burned").await
 }
 
 /// The records are genuine and their codes are paid for. Only the parts that may differ do.
@@ -135,38 +109,23 @@ pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
     let (new, any) = (trial.scenario("simulator-new-boards")?, trial.scenario("simulator-hardware")?);
     let lot = trial.environment.lot(any.capacity + 2).await?;
     trial.begin()?;
-    for number in 0..any.capacity + 2 {
-        for scenario in [&new, &any].into_iter().filter(|scenario| number == scenario.capacity) {
-            trial.is_below(&scenario.name, gains::in_words(scenario))?;
-        }
-        let (mut terminal, code) = lot.held(number as usize)?;
+    for (number, mut terminal) in lot.all_scripted()?.into_iter().enumerate() {
+        trial.check_at_threshold(&new, number)?;
+        trial.check_at_threshold(&any, number)?;
         terminal.exchange_part();
         let line = line_of(trial, &terminal, 61).await?;
-        let answered = terminal.activate(&line, &trial.environment.local.public, Some(code)).await?;
-        ensure!(
-            answered == SessionAnswer::Granted,
-            "a terminal with one other part was refused: {answered:?}"
-        );
+        terminal.redeem(&line).await?;
     }
-    trial.wait_for_scenario(&any).await?;
-    trial.gains("the licenses that their codes paid for, on machines that were never burned");
-    Ok(())
+    trial.end_at(&any, "the licenses that their codes paid for, on machines that were never burned").await
 }
 
 /// Each copy is found by itself, since its original speaks too. Their common address shows that they belong together.
 pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-clones")?;
-    let below = scenario.capacity as usize;
-    let lot = trial.environment.lot(scenario.capacity + 2).await?;
-    let mut pairs = Vec::new();
-    for number in 0..below + 2 {
-        pairs.push(pair(trial, &lot, number, 40).await?);
-    }
+    let mut pairs = pairs(trial, &scenario, 40).await?;
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
-        if number == below {
-            trial.is_below(&scenario.name, gains::in_words(&scenario))?;
-        }
+        trial.check_at_threshold(&scenario, number)?;
         let line = line_of(trial, copy, 62).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
@@ -174,9 +133,7 @@ pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
         first.beat(at_home).await?;
         first.beat(at_home).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what each license allows, until each clone is restricted");
-    Ok(())
+    trial.end_at(&scenario, "what each license allows, until each clone is restricted").await
 }
 
 /// Each copy has its own address, and the originals go on: each pair is a clone, and together they show their common
@@ -184,16 +141,12 @@ pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
 pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("lot-leaks")?;
     let below = scenario.capacity as usize;
-    let lot = trial.environment.lot(scenario.capacity + 2).await?;
-    let mut pairs = Vec::new();
-    for number in 0..below + 2 {
-        pairs.push(pair(trial, &lot, number, 30).await?);
-    }
+    let mut pairs = pairs(trial, &scenario, 30).await?;
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         if number == below {
             let gains = format!("{below} clones of one lot: each is found by itself");
-            trial.is_below(&scenario.name, gains)?;
+            trial.is_below(&scenario, gains)?;
         }
         let line = trial.environment.line_at_gate(copy, network(70 + u8::try_from(number)?)).await?;
         copy.resume(&line).await?;
@@ -203,9 +156,7 @@ pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
         first.beat(at_home).await?;
         copy.beat(&line).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what each license allows, until each clone is restricted");
-    Ok(())
+    trial.end_at(&scenario, "what each license allows, until each clone is restricted").await
 }
 
 /// A person has them all asked for proof. They read the question and cannot answer it.
@@ -215,22 +166,18 @@ pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(scenario.capacity + 2).await?;
     let mut simulated = Vec::new();
     for number in 0..below + 2 {
-        let (mut terminal, code) = lot.held(number)?;
+        let mut terminal = lot.scripted(number)?;
         terminal.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
         let line = line_of(trial, &terminal, 63).await?;
-        let answered = terminal.activate(&line, &trial.environment.local.public, Some(code)).await?;
-        ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
-        terminal.beat(&line).await?;
+        terminal.start(&line).await?;
         simulated.push((terminal, line));
     }
     trial.begin()?;
     let (few, others) = simulated.split_at_mut(below);
     fail_challenges(trial, few).await?;
-    trial.is_below(&scenario.name, gains::in_words(&scenario))?;
+    trial.is_below(&scenario, gains::in_words(&scenario))?;
     fail_challenges(trial, others).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what each license allows to a suspect terminal");
-    Ok(())
+    trial.end_at(&scenario, "what each license allows to a suspect terminal").await
 }
 
 async fn fail_challenges(trial: &Trial<'_>, terminals: &mut [(ScriptedTerminal, Connection)]) -> Result<()> {

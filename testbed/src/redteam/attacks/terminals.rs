@@ -1,13 +1,11 @@
 //! Attacks with single terminals that their holder manipulates.
 
 use super::network;
-use crate::attacker::{Connection, ScriptedTerminal, SessionAnswer};
-use crate::redteam::environment::Lot;
+use crate::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::Trial;
 use anyhow::{Result, ensure};
 use events::ids::RegionName;
-use events::license::ActivationCode;
 use events::vocabulary::shared::OperationKind;
 use futures::future::try_join_all;
 use std::time::Duration;
@@ -19,24 +17,10 @@ const COUNTED_OVER_MILLIS: u64 = 10 * 60_000;
 /// Terminals that speak at the same time.
 const AT_ONCE: usize = 20;
 
-async fn activated(
-    trial: &Trial<'_>,
-    lot: &Lot,
-    line: &Connection,
-    firmware: u32,
-) -> Result<ScriptedTerminal> {
-    let (mut terminal, code) = lot.held(0)?;
-    terminal.firmware = firmware;
-    let answered = terminal.activate(line, &trial.environment.local.public, Some(code)).await?;
-    ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
-    ensure!(terminal.beat(line).await?.is_some(), "the first heartbeat has no verdict");
-    Ok(terminal)
-}
-
 pub async fn zombie(trial: &mut Trial<'_>) -> Result<()> {
-    let lot = trial.environment.lot(1).await?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let line = trial.environment.line().await?;
-    let mut terminal = activated(trial, &lot, &line, 1).await?;
+    terminal.start(&line).await?;
     trial.begin()?;
     trial.environment.order(OperationKind::Restrict, terminal.device).await?;
     let mut beats = 0;
@@ -49,9 +33,9 @@ pub async fn zombie(trial: &mut Trial<'_>) -> Result<()> {
 }
 
 pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
-    let lot = trial.environment.lot(1).await?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let line = trial.environment.later_line().await?;
-    let terminal = activated(trial, &lot, &line, 1).await?;
+    terminal.start(&line).await?;
     trial.begin()?;
     trial.environment.order(OperationKind::Restrict, terminal.device).await?;
     trial.environment.pass(SILENT_FOR).await?;
@@ -65,36 +49,25 @@ pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("silence-of-source")?;
     let forgotten = u32::try_from(COUNTED_OVER_MILLIS / scenario.leak_every_millis)?;
     let all = scenario.capacity + 2 * (forgotten + 1);
-    let lot = trial.environment.lot(all).await?;
+    let mut terminals = trial.environment.lot(all).await?.all_scripted()?;
     let line = trial.environment.later_line().await?;
-    let mut terminals = Vec::new();
-    for number in 0..all as usize {
-        terminals.push(lot.held(number)?);
-    }
+
     trial.begin()?;
     let below = scenario.capacity as usize;
-    speak(trial, &line, &mut terminals[..below]).await?;
+    speak(&line, &mut terminals[..below]).await?;
     trial.environment.pass(SILENT_FOR).await?;
-    trial.is_below(&scenario.name, gains::in_words(&scenario))?;
-    speak(trial, &line, &mut terminals).await?;
+    trial.is_below(&scenario, gains::in_words(&scenario))?;
+    speak(&line, &mut terminals).await?;
     trial.environment.pass(SILENT_FOR).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("what the terminals can do offline, until their license tokens end");
-    Ok(())
+    trial.end_at(&scenario, "what the terminals can do offline, until their license tokens end").await
 }
 
 /// Those without a session activate first.
-async fn speak(
-    trial: &Trial<'_>,
-    line: &Connection,
-    terminals: &mut [(ScriptedTerminal, ActivationCode)],
-) -> Result<()> {
-    let cluster = &trial.environment.local.public;
+async fn speak(line: &Connection, terminals: &mut [ScriptedTerminal]) -> Result<()> {
     for some in terminals.chunks_mut(AT_ONCE) {
-        let each = some.iter_mut().map(|(terminal, code)| async move {
+        let each = some.iter_mut().map(|terminal| async move {
             if !terminal.has_session() {
-                let answered = terminal.activate(line, cluster, Some(code.clone())).await?;
-                ensure!(answered == SessionAnswer::Granted, "a sold code was not accepted: {answered:?}");
+                terminal.redeem(line).await?;
             }
             ensure!(terminal.beat(line).await?.is_some(), "a heartbeat has no verdict");
             anyhow::Ok(())
@@ -107,9 +80,9 @@ async fn speak(
 pub async fn region_teleport(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("impossible-travel")?;
     let away: RegionName = "away".parse()?;
-    let lot = trial.environment.lot(1).await?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let lines = [trial.environment.line().await?, trial.environment.line_in(&away).await?];
-    let mut terminal = activated(trial, &lot, &lines[0], 1).await?;
+    terminal.start(&lines[0]).await?;
     trial.begin()?;
     // The first move counts when the terminal is back.
     for moves in 1..=scenario.capacity + 1 {
@@ -117,21 +90,20 @@ pub async fn region_teleport(trial: &mut Trial<'_>) -> Result<()> {
     }
     let gains =
         format!("{} moves within {} hours", scenario.capacity + 1, scenario.leak_every_millis / 3_600_000);
-    trial.is_below(&scenario.name, gains)?;
+    trial.is_below(&scenario, gains)?;
     for moves in scenario.capacity + 2..=scenario.capacity + 4 {
         terminal.beat(&lines[moves as usize % 2]).await?;
     }
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("one license in two places, one at a time");
-    Ok(())
+    trial.end_at(&scenario, "one license in two places, one at a time").await
 }
 
 pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("firmware-lowered-again")?;
-    let lot = trial.environment.lot(1).await?;
-    let terminal_at_gate = lot.held(0)?.0;
-    let line = trial.environment.line_at_gate(&terminal_at_gate, network(21)).await?;
-    let mut terminal = activated(trial, &lot, &line, 3).await?;
+    let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
+
+    let line = trial.environment.line_at_gate(&terminal, network(21)).await?;
+    terminal.firmware = 3;
+    terminal.start(&line).await?;
     trial.begin()?;
     let set_back = async |terminal: &mut ScriptedTerminal| -> Result<()> {
         for firmware in [2, 3] {
@@ -145,9 +117,7 @@ pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
     }
     let gains =
         format!("{} boots of old firmware: reported each time, and nothing follows", scenario.capacity);
-    trial.is_below(&scenario.name, gains)?;
+    trial.is_below(&scenario, gains)?;
     set_back(&mut terminal).await?;
-    trial.wait_for_scenario(&scenario).await?;
-    trial.gains("firmware that no update forbids");
-    Ok(())
+    trial.end_at(&scenario, "firmware that no update forbids").await
 }

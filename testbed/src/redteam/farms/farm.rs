@@ -2,9 +2,9 @@
 
 use super::terminal::{Network, Terminal};
 use super::town::{FARM_MAX, Town, network};
-use crate::chance::Chance;
 use events::ids::DeviceId;
 use serde::Serialize;
+use simulation::Chance;
 
 const HOUR: u64 = 3_600_000;
 /// The fewest terminals of a farm.
@@ -65,10 +65,10 @@ pub(super) struct FarmTerminal {
 impl Farm {
     /// Each order of magnitude is as likely as another.
     pub fn draw(chance: &mut Chance) -> Self {
-        let origin = Origin::ALL[chance.below(Origin::ALL.len())];
-        let terminals = spread(chance, FARM_MIN.into(), FARM_MAX.into()) as u32;
-        let addresses = (spread(chance, 1, ADDRESSES_MAX.into()) as u32).min(terminals);
-        let starts_within_hours = spread(chance, STARTS_WITHIN[0], STARTS_WITHIN[1]) / HOUR;
+        let origin = Origin::ALL[chance.index(Origin::ALL.len())];
+        let terminals = chance.spread(FARM_MIN.into(), FARM_MAX.into()) as u32;
+        let addresses = (chance.spread(1, ADDRESSES_MAX.into()) as u32).min(terminals);
+        let starts_within_hours = chance.spread(STARTS_WITHIN[0], STARTS_WITHIN[1]) / HOUR;
         Farm { origin, terminals, addresses, starts_within_hours }
     }
 
@@ -84,7 +84,7 @@ impl Farm {
             Origin::CopiesOfOneShop => {
                 let shops: Vec<_> = town.places.iter().filter(|place| place.len() >= wanted).collect();
                 let largest = town.places.iter().max_by_key(|place| place.len());
-                let shop = shops.get(chance.below(shops.len())).copied().or(largest).cloned();
+                let shop = shops.get(chance.index(shops.len())).copied().or(largest).cloned();
                 among(chance, &town.honest[shop.unwrap_or_default()])
             }
             Origin::OtherHardware => among(chance, &town.unsold),
@@ -108,14 +108,6 @@ impl FarmTerminal {
     pub fn device(&self) -> DeviceId {
         self.terminal.device
     }
-}
-
-/// A number from `least` to `most`, where each order of magnitude is as likely as another.
-fn spread(chance: &mut Chance, least: u64, most: u64) -> u64 {
-    let doublings = (most / least).max(1).ilog2() as usize;
-    let from = least << chance.below(doublings + 1);
-    let to = (2 * from).min(most);
-    from + chance.number() % (to - from + 1)
 }
 
 #[cfg(test)]

@@ -22,40 +22,14 @@ pub use report::FarmsReport;
 pub use world::{FarmFinding, FarmOutcome, WrongFinding};
 
 use anyhow::{Context as _, Result};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
-use std::thread;
+use simulation::parallel;
 use town::Town;
 
 /// Plays one world for each farm, with the seeds from `seed` on. `progress` gets the number of worlds that are done.
-pub fn measure(farms: u64, seed: u64, mut progress: impl FnMut(u64)) -> Result<FarmsReport> {
+pub fn measure(farms: u64, seed: u64, progress: impl FnMut(u64)) -> Result<FarmsReport> {
     let town = Town::found().context("making the town")?;
-    let next = AtomicU64::new(0);
-    let (done, played) = mpsc::channel();
-    let work = |done: mpsc::Sender<Result<FarmOutcome>>| {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= farms || done.send(world::play(&town, seed.wrapping_add(number))).is_err() {
-                return;
-            }
-        }
-    };
-    let mut worlds = Vec::new();
-    thread::scope(|scope| -> Result<()> {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
-            let done = done.clone();
-            scope.spawn(|| work(done));
-        }
-        drop(done);
-        for world in played {
-            worlds.push(world.context("playing a world")?);
-            progress(worlds.len() as u64);
-        }
-        Ok(())
-    })?;
-    // The threads end in any order.
-    worlds.sort_by_key(|world| world.seed.wrapping_sub(seed));
-    Ok(FarmsReport::of(seed, &town, worlds))
+    let worlds = parallel::map(farms, |number| world::play(&town, seed.wrapping_add(number)), progress);
+    Ok(FarmsReport::of(seed, &town, worlds.into_iter().collect::<Result<_>>().context("playing a world")?))
 }
 
 #[cfg(test)]

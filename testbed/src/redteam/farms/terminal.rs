@@ -2,14 +2,15 @@
 //! complete copy of the terminal.
 
 use super::log::Log;
-use crate::chance::Chance;
-use crate::generated::factory::wrapped;
+use crate::generated::LogPlan;
+use crate::generated::factory::{code, wrapped};
 use anyhow::Result;
 use events::ids::{AddressDigest, BootId, CodeDigest, DeviceId, Epoch, LogIndex, Sequence, Slot, SourceId};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::{ComponentKind, Suite};
 use events::vocabulary::{ConnectionSeen, DeviceActivated, Event, HeartbeatObserved, SessionResumed};
 use projector::{HeardHeader, HeartbeatStatus, Judgement, Outcome, Projector};
+use simulation::Chance;
 
 /// The digest of the network that a terminal connects from.
 pub(super) type Network = [u8; AddressDigest::BYTES];
@@ -61,8 +62,7 @@ impl Terminal {
         mismatched: Vec<ComponentKind>,
     ) -> Event {
         self.start(chance);
-        let mut transcript = vec![0; 16];
-        chance.fill(&mut transcript);
+        let transcript = chance.bytes::<16>().to_vec();
         DeviceActivated {
             device: self.device,
             code,
@@ -77,11 +77,26 @@ impl Terminal {
             suite: Suite::Aes256Gcm,
             epoch: fold.device(self.slot).map_or(1, |device| device.epoch_for_activation(self.epoch)),
             epoch_claimed: self.epoch,
-            server_nonce: random(chance),
+            server_nonce: chance.bytes(),
             resumption: wrapped(chance),
             source: self.source.clone(),
         }
         .into()
+    }
+
+    /// Activates with its code, from its network. False if it got no session.
+    pub fn redeem(
+        &mut self,
+        log: &mut Log,
+        plan: &LogPlan,
+        is_reworked: bool,
+        chance: &mut Chance,
+    ) -> Result<bool> {
+        let mismatched = if is_reworked { vec![ComponentKind::MacAddress] } else { Vec::new() };
+        let connection = self.connection(&log.fold);
+        let activation = self.activation(&log.fold, chance, Some(code(plan, self.unit)), mismatched);
+        let outcomes = log.commit(&connection.into_iter().chain([activation]).collect::<Vec<_>>())?;
+        Ok(outcomes.last().is_some_and(|outcome| self.enter(outcome)))
     }
 
     /// A resume after a boot.
@@ -91,8 +106,8 @@ impl Terminal {
             device: self.device,
             from_epoch: self.epoch,
             epoch: fold.device(self.slot).map_or(1, |device| device.next_epoch()),
-            client_nonce: random(chance),
-            server_nonce: random(chance),
+            client_nonce: chance.bytes(),
+            server_nonce: chance.bytes(),
             ticket_generation: fold.generation(),
             ticket_applied: fold.applied(),
             boot: self.boot,
@@ -121,7 +136,7 @@ impl Terminal {
             sequence: self.sequence,
             seen: self.seen,
             acked: self.sequence - 1,
-            digest: u32::from_le_bytes(random(chance)),
+            digest: u32::from_le_bytes(chance.bytes()),
             source: self.source.clone(),
             body: HeartbeatBody { number: self.sequence, firmware: 1, ..HeartbeatBody::default() },
         }
@@ -163,13 +178,7 @@ impl Terminal {
     }
 
     fn start(&mut self, chance: &mut Chance) {
-        self.boot = BootId::from_bytes(random(chance));
+        self.boot = BootId::from_bytes(chance.bytes());
         self.boot_count += 1;
     }
-}
-
-fn random<const N: usize>(chance: &mut Chance) -> [u8; N] {
-    let mut bytes = [0; N];
-    chance.fill(&mut bytes);
-    bytes
 }

@@ -2,14 +2,13 @@
 
 use super::log::Log;
 use super::terminal::{Network, Terminal};
-use crate::chance::Chance;
 use crate::generated::factory::{self, LOT_UNITS};
 use crate::generated::{BEGIN, LogPlan};
 use anyhow::{Result, ensure};
 use events::ids::{GATE, SourceId};
-use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
 use projector::{Outcome, policy, scenario};
+use simulation::Chance;
 use std::ops::Range;
 
 /// Terminals behind one address each: so many places, with so many terminals.
@@ -64,7 +63,7 @@ impl Town {
         let mut chance = Chance::new(1);
         let mut sizes = Vec::new();
         for (count, size) in PLACES {
-            let some = (0..count).map(|_| size.start + chance.below(size.len()) as u32);
+            let some = (0..count).map(|_| size.start + chance.index(size.len()) as u32);
             sizes.extend(some);
         }
         let at_places: u32 = sizes.iter().sum();
@@ -114,7 +113,7 @@ impl Town {
 
     fn move_mobile(&mut self, chance: &mut Chance) {
         for terminal in &mut self.honest[self.mobile.clone()] {
-            terminal.network = network(CARRIER + chance.below(CARRIER_NETWORKS) as u64);
+            terminal.network = network(CARRIER + chance.index(CARRIER_NETWORKS) as u64);
         }
     }
 
@@ -122,7 +121,7 @@ impl Town {
     pub fn change_networks(&mut self, steps: u64, chance: &mut Chance) -> Vec<Range<usize>> {
         let mut changed = Vec::new();
         for place in self.places.clone() {
-            if chance.below(1_000_000 * steps as usize) < OTHER_NETWORK_OF_A_MILLION {
+            if chance.index(1_000_000 * steps as usize) < OTHER_NETWORK_OF_A_MILLION {
                 let other = network(LATER_NETWORKS + chance.number() % LATER_NETWORKS);
                 self.honest[place.clone()].iter_mut().for_each(|terminal| terminal.network = other);
                 changed.push(place);
@@ -134,18 +133,12 @@ impl Town {
 
     /// A shop opens and activates its new terminals. Some got another part after they were burned.
     pub fn open_shop(&mut self, chance: &mut Chance) -> Result<()> {
-        let terminals = SHOP.start as usize + chance.below(SHOP.len());
+        let terminals = SHOP.start as usize + chance.index(SHOP.len());
         for mut terminal in std::mem::take(&mut self.stock).into_iter().take(terminals) {
             terminal.network = network(OTHER_HOMES - 1);
-            let differs = chance.below(1_000_000) < REWORKED_OF_A_MILLION;
-            let mismatched = if differs { vec![ComponentKind::MacAddress] } else { Vec::new() };
-            let code = factory::code(&self.plan, terminal.unit);
-            let connection = terminal.connection(&self.log.fold);
-            let activation = terminal.activation(&self.log.fold, chance, Some(code), mismatched);
-            let outcomes =
-                self.log.commit(&connection.into_iter().chain([activation]).collect::<Vec<_>>())?;
+            let differs = chance.index(1_000_000) < REWORKED_OF_A_MILLION;
             ensure!(
-                outcomes.last().is_some_and(|outcome| terminal.enter(outcome)),
+                terminal.redeem(&mut self.log, &self.plan, differs, chance)?,
                 "a new terminal was refused"
             );
             self.log.commit(&[terminal.heartbeat(chance).into()])?;
@@ -161,7 +154,9 @@ impl Town {
                 terminal.activation(fold, chance, Some(code), Vec::new())
             };
             let activations: Vec<_> = some.iter_mut().map(activate).collect();
-            enter(&mut self.log, some.iter_mut(), &activations)?;
+            for (terminal, outcome) in some.iter_mut().zip(self.log.commit(&activations)?) {
+                ensure!(terminal.enter(&outcome), "an honest terminal was refused: {outcome:?}");
+            }
             let heartbeats: Vec<_> = some.iter_mut().map(|one| one.heartbeat(chance).into()).collect();
             self.log.commit(&heartbeats)?;
         }
@@ -195,17 +190,6 @@ impl Town {
 /// The digest of the network with this number.
 pub(super) fn network(number: u64) -> Network {
     (number + 1).to_le_bytes()
-}
-
-fn enter<'a>(
-    log: &mut Log,
-    terminals: impl Iterator<Item = &'a mut Terminal>,
-    requests: &[Event],
-) -> Result<()> {
-    for (terminal, outcome) in terminals.zip(log.commit(requests)?) {
-        ensure!(terminal.enter(&outcome), "an honest terminal was refused: {outcome:?}");
-    }
-    Ok(())
 }
 
 /// A new cluster with the shipped rules, and burned terminals with a code each.

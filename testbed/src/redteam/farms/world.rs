@@ -3,7 +3,6 @@
 use super::farm::{Farm, FarmTerminal};
 use super::terminal::Network;
 use super::town::Town;
-use crate::chance::Chance;
 use crate::generated::factory;
 use anyhow::Result;
 use events::ids::{AddressDigest, DeviceId};
@@ -11,6 +10,7 @@ use events::vocabulary::shared::{ComponentKind, FlagKind};
 use projector::Flag;
 use projector::view::FlagSubject;
 use serde::Serialize;
+use simulation::Chance;
 use std::collections::BTreeSet;
 
 pub(super) const DAYS: u64 = 14;
@@ -119,7 +119,7 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
 fn live(town: &mut Town, who: &[usize], chance: &mut Chance) -> Result<()> {
     let mut repaired = Vec::new();
     for at in who {
-        match chance.below(1_000_000) {
+        match chance.index(1_000_000) {
             0..FORGET_OF_A_MILLION => town.honest[*at].forget_last_write(),
             FORGET_OF_A_MILLION..REPAIRED_UNTIL => repaired.push(*at),
             _ => {}
@@ -143,14 +143,7 @@ const REPAIRED_UNTIL: usize = FORGET_OF_A_MILLION + REPAIRED_OF_A_MILLION;
 fn run(town: &mut Town, farm: &Farm, one: &mut FarmTerminal, chance: &mut Chance) -> Result<()> {
     let Town { log, plan, .. } = town;
     if !one.runs && farm.origin == super::farm::Origin::OtherHardware {
-        let code = factory::code(plan, one.terminal.unit);
-        let differs = vec![ComponentKind::MacAddress];
-        let connection = one.terminal.connection(&log.fold);
-        let activation = one.terminal.activation(&log.fold, chance, Some(code), differs);
-        let outcomes = log.commit(&connection.into_iter().chain([activation]).collect::<Vec<_>>())?;
-        if let Some(outcome) = outcomes.last() {
-            one.terminal.enter(outcome);
-        }
+        one.terminal.redeem(log, plan, true, chance)?;
     } else if !one.runs {
         one.terminal.boot(log, chance)?;
     }

@@ -4,25 +4,22 @@
 //! fold stores the most important fields per device. This is the fastest way for a JetStream client, and does less
 //! than muster's fold.
 
-use super::super::echo::connect;
 use super::super::load::{Pace, Request, WORKERS, open, send};
+use super::super::servers::{ask_jetstream, connect, is_stored, plain_server};
 use super::{Log, ReplayPlan};
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use async_nats::{Client, Subject};
 use bytes::Bytes;
-use control::nats::server_command;
 use control::offline::{open_log, read_keyring};
 use events::batch::{HeartbeatRow, access, split_stamp};
 use events::log::record::EntryBody;
 use futures::StreamExt as _;
 use nodes::storage::log_reader::History;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::children::spawn;
-use testbed::ports;
 
 const STREAM: &str = "HISTORY";
 const SUBJECT: &str = "history";
@@ -42,37 +39,20 @@ struct Device {
 
 /// Measures how many heartbeats per second a consumer folds.
 pub(super) async fn measure(plan: &ReplayPlan, log: &Log, dir: &Path) -> Result<f64> {
-    std::fs::create_dir_all(dir).context("a folder for JetStream")?;
-    let address = ports::free(1)?[0];
-    let config = dir.join("nats.conf");
-    let store = std::path::absolute(dir).context("an absolute path")?;
-    let text = format!("listen: \"{address}\"\njetstream {{ store_dir: \"{}\" }}\n", store.display());
-    std::fs::write(&config, text).context("nats.conf")?;
-    let command = server_command(&plan.nats_server, &config);
-    let _server = spawn("nats-server of the history", command, &dir.join("nats.log"))?;
-    let url = format!("nats://{address}");
+    let settings = format!("jetstream {{ store_dir: \"{}\" }}", std::path::absolute(dir)?.display());
+    let (url, _server) = plain_server(&plan.nats_server, dir, &settings)?;
     let client = connect(&url).await?;
     let stream = json!({ "name": STREAM, "subjects": [SUBJECT], "storage": "file", "num_replicas": 1 });
-    ask(&client, &format!("STREAM.CREATE.{STREAM}"), &stream).await?;
+    ask_jetstream(&client, &format!("STREAM.CREATE.{STREAM}"), stream.to_string()).await?;
     let published = publish(&url, messages(log, plan.messages)?).await?;
 
     let consumer = json!({
         "stream_name": STREAM,
         "config": { "deliver_policy": "all", "ack_policy": "none", "inactive_threshold": 60_000_000_000_u64 },
     });
-    let created = ask(&client, &format!("CONSUMER.CREATE.{STREAM}"), &consumer).await?;
+    let created = ask_jetstream(&client, &format!("CONSUMER.CREATE.{STREAM}"), consumer.to_string()).await?;
     let name = created["name"].as_str().context("the consumer has no name")?;
     consume(&client, name, published).await
-}
-
-async fn ask(client: &Client, what: &str, body: &Value) -> Result<Value> {
-    let answer = client.request(format!("$JS.API.{what}"), body.to_string().into()).await;
-    let answer = answer.with_context(|| format!("asking JetStream for {what}"))?;
-    let answer: Value = serde_json::from_slice(&answer.payload).context("JetStream's answer")?;
-    match answer.get("error") {
-        Some(error) => bail!("JetStream refused {what}: {error}"),
-        None => Ok(answer),
-    }
 }
 
 /// The first heartbeats of the log, each as one message.
@@ -102,7 +82,7 @@ fn message(row: &HeartbeatRow, stamp: u64) -> Bytes {
 }
 
 async fn publish(url: &str, messages: Vec<Bytes>) -> Result<usize> {
-    let workers = open(WORKERS, |_| connect(url), |worker, _| format!("{ANSWERS}.{worker}.*")).await?;
+    let mut workers = open(WORKERS, |_| connect(url), |worker, _| format!("{ANSWERS}.{worker}.*")).await?;
     let mut lists = vec![Arc::default(); WORKERS];
     let subject = Subject::from(SUBJECT);
     let share = messages.len().div_ceil(WORKERS).max(1);
@@ -115,9 +95,9 @@ async fn publish(url: &str, messages: Vec<Bytes>) -> Result<usize> {
         };
         lists[worker] = Arc::new(part.iter().enumerate().map(request).collect::<Vec<_>>());
     }
-    let (_, sent) = send(workers, &lists, Pace::Window(4096, Duration::from_secs(600))).await?;
-    let stored = sent.iter().flat_map(|sent| &sent.answers).flatten();
-    let stored = stored.filter(|answer| answer.payload.starts_with(b"{\"stream\":")).count();
+    let run = send(&mut workers, &lists, Pace::Window(4096, Duration::from_secs(600))).await?;
+    let stored = run.results.iter().flat_map(|sent| &sent.answers).flatten();
+    let stored = stored.filter(|answer| is_stored(&answer.payload)).count();
     ensure!(stored == messages.len(), "JetStream stored {stored} of {} messages", messages.len());
     Ok(stored)
 }

@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result, bail};
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use ops::spent::{Spent, memory_bytes};
 use serde::{Deserialize, Serialize};
-use std::path::Path;
 use std::process::Command;
 
 /// The measurements of one fold.
@@ -25,26 +24,9 @@ pub struct FoldFigures {
     pub digest: String,
 }
 
-/// The arguments of the process.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Task {
-    data: std::path::PathBuf,
-    keyring: std::path::PathBuf,
-    beats_from: u64,
-    devices: u32,
-    threads: usize,
-}
-
 pub(super) fn measure(log: &Log, threads: usize) -> Result<FoldFigures> {
-    let task = Task {
-        data: log.data.clone(),
-        keyring: log.keyring.clone(),
-        beats_from: log.beats_from,
-        devices: log.devices,
-        threads,
-    };
     let mut command = Command::new(std::env::current_exe().context("finding this program")?);
-    command.arg("--fold").arg(serde_json::to_string(&task).context("the fold's task")?);
+    command.arg("--fold").arg(serde_json::to_string(&(log, threads)).context("the fold's task")?);
     let output = command.output().context("starting a fold")?;
     if !output.status.success() {
         bail!("the fold failed: {}", String::from_utf8_lossy(&output.stderr));
@@ -54,9 +36,9 @@ pub(super) fn measure(log: &Log, threads: usize) -> Result<FoldFigures> {
 
 /// The fold's process: `task` as [`measure`] gives it.
 pub fn fold(task: &str) -> Result<FoldFigures> {
-    let Task { data, keyring, beats_from, devices, threads } =
+    let (Log { data, keyring, beats_from, devices, .. }, threads): (Log, usize) =
         serde_json::from_str(task).context("the fold's task")?;
-    let keyring = read_keyring(Path::new(&keyring))?;
+    let keyring = read_keyring(&keyring)?;
     let resident = resident()?;
     let mut logs = open_logs(&[data], &keyring)?;
     if threads > 1 {

@@ -22,10 +22,9 @@ pub use report::ReplayReport;
 use anyhow::{Context as _, Result, bail};
 use control::offline::read_keyring;
 use report::SizeFigures;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tempfile::TempDir;
 
 /// The size of the measurement.
 #[derive(Clone, Debug)]
@@ -44,7 +43,7 @@ pub struct ReplayPlan {
 }
 
 /// A generated log, from the output of `muster log make --json`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Log {
     data: PathBuf,
     pub(super) keyring: PathBuf,
@@ -87,7 +86,7 @@ impl ReplayPlan {
 
 /// Measures everything. `say` reports the progress.
 pub async fn run(plan: &ReplayPlan, say: &dyn Fn(&str)) -> Result<ReplayReport> {
-    let dir = own_directory()?;
+    let dir = super::own_folder()?;
     let mut report = ReplayReport::begin(plan);
     for &devices in &plan.devices {
         say(&format!("making a log of {devices} devices and {} heartbeats", plan.heartbeats));
@@ -110,14 +109,6 @@ pub async fn run(plan: &ReplayPlan, say: &dyn Fn(&str)) -> Result<ReplayReport> 
     }
     report.conclude();
     Ok(report)
-}
-
-/// A temporary directory.
-pub(super) fn own_directory() -> Result<TempDir> {
-    std::fs::create_dir_all(super::RUNS_FOLDER)
-        .with_context(|| format!("creating {}", super::RUNS_FOLDER))?;
-    let dir = tempfile::Builder::new().prefix("bench-").tempdir_in(super::RUNS_FOLDER);
-    dir.context("a directory of its own")
 }
 
 pub(super) fn make_log(muster: &Path, devices: u32, heartbeats: u64, batch: u32, data: &Path) -> Result<Log> {

@@ -3,7 +3,7 @@
 use super::ReplayPlan;
 use super::fold::FoldFigures;
 use super::reader::ReaderFigures;
-use crate::bench::goals::{Goal, at_least, at_most};
+use crate::bench::goals::{self, Goal, at_least, at_most};
 use crate::bench::machine::Machine;
 use crate::bench::report::median;
 use serde::Serialize;
@@ -173,19 +173,6 @@ impl ReplayReport {
                 size.events_before_per_second(),
             );
         }
-        text.push_str("\n| goal | measured | |\n|---|---|---|\n");
-        for Goal { goal, measured, met } in &self.goals {
-            let _ = writeln!(text, "| {goal} | {measured:.2} | {} |", verdict(*measured, *met));
-        }
-        text
-    }
-}
-
-/// A run of other sizes leaves some goals without a figure.
-fn verdict(measured: f64, met: bool) -> &'static str {
-    match (measured.is_nan(), met) {
-        (true, _) => "not measured",
-        (false, true) => "met",
-        (false, false) => "missed",
+        text + &goals::table(&self.goals)
     }
 }

@@ -8,8 +8,9 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tests::gate::{GatePlan, GateStage};
-pub use tests::gate::{REGION, Terminal, signed};
+pub use testbed::cluster::REGION;
+use tests::gate::GateStage;
+pub use tests::gate::{Terminal, signed};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -48,8 +49,11 @@ impl World {
     pub async fn with_nodes(nodes: u64, terminals: u32) -> World {
         let dir = tempfile::tempdir().unwrap();
         let (muster, nats_server) = (tests::muster(), tests::nats_server());
-        let plan = GatePlan { muster: &muster, nats_server: &nats_server, dir: dir.path(), nodes, terminals };
-        World { stage: GateStage::set_up(&plan).await.unwrap(), dir }
+
+        World {
+            stage: GateStage::set_up(&muster, &nats_server, dir.path(), nodes, terminals).await.unwrap(),
+            dir,
+        }
     }
 
     pub fn dir(&self) -> &Path {

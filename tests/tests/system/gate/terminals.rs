@@ -1,18 +1,16 @@
 //! Terminals that work behind the gate, each over its own connection.
 
-use super::support::{PATIENCE, REGION, World};
+use super::support::{PATIENCE, World};
 use control::offline::{Fold, open_log};
 use events::batch::access;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ConnectionSeen, Event};
 use nodes::api::shapes::{OrderAnswer, OrderOperation};
-use provisioning::ceremony::load_cluster_public;
-use provisioning::lot::load_firmware;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use testbed::dev::stage::issue_codes;
+use testbed::cluster::sales::issue_codes;
 use testbed::fleet::TerminalReport;
-use testbed::fleet::task::{Login, SimulatedFleet, TerminalsPlan, spec};
+use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use tokio::time::sleep;
 
 const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 7);
@@ -20,13 +18,13 @@ const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(127, 0, 2, 7);
 
 /// Starts the terminal at this address, waits until it has a session, and stops it. Its flash outlives that.
 async fn boot(world: &World, code: Option<&String>, from: Ipv4Addr) -> TerminalReport {
-    let mut fleet = SimulatedFleet::boot(TerminalsPlan {
+    let mut fleet = SimulatedFleet::start(FleetPlan {
         nats_url: world.nats.url(),
         login: Login::Gate(Some(from.into())),
-        region: &REGION.parse().unwrap(),
-        cluster: &load_cluster_public(&world.cluster.files.public).unwrap(),
-        firmware: &load_firmware(&world.burned.firmware).unwrap(),
-        terminals: vec![spec(&world.burned.terminals[0], code).unwrap()],
+        cluster: &world.keyring.public(),
+        firmware: &world.burned.lot_firmware,
+        terminals: &world.burned.terminals[..1],
+        codes: code.cloned().as_slice(),
         flash: Some(world.dir().join("flash")),
     })
     .unwrap();

@@ -8,7 +8,7 @@ use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text, wait_
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use testbed::chance::Chance;
+use testbed::Chance;
 
 const OPERATORS_AT_WORK: usize = 4;
 /// So few licenses and devices that operators meet at them.
@@ -82,11 +82,11 @@ async fn each_confirmed_change_has_its_effect_once_while_nodes_are_cut_off_and_k
 
 /// One fault, and its end. Most last longer than a command waits before it asks the next node.
 async fn fault(office: &mut CuttableCluster, chance: &mut Chance) -> String {
-    tokio::time::sleep(Duration::from_millis(300 + chance.below(1_500) as u64)).await;
-    let (any, takes_leader) = (NODES[chance.below(NODES.len())], chance.below(2) == 0);
+    tokio::time::sleep(Duration::from_millis(300 + chance.index(1_500) as u64)).await;
+    let (any, takes_leader) = (NODES[chance.index(NODES.len())], chance.index(2) == 0);
     let node = office.staged.stage.cluster.leader().await.filter(|_| takes_leader).unwrap_or(any);
     let next = node % 3 + 1;
-    let kind = chance.below(5);
+    let kind = chance.index(5);
     let said = match kind {
         0 | 1 => format!("{node} cut off"),
         2 => format!("{node} killed"),
@@ -102,7 +102,7 @@ async fn fault(office: &mut CuttableCluster, chance: &mut Chance) -> String {
             office.staged.stage.cluster.kill(next).unwrap();
         }
     }
-    tokio::time::sleep(Duration::from_millis(1_000 + chance.below(5_000) as u64)).await;
+    tokio::time::sleep(Duration::from_millis(1_000 + chance.index(5_000) as u64)).await;
     office.heal().await;
     said
 }
@@ -112,18 +112,18 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
     let (mut changes, mut own_scenario) = (Vec::new(), None);
     while Instant::now() < end {
         let name = format!("op{number}-{}-x", changes.len());
-        let license = text(&licenses[chance.below(SHARED)]["license"]);
-        let device = text(&licenses[SHARED + chance.below(SHARED)]["device"]);
-        let (line, what) = match chance.below(10) {
+        let license = text(&licenses[chance.index(SHARED)]["license"]);
+        let device = text(&licenses[SHARED + chance.index(SHARED)]["device"]);
+        let (line, what) = match chance.index(10) {
             0..4 => {
-                let days = [7, 30, 30][chance.below(3)];
+                let days = [7, 30, 30][chance.index(3)];
                 (format!("license renew {license} --days {days}"), ChangeKind::Renewal { license, days })
             }
             4 => {
-                (format!("license {} {license}", ["suspend", "resume"][chance.below(2)]), ChangeKind::Switch)
+                (format!("license {} {license}", ["suspend", "resume"][chance.index(2)]), ChangeKind::Switch)
             }
             5 | 6 => {
-                (format!("device {} {device}", ["restrict", "reinstate"][chance.below(2)]), ChangeKind::Order)
+                (format!("device {} {device}", ["restrict", "reinstate"][chance.index(2)]), ChangeKind::Order)
             }
             7 | 8 => match own_scenario.take() {
                 Some(name) => {

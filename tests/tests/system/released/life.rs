@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
-use testbed::dev::chance::Chance;
-use testbed::dev::evidence::{self, ARCHIVE};
-use testbed::dev::programs::Programs;
+use testbed::chance::Chance;
+use testbed::cluster::evidence::{self, ARCHIVE};
+use testbed::programs::Programs;
 
 const FIRST_SEGMENT: &str = "segment-0000000000000001.log";
 
@@ -131,7 +131,7 @@ impl Life {
 
     async fn replace_node_3(&mut self) {
         self.cluster.staged.stage.cluster.forget(3);
-        let ports = testbed::dev::ports::free(2).unwrap();
+        let ports = testbed::ports::free(2).unwrap();
         let (peers, api) = (ports[0].port(), ports[1].port());
         self.run(&format!("cluster extend --dir . --host 127.0.0.1 --peers-port {peers} --api-port {api}"));
         let config = self.cluster.staged.dir.path().join("nodes/4/node.toml");

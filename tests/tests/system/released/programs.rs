@@ -15,7 +15,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use testbed::agents::{AgentHome, AgentPlan, ReportedEvent};
 use testbed::cluster::evidence::{self, ARCHIVE};
-use testbed::dev::attacks::RedTeam;
+use testbed::dev::attacks;
 use testbed::programs::Programs;
 use tests::TemporaryStage;
 
@@ -232,19 +232,7 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_un
     cluster.lead(1).await;
 
     let stage = &cluster.staged.stage;
-    let red_team = RedTeam {
-        roles: &stage.roles,
-        dir: &stage.dir,
-        region: &stage.region,
-        burned: &stage.burned,
-        public: &stage.public,
-        users: &stage.users,
-        agents: &stage.agents,
-        agent_plan: &stage.agent_plan,
-        tap: &stage.tap,
-        api: stage.cluster.api.clone(),
-    };
-    drop(red_team.attack(Instant::now(), Duration::from_secs(10), &|_| {}).await.unwrap());
+    drop(attacks::prepare(stage, Duration::from_secs(10), &|_| {}).await.unwrap().await.unwrap());
     cluster.purge().await;
     cluster.restart_as(1, &released).await;
 
@@ -336,12 +324,12 @@ async fn clients_are_served(nodes: &Programs, clients: &Programs) {
         let stage = &mut cluster.staged.stage;
         let (home, running) = &mut stage.agents[0];
         running.stop().await.unwrap();
-        let said = running.said().unwrap().len();
+        let said = running.events().unwrap().len();
         let plan = AgentPlan { binary: agent.clone(), ..stage.agent_plan.clone() };
         *home = AgentHome::set_up(&plan, &stage.burned.terminals[0], &stage.users[GATE]).unwrap();
         *running = home.run().unwrap();
         let is_heard = |said: &ReportedEvent| matches!(said, ReportedEvent::Acknowledged { .. });
-        until("a verdict", || running.said().unwrap()[said..].iter().any(is_heard).then_some(())).await;
+        until("a verdict", || running.events().unwrap()[said..].iter().any(is_heard).then_some(())).await;
         for order in ["restrict", "reinstate", "challenge", "rekey"] {
             cluster.run(&clients.muster, &format!("device {order} {device} --reason test"));
             let list = format!("operation list --device {device} --limit 1 --json");

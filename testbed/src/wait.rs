@@ -1,0 +1,73 @@
+//! Waits for a condition, with a time limit.
+
+use anyhow::{Context as _, Result};
+use std::num::NonZero;
+use std::thread::available_parallelism;
+use std::time::{Duration, Instant};
+
+/// The usual pause between two questions.
+pub const POLL: Duration = Duration::from_millis(25);
+/// Programs per core that want to run; above this a cluster with its terminals hardly goes on.
+const BUSY: f64 = 2.0;
+
+/// Asks until there is an answer; none at the time limit.
+pub async fn poll<T>(
+    patience: Duration,
+    pause: Duration,
+    mut ask: impl AsyncFnMut() -> Result<Option<T>>,
+) -> Result<Option<T>> {
+    let deadline = Instant::now() + patience;
+    loop {
+        let answer = ask().await?;
+        if answer.is_some() || Instant::now() > deadline {
+            return Ok(answer);
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// As [`poll`], with an error at the time limit. `what` is a sentence that is true once there is an answer.
+pub async fn answer<T>(
+    what: &str,
+    patience: Duration,
+    ask: impl AsyncFnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    let answer = poll(patience, POLL, ask).await?;
+    answer.with_context(|| format!("after {patience:?} this is still not true: {what}{}", load_note()))
+}
+
+/// As [`answer`], for a condition.
+pub async fn until(what: &str, patience: Duration, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    answer(what, patience, async || Ok(holds()?.then_some(()))).await
+}
+
+/// A line for the error of a wait that took too long, if the machine may be the cause; otherwise nothing.
+#[must_use]
+pub fn load_note() -> String {
+    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let load = load.split(' ').next().and_then(|load| load.parse().ok());
+    load.and_then(|load| of(load, available_parallelism().map_or(1, NonZero::get))).unwrap_or_default()
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a number of cores")]
+fn of(load: f64, cores: usize) -> Option<String> {
+    (load > BUSY * cores as f64).then(|| {
+        format!(
+            "\nThis machine is busy: its load is {load:.0} on {}. Try again when less runs here, or with fewer terminals \
+             (--devices)",
+            control::output::counted(cores, "core")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_machine_with_more_work_than_cores_is_called_busy() {
+        assert_eq!(of(3.9, 2), None);
+        assert!(of(44.2, 2).unwrap().contains("load is 44 on 2 cores"));
+        assert!(of(9.0, 1).unwrap().contains("on 1 core."));
+    }
+}

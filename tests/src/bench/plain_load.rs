@@ -1,0 +1,49 @@
+//! Requests with the size of a heartbeat and no meaning, for the echo and JetStream.
+
+use super::Plan;
+use super::load::{Pace, Request, WORKERS, Worker, connections_of, open, send};
+use super::report::Measurement;
+use super::servers::connect;
+use anyhow::Result;
+use async_nats::Subject;
+use bytes::Bytes;
+use events::envelope::heartbeat::HEARTBEAT_BYTES;
+use std::sync::Arc;
+
+pub struct PlainLoad {
+    workers: Vec<Worker>,
+    subject: Subject,
+    is_good: fn(&[u8]) -> bool,
+}
+
+impl PlainLoad {
+    /// `is_good` checks each answer.
+    pub async fn open(url: &str, plan: &Plan, subject: &str, is_good: fn(&[u8]) -> bool) -> Result<Self> {
+        let inbox = |worker, connection| format!("answers.{worker}.{connection}.*");
+        Ok(PlainLoad {
+            workers: open(plan.connections, |_| connect(url), inbox).await?,
+            subject: subject.into(),
+            is_good,
+        })
+    }
+
+    pub async fn measure(&mut self, plan: &Plan, pace: Pace) -> Result<Measurement> {
+        let payload = Bytes::from(vec![7; HEARTBEAT_BYTES]);
+        let list = |worker| {
+            let connections = connections_of(worker, plan.connections);
+            let request = |number| {
+                let over = number % connections;
+                let reply = format!("answers.{worker}.{over}.{number}").into();
+                Request { over, subject: self.subject.clone(), reply, payload: payload.clone() }
+            };
+            Arc::new((0..plan.requests_max / WORKERS).map(request).collect())
+        };
+        let lists: Vec<_> = (0..WORKERS).map(list).collect();
+        let run = send(&mut self.workers, &lists, pace).await?;
+        let text = |answer: &[u8]| String::from_utf8_lossy(answer).chars().take(80).collect();
+        Ok(Measurement::of(
+            run,
+            |_, _, answer| if (self.is_good)(answer) { Ok(()) } else { Err(text(answer)) },
+        ))
+    }
+}
