@@ -270,10 +270,10 @@ fn every_command_has_a_man_page_and_every_shell_its_completions() {
 async fn a_link_ends_by_itself_at_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     let far = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let near = testbed::dev::ports::free(1).unwrap()[0];
+    let near = testbed::ports::free(1).unwrap()[0];
     let mut command = std::process::Command::new(tests::muster());
     command.arg("link").arg(format!("{}={}", near.port(), far.local_addr().unwrap()));
-    let mut link = testbed::dev::children::spawn("link", command, &dir.path().join("log")).unwrap();
+    let mut link = testbed::children::spawn("link", command, &dir.path().join("log")).unwrap();
     while tokio::net::TcpStream::connect(near).await.is_err() {
         link.still_running().unwrap();
         tokio::time::sleep(Duration::from_millis(10)).await;
