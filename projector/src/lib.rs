@@ -42,10 +42,10 @@ pub use history::snapshot::{LEVEL_BYTES as SNAPSHOT_LEVEL_BYTES, SnapshotError, 
 pub use parallel::{DoAll, Work};
 pub use rules::file::RuleError;
 pub use rules::{policy, settings, signal};
-pub use state::VERSION as SNAPSHOT_VERSION;
 pub use state::bans::Ban;
 pub use state::factory::{Lot, Station};
 pub use state::flag::{Flag, Participant, Review, ScenarioMatch};
+pub use state::level::{LEVELS as SNAPSHOT_LEVELS, VERSION as SNAPSHOT_VERSION};
 pub use state::order::{Order, OrderResult};
 pub use state::row::{HOT_ROW_BYTES, HeardHeader};
 pub use text::names;

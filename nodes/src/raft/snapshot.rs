@@ -9,7 +9,7 @@ use crate::storage::snapshot_spill::{Spill, TransferName};
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
-use projector::{Projector, SNAPSHOT_LEVEL_BYTES, SNAPSHOT_VERSION, snapshot_level};
+use projector::{Projector, SNAPSHOT_LEVEL_BYTES, SNAPSHOT_LEVELS, snapshot_level};
 use std::io;
 use std::sync::Arc;
 
@@ -68,11 +68,11 @@ pub fn read(snapshot: &Snapshot) -> Result<(Projector, Option<Frontier>), io::Er
     Ok((fold, frontier))
 }
 
-/// The level of a snapshot, from its first bytes, if it differs from this program's. Such a state was folded by other
+/// The level of a snapshot, from its first bytes, if this program does not read it. Such a state was folded by other
 /// rules and must not be used, since this node's state would then differ from the others' for good.
 #[must_use]
 pub fn other_level(first_bytes: &[u8]) -> Option<u16> {
-    snapshot_level(first_bytes).filter(|level| *level != SNAPSHOT_VERSION)
+    snapshot_level(first_bytes).filter(|level| !SNAPSHOT_LEVELS.contains(level))
 }
 
 /// Snapshots as encrypted files.

@@ -171,16 +171,11 @@ fn replays_to_its_pinned_digest(version: &str) {
         let _ = std::fs::remove_file(dir.join("data/log/lock"));
         std::fs::write(dir.join("digest.json"), format!("{digest:#}\n")).unwrap();
     }
-    let mut pinned: Value = serde_json::from_slice(&std::fs::read(dir.join("digest.json")).unwrap()).unwrap();
+    let pinned: Value = serde_json::from_slice(&std::fs::read(dir.join("digest.json")).unwrap()).unwrap();
     let [data, folder, keyring, file] = &flags(&dir);
     let said = muster_json(&["replay", data, folder, keyring, file]);
-    let level = projector::SNAPSHOT_VERSION;
-    if std::env::var_os("MUSTER_WRITE_GOLDEN").is_some() && pinned["level"] != level {
-        pinned["later"][level.to_string()] = said["digest"].clone();
-        std::fs::write(dir.join("digest.json"), format!("{pinned:#}\n")).unwrap();
-    }
-    let is_of_this_level = pinned["level"].as_u64() == Some(u64::from(level));
-    let digest = if is_of_this_level { &pinned["digest"] } else { &pinned["later"][&level.to_string()] };
+    // Level 10 was the last to fold this log by other rules. Every later version gives its digest.
+    let digest = pinned["later"].get("10").unwrap_or(&pinned["digest"]);
     assert_eq!((&said["applied"], &said["digest"]), (&pinned["index"], digest));
     let verified = muster_json(&["log", "verify", data, folder, keyring, file]);
     assert_eq!((&verified["ok"], &verified["torn_tail_bytes"]), (&true.into(), &0.into()));

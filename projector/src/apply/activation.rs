@@ -190,6 +190,7 @@ impl Step<'_> {
             0 => Timestamp::ZERO,
             seconds => self.now.plus_millis(seconds.saturating_mul(1000)),
         };
+        let source = self.state.has_level(11).then_some(source);
         let license = self.state.licenses.push(License {
             code: at,
             slot,

@@ -5,7 +5,9 @@ use super::notes::Note;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
+use crate::state::State;
 use crate::state::checkpoints::CheckpointView;
+use crate::state::session::{Session, Standing};
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, LevelRaised};
 
@@ -38,7 +40,10 @@ impl Step<'_> {
         if self.state.has_level(event.level) {
             return Outcome::Duplicate;
         }
-        self.state.raised_level = event.level;
+        if !self.state.has_level(11) {
+            self.state.fill_in_level_11();
+        }
+        self.state.additions.raised_level = event.level;
         self.note(|| Note::LevelRaised(event.level));
         self.review_rollouts();
         Outcome::Accepted
@@ -62,5 +67,20 @@ impl Step<'_> {
         }
         self.state.checkpoints.keep(checkpoint);
         Outcome::Accepted
+    }
+}
+
+impl State {
+    /// Level 11 protects customers by where they were heard. Until now only the devices know that.
+    fn fill_in_level_11(&mut self) {
+        for (row, record) in self.rows.iter().zip(self.records.iter()) {
+            if let Some(source) = self.sources.get_mut(row.source).filter(|_| row.is_licensed()) {
+                source.licensed_heard = source.licensed_heard.max(row.last_heard);
+            }
+            if let Some(license) = record.license.and_then(|at| self.licenses.get_mut(at)) {
+                let links = record.sessions().flat_map(Session::all).map(Standing::link);
+                license.source = links.min_by_key(|link| link.epoch).map(|link| link.source);
+            }
+        }
     }
 }

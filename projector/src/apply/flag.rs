@@ -10,6 +10,7 @@ use crate::state::story::HistoryEvent;
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, LogIndex, Slot};
+use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
@@ -70,7 +71,7 @@ impl Step<'_> {
             subject,
             raised: self.index,
             raised_at: self.now,
-            last_seen: self.now,
+            seen_again: Timestamp::ZERO,
             evidence: Vec::new(),
             count,
             cleared: None,

@@ -125,12 +125,10 @@ impl Step<'_> {
     }
 
     fn count_heartbeat(&mut self, slot: Slot, source: u32) {
-        let Some(row) = self.state.stored.rows.get_mut(slot) else { return };
+        let Some(row) = self.state.rows.get_mut(slot) else { return };
         row.heartbeats += 1;
-        if let Some(source) = self.state.stored.sources.get_mut(source) {
-            source.hear(self.now, row.is_licensed());
-        }
-        self.state.heartbeats += 1;
+        let is_licensed = row.is_licensed();
+        self.state.count_heartbeat(source, is_licensed);
     }
 
     /// Settles the directive that a device reports as obeyed. Lower ones are void, since it obeys only higher ones

@@ -51,7 +51,7 @@ pub(crate) mod trial;
 mod update;
 pub(crate) mod working_state;
 
-use crate::state::VERSION;
+use crate::state::level::VERSION;
 use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;

@@ -72,10 +72,7 @@ impl Step<'_> {
         row.heartbeats += 1;
         row.last_heard = self.now;
         let (source, is_licensed) = (row.source, row.is_licensed());
-        if let Some(source) = self.state.sources.get_mut(source) {
-            source.hear(self.now, is_licensed);
-        }
-        self.state.heartbeats += 1;
+        self.state.count_heartbeat(source, is_licensed);
         true
     }
 
@@ -96,10 +93,7 @@ impl Step<'_> {
         let (source, lease_is_due) = (row.source, row.has(marks::LICENSED) && row.lease_due <= self.now);
         let (directed, was_silent) = (row.has(marks::DIRECTED), row.has(marks::SILENT));
         let (legitimacy, is_licensed) = (row.legitimacy, row.is_licensed());
-        if let Some(source) = self.state.sources.get_mut(source) {
-            source.hear(self.now, is_licensed);
-        }
-        self.state.heartbeats += 1;
+        self.state.count_heartbeat(source, is_licensed);
         if was_silent {
             self.end_silence(heard.slot, heard_before);
         }

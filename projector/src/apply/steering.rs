@@ -193,8 +193,9 @@ impl Step<'_> {
             return Outcome::Declined(Decline::NotApplicable);
         }
         let (topic, words) = (self.state.topic_of(&event), clip_words(event.words));
+        let count = u8::from(self.state.has_level(11));
         let report =
-            Report { attempt: event.attempt, result: event.result, words, at: self.now, topic, count: 1 };
+            Report { attempt: event.attempt, result: event.result, words, at: self.now, topic, count };
         if let Some(steering) =
             self.state.rollouts.get_mut(at).and_then(|rollout| rollout.steering.as_deref_mut())
         {

@@ -8,7 +8,7 @@ use crate::state::device::{FactoryData, Record};
 use crate::state::index::Index;
 use crate::state::license::{Code, CodeBatch, CodeStatus, License};
 use crate::state::places::Places;
-use crate::state::row::{NO_SOURCE, Row, marks};
+use crate::state::row::{Row, marks};
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{FleetPart, LicenseState};
 use events::ids::{
@@ -228,7 +228,7 @@ impl Step<'_> {
             created_at: self.now,
             expires: Timestamp::ZERO,
             leases: 0,
-            source: NO_SOURCE,
+            source: None,
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         if let Some((row, record)) = self.state.device_mut(slot) {

@@ -2,7 +2,8 @@
 
 use crate::apply::projector::Projector;
 use crate::parallel::DoAll;
-use crate::state::{State, VERSION};
+use crate::state::State;
+use crate::state::level::VERSION;
 use events::limits::DIGEST_INDEX_INTERVAL;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -45,8 +46,7 @@ impl Projector {
         self.applied().is_multiple_of(interval(self.state.records.len()))
     }
 
-    /// The level of the state: what events mean and how the state is encoded. Only digests of one level can be
-    /// compared: during a rolling upgrade members of two levels differ without being wrong.
+    /// The highest level that this version knows. Members report it, and compare digests only with those of the same one.
     #[must_use]
     pub fn level(&self) -> u16 {
         VERSION
@@ -77,71 +77,39 @@ pub(crate) fn hash(state: &mut State, do_all: DoAll<'_>) -> Result<(), postcard:
     state.licenses.hash_all(do_all)
 }
 
+/// The order is that of level 10, whose digests people have recorded.
 fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
-    // Destructured by name, so that a new field does not compile until it is in the digest.
-    let State {
+    let State { applied, stamp, cluster, generation, quiet_until, heartbeat_millis, heartbeats, .. } = *state;
+    let mut all = Sha256::new();
+    all.update(postcard::to_stdvec(&(
         applied,
         stamp,
         cluster,
         generation,
-        raised_level,
         quiet_until,
         heartbeat_millis,
         heartbeats,
-        rows,
-        records,
-        lots,
-        stations,
-        code_batches,
-        codes,
-        licenses,
-        sources,
-        flags,
-        operations,
-        buckets,
-        timers,
-        batches,
-        breaker,
-        moves,
-        requests,
-        keyed_writes,
-        rollouts,
-        checkpoints,
-        members,
-        detection,
-        labels,
-        references,
-        charts,
-        reactions,
-        cases,
-        groups,
-        bans,
-        moves_seen,
-        round,
-    } = state;
-    let mut all = Sha256::new();
-    let scalars = (*applied, *stamp, *cluster, *generation, *quiet_until, *heartbeat_millis, *heartbeats);
-    all.update(postcard::to_stdvec(&scalars)?);
+    ))?);
     let pages = [
-        rows.digest()?,
-        records.digest()?,
-        code_batches.digest()?,
-        codes.digest()?,
-        licenses.digest()?,
-        sources.digest()?,
-        flags.digest()?,
-        operations.digest()?,
-        moves.digest()?,
-        rollouts.digest()?,
-        keyed_writes.digest()?,
-        labels.digest()?,
-        references.digest()?,
-        charts.digest()?,
-        cases.digest()?,
+        state.rows.digest()?,
+        state.records.digest()?,
+        state.code_batches.digest()?,
+        state.codes.digest()?,
+        state.licenses.digest()?,
+        state.sources.digest()?,
+        state.flags.digest()?,
+        state.operations.digest()?,
+        state.moves.digest()?,
+        state.rollouts.digest()?,
+        state.keyed_writes.digest()?,
+        state.labels.digest()?,
+        state.references.digest()?,
+        state.charts.digest()?,
+        state.cases.digest()?,
     ];
     pages.iter().for_each(|page| all.update(page));
-    let rest = (
-        raised_level,
+    let State { lots, stations, buckets, timers, batches, breaker, requests, checkpoints, .. } = &*state;
+    all.update(postcard::to_stdvec(&(
         lots,
         stations,
         buckets,
@@ -150,16 +118,11 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
         breaker,
         requests,
         checkpoints,
-        members,
-        detection,
-        reactions,
-        groups,
-        bans,
-        moves_seen,
-        round,
-    );
-    let rest = postcard::to_stdvec(&rest)?;
-    all.update(rest);
+    ))?);
+    let State { members, detection, reactions, groups, bans, moves_seen, round, additions, .. } = &*state;
+    all.update(postcard::to_stdvec(&(
+        members, detection, reactions, groups, bans, moves_seen, round, additions,
+    ))?);
     Ok(all.finalize().into())
 }
 

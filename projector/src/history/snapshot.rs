@@ -5,16 +5,18 @@
 //! body     = postcard(State)
 //! ```
 //!
-//! A snapshot of another level is never used: its state was folded by other rules, and a node that continued from it
-//! would differ for good from one that folded the whole log. The log is folded again instead.
+//! A snapshot has the level that is in force in its state, so a release and its successor read each other's until the log
+//! raises the level. One of a level outside of [`LEVELS`] is never used: its state was folded by other rules, and a node
+//! that continued from it would differ for good from one that folded the whole log.
 
 use super::digest::hash;
 use super::invariants::{Violation, check_indexed};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::parallel::{DoAll, one_by_one};
+use crate::state::State;
 use crate::state::index::Index;
-use crate::state::{State, VERSION};
+use crate::state::level::{LEVELS, VERSION, in_snapshot_of};
 use postcard::ser_flavors::Size;
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,7 +64,7 @@ impl Projector {
     /// As [`Projector::from_snapshot`], on all cores that `do_all` has.
     pub fn from_snapshot_with(bytes: &[u8], do_all: DoAll<'_>) -> Result<Projector, SnapshotError> {
         let (level, rest) = split_level(bytes).ok_or(SnapshotError::NotASnapshot)?;
-        if level != VERSION {
+        if !LEVELS.contains(&level) {
             return Err(SnapshotError::OtherLevel(level));
         }
         let (checksum, body) = rest.split_first_chunk::<32>().ok_or(SnapshotError::Damaged)?;
@@ -72,7 +74,7 @@ impl Projector {
             Box::new(|| {
                 // If another core found damage already, the rest is not read.
                 if !damaged.load(Ordering::Relaxed) {
-                    state = decode(body);
+                    state = decode(level, body);
                 }
             }),
         ]);
@@ -87,13 +89,15 @@ impl Projector {
     }
 }
 
-fn decode(body: &[u8]) -> Result<State, SnapshotError> {
-    let (state, left) =
-        postcard::take_from_bytes(body).map_err(|e| SnapshotError::Malformed(e.to_string()))?;
-    if left.is_empty() {
-        return Ok(state);
-    }
-    Err(SnapshotError::Malformed(format!("{} bytes follow the state", left.len())))
+fn decode(level: u16, body: &[u8]) -> Result<State, SnapshotError> {
+    let read = in_snapshot_of(level, || postcard::take_from_bytes::<State>(body));
+    let wrong = match read {
+        Err(error) => error.to_string(),
+        Ok((_, left)) if !left.is_empty() => format!("{} bytes follow the state", left.len()),
+        Ok((state, _)) if state.level_in_force() != level => format!("its state is not of level {level}"),
+        Ok((state, _)) => return Ok(state),
+    };
+    Err(SnapshotError::Malformed(wrong))
 }
 
 /// The level of the state that a snapshot holds, from its first [`LEVEL_BYTES`] bytes; none if they begin no snapshot.
@@ -114,13 +118,15 @@ fn split_level(bytes: &[u8]) -> Option<(u16, &[u8])> {
     reason = "postcard fails on maps of unknown length only; the state has none, and a buffer of bytes takes all"
 )]
 pub(crate) fn encode(state: &State) -> Vec<u8> {
-    let length: usize =
-        postcard::serialize_with_flavor(state, Size::default()).expect("a state has a length");
+    let level = state.level_in_force();
+    let length = in_snapshot_of(level, || postcard::serialize_with_flavor(state, Size::default()));
+    let length: usize = length.expect("a state has a length");
     let mut snapshot = Vec::with_capacity(HEADER + length + SPARE_BYTES);
     snapshot.extend_from_slice(MAGIC);
-    snapshot.extend_from_slice(&VERSION.to_le_bytes());
+    snapshot.extend_from_slice(&level.to_le_bytes());
     snapshot.resize(HEADER, 0);
-    let mut snapshot = postcard::to_extend(state, snapshot).expect("a state has an encoding");
+    let mut snapshot =
+        in_snapshot_of(level, || postcard::to_extend(state, snapshot)).expect("a state has an encoding");
     let digest = Sha256::digest(&snapshot[HEADER..]);
     snapshot[LEVEL_BYTES..HEADER].copy_from_slice(&digest);
     snapshot
@@ -141,8 +147,10 @@ mod tests {
         let fold = Projector::new();
         let mut snapshot = fold.to_snapshot();
         assert_eq!(Projector::from_snapshot(&snapshot), Ok(fold));
-        assert_eq!(snapshot_level(&snapshot[..LEVEL_BYTES]), Some(VERSION));
-        for other in [VERSION - 1, VERSION + 1] {
+        assert_eq!(snapshot_level(&snapshot[..LEVEL_BYTES]), Some(10), "no level was raised");
+        snapshot[8..LEVEL_BYTES].copy_from_slice(&VERSION.to_le_bytes());
+        assert!(matches!(Projector::from_snapshot(&snapshot), Err(SnapshotError::Malformed(_))));
+        for other in [9, VERSION + 1] {
             snapshot[8..LEVEL_BYTES].copy_from_slice(&other.to_le_bytes());
             assert_eq!(Projector::from_snapshot(&snapshot), Err(SnapshotError::OtherLevel(other)));
             assert_eq!(snapshot_level(&snapshot), Some(other), "whoever holds it can tell why");

@@ -213,7 +213,9 @@ impl Step<'_> {
                 self.learn_device(&device);
                 self.switch_known_license(&device.device, to);
             }
-            Note::LevelRaised(level) => self.state.raised_level = self.state.raised_level.max(level),
+            Note::LevelRaised(level) => {
+                self.state.additions.raised_level = self.state.level_in_force().max(level)
+            }
             Note::BreakerReset => drop(self.breaker_reset()),
             Note::BreakerTripped => drop(self.breaker_tripped()),
             Note::Restored => {

@@ -87,7 +87,7 @@ impl BreakerSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::VERSION;
+    use crate::state::level::VERSION;
 
     /// These numbers are part of the level: a fold with others gives another state.
     #[test]

@@ -1,5 +1,6 @@
 //! The blast-radius breaker: stops automation that restricts too many devices within an hour, a day or a week.
 
+use super::level::Since;
 use crate::vocabulary::{BreakerPeriod, FleetPart};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -34,15 +35,17 @@ pub(crate) struct PeriodCount {
 pub(crate) struct Breaker {
     /// When automation restricted a device, within the longest period; never more than its limit.
     pub restricted: VecDeque<Timestamp>,
-    /// The period whose limit stopped automation.
-    pub holds: Option<BreakerPeriod>,
+    pub open: bool,
     pub tripped: bool,
+    /// The period whose limit stopped automation; the hour if none did.
+    #[serde(with = "Since::<11>")]
+    pub period: BreakerPeriod,
 }
 
 impl Breaker {
     #[must_use]
     pub(crate) fn is_open(&self) -> bool {
-        self.holds.is_some() || self.tripped
+        self.open
     }
 
     /// Whether a person stopped automation.
@@ -64,7 +67,7 @@ impl Breaker {
 
     /// The count of the period whose limit stopped automation; that of the hour if none did.
     pub(crate) fn deciding_count(&self, now: Timestamp, limits: &Limits) -> PeriodCount {
-        self.count(self.holds.unwrap_or_default(), now, limits)
+        self.count(self.period, now, limits)
     }
 
     /// How many more restrictions it allows now.
@@ -87,15 +90,15 @@ impl Breaker {
             let count = self.count(*period, now, limits);
             count.restricted >= count.limit
         };
-        self.holds = limits.periods.iter().copied().rfind(is_full);
-        self.is_open()
+        let full = limits.periods.iter().copied().rfind(is_full);
+        (self.open, self.period) = (full.is_some(), full.unwrap_or_default());
+        self.open
     }
 
     /// True if it was closed.
     pub(crate) fn trip(&mut self) -> bool {
-        let was_closed = !self.is_open();
         self.tripped = true;
-        was_closed
+        !std::mem::replace(&mut self.open, true)
     }
 
     /// Forgets everything; true if that closes the breaker.
@@ -109,15 +112,19 @@ impl Breaker {
         while self.restricted.front().is_some_and(|then| now.millis_since(*then) >= kept) {
             self.restricted.pop_front();
         }
-        let is_over = |period: &mut BreakerPeriod| {
-            self.restricted.back().is_none_or(|last| now.millis_since(*last) >= limits.window(*period))
-        };
-        self.holds.take_if(is_over).is_some() && !self.tripped
+        let is_over =
+            self.restricted.back().is_none_or(|last| now.millis_since(*last) >= limits.window(self.period));
+        let closes = self.open && !self.tripped && is_over;
+        if closes {
+            (self.open, self.period) = (false, BreakerPeriod::Hour);
+        }
+        closes
     }
 }
 
 /// The breaker of one part; only parts with restrictions are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredPart", into = "StoredPart")]
 pub(crate) struct PartBreaker {
     pub breaker: Breaker,
     /// Devices of the part at the first restriction after an hour without one.
@@ -125,3 +132,19 @@ pub(crate) struct PartBreaker {
 }
 
 pub(crate) type Parts = BTreeMap<FleetPart, PartBreaker>;
+
+/// The fields of a [`PartBreaker`] in the order of level 10. Nobody trips a part.
+#[derive(Serialize, Deserialize)]
+struct StoredPart(VecDeque<Timestamp>, u32, bool, #[serde(with = "Since::<11>")] BreakerPeriod);
+
+impl From<PartBreaker> for StoredPart {
+    fn from(PartBreaker { breaker, devices }: PartBreaker) -> Self {
+        StoredPart(breaker.restricted, devices, breaker.open, breaker.period)
+    }
+}
+
+impl From<StoredPart> for PartBreaker {
+    fn from(StoredPart(restricted, devices, open, period): StoredPart) -> Self {
+        PartBreaker { breaker: Breaker { restricted, open, tripped: false, period }, devices }
+    }
+}

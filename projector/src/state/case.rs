@@ -1,6 +1,7 @@
 //! Cases. Each restriction by automation, and each step that it asks people to allow, opens one for its finding. A
 //! case has a short number and records what was done and why, when it ends, and what a person decided.
 
+use super::level::Since;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
@@ -22,6 +23,7 @@ pub(crate) struct Case {
     /// When the reaction was over; zero while it is in force.
     pub ended_at: Timestamp,
     /// Whom the step hit when it was taken.
+    #[serde(with = "Since::<11>")]
     pub reach: Option<Reach>,
     pub ask: Option<Ask>,
     pub decided: Option<CaseDecision>,

@@ -3,6 +3,7 @@
 use super::State;
 use super::breaker::Parts;
 use super::detection::Adoption;
+use super::level::Since;
 use crate::rules::policy;
 use crate::rules::policy::Policy;
 use crate::vocabulary::subject::FlagSubject;
@@ -44,6 +45,7 @@ pub(crate) struct Climb {
     /// ladder goes on from there.
     pub reached: Option<(u8, u8)>,
     /// When a person reset the breaker that held the step; zero if none did.
+    #[serde(with = "Since::<11>")]
     pub resumed_at: Timestamp,
 }
 

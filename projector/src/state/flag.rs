@@ -1,5 +1,6 @@
 //! Findings with their evidence.
 
+use super::level::Since;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::time::Timestamp;
@@ -14,8 +15,9 @@ pub struct Flag {
     pub subject: FlagSubject,
     pub raised: LogIndex,
     pub raised_at: Timestamp,
-    /// The time of its latest evidence.
-    pub last_seen: Timestamp,
+    /// The time of evidence that came after it was raised; zero if none did.
+    #[serde(with = "Since::<11>")]
+    pub seen_again: Timestamp,
     /// The first entries that show it.
     pub evidence: Vec<LogIndex>,
     /// The amount of evidence, unlisted entries included.
@@ -42,7 +44,9 @@ pub struct ScenarioMatch {
     pub version: u32,
     pub reports_only: bool,
     pub says: String,
+    #[serde(with = "Since::<11>")]
     pub tell_customer: String,
+    #[serde(with = "Since::<11>")]
     pub signal: String,
     pub members: Vec<Participant>,
     pub honest: Vec<String>,
@@ -57,6 +61,11 @@ pub struct Participant {
 }
 
 impl Flag {
+    /// The time of its latest evidence.
+    pub(crate) fn last_seen(&self) -> Timestamp {
+        self.seen_again.max(self.raised_at)
+    }
+
     /// When it was raised, confirmed or closed last.
     #[must_use]
     pub fn last_changed(&self) -> (LogIndex, Timestamp) {

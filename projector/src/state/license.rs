@@ -2,6 +2,7 @@
 //!
 //! Invariant: a license and the code that created it name each other, and so do a license and its device.
 
+use super::level::Since;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeBatchId, CodeDigest, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -49,8 +50,10 @@ pub(crate) struct License {
     /// Zero is without end.
     pub expires: Timestamp,
     pub leases: u32,
-    /// Index of the source on which its code was redeemed.
-    pub source: u32,
+    /// Index of the source on which its code was redeemed. For a code that was redeemed before level 11, that of the oldest
+    /// session that was kept when the level was raised.
+    #[serde(with = "Since::<11>")]
+    pub source: Option<u32>,
 }
 
 /// One thing that a person did to a license.

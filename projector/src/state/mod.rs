@@ -27,6 +27,7 @@ pub(crate) mod incidents;
 pub(crate) mod index;
 mod inline_list;
 mod keyed_writes;
+pub(crate) mod level;
 pub(crate) mod license;
 pub(crate) mod members;
 pub(crate) mod moves;
@@ -66,6 +67,7 @@ use events::time::Timestamp;
 use factory::{Lot, Station};
 use flag::Flag;
 use keyed_writes::KeyedWrites;
+use level::Since;
 use license::{Code, CodeBatch, License, LicenseChange};
 use members::Members;
 use moves::Moves;
@@ -89,8 +91,6 @@ pub(crate) struct State {
     pub stamp: Timestamp,
     pub cluster: Option<ClusterId>,
     pub generation: Generation,
-    /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
-    pub raised_level: u16,
     /// Until then no bucket counts, since failures are normal after a restore (protocol.md rule 7).
     pub quiet_until: Timestamp,
     pub heartbeat_millis: u32,
@@ -135,6 +135,15 @@ pub(crate) struct State {
     pub moves_seen: Moves,
     /// How far the search for silent devices is.
     pub round: Round,
+    pub additions: Additions,
+}
+
+/// What levels after 10 keep beside the fields above. The digest covers each field here without naming it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Additions {
+    /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
+    #[serde(with = "Since::<11>")]
+    pub raised_level: u16,
 }
 
 impl State {
@@ -152,18 +161,4 @@ impl State {
     pub(crate) fn license_at(&self, slot: Slot) -> Option<&License> {
         self.licenses.get(self.records.get(slot)?.license?)
     }
-
-    /// Logs begin with the rules of level 10.
-    pub(crate) fn level_in_force(&self) -> u16 {
-        self.raised_level.max(10)
-    }
-
-    /// Whether the rules of this level are in force.
-    pub(crate) fn has_level(&self, level: u16) -> bool {
-        level <= self.level_in_force()
-    }
 }
-
-/// The level of the state: its encoding, and the rules by which it is folded, numbers included. A change of any of
-/// them that affects existing logs raises it.
-pub const VERSION: u16 = 11;

@@ -1,6 +1,8 @@
 //! Sources: the names to which the NATS server confines connections. Operators issue them, so an attacker cannot
 //! increase their number.
 
+use super::State;
+use super::level::Since;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -13,6 +15,7 @@ pub(crate) struct Source {
     pub first_heard: Timestamp,
     pub last_heard: Timestamp,
     /// When a terminal with a license was heard here last; zero if none was.
+    #[serde(with = "Since::<11>")]
     pub licensed_heard: Timestamp,
     pub heartbeats: u64,
     pub refused: BTreeMap<RejectionReason, u64>,
@@ -24,14 +27,19 @@ impl Source {
         let (licensed_heard, refused) = (Timestamp::ZERO, BTreeMap::new());
         Source { name, first_heard: now, last_heard: now, licensed_heard, heartbeats: 0, refused }
     }
+}
 
-    /// Counts a heartbeat.
+impl State {
+    /// Counts a heartbeat that came through this source.
     #[inline]
-    pub(crate) fn hear(&mut self, now: Timestamp, is_licensed: bool) {
+    pub(crate) fn count_heartbeat(&mut self, source: u32, is_licensed: bool) {
         self.heartbeats += 1;
-        self.last_heard = now;
+        let is_licensed = is_licensed && self.has_level(11);
+        let Some(source) = self.sources.get_mut(source) else { return };
+        source.heartbeats += 1;
+        source.last_heard = self.stamp;
         if is_licensed {
-            self.licensed_heard = now;
+            source.licensed_heard = self.stamp;
         }
     }
 }

@@ -5,6 +5,7 @@
 //! - While `in_first`, only the chosen devices get the offer; they are part of all later phases too.
 
 use super::State;
+use super::level::Since;
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
 use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
@@ -41,15 +42,18 @@ pub(crate) struct Report {
     pub result: u8,
     pub words: String,
     pub at: Timestamp,
+    #[serde(with = "Since::<11>")]
     pub topic: Topic,
     /// How many reports of this attempt the device made, with this one.
+    #[serde(with = "Since::<11>")]
     pub count: u8,
 }
 
 /// What a report is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Topic {
     /// A failure, or the hook's "not now".
+    #[default]
     Result,
     CannotDownload,
     DownloadWorks,
@@ -119,7 +123,7 @@ impl Steering {
 
     pub(crate) fn keep(&mut self, slot: Slot, mut report: Report) {
         if let Some(known) = self.reports.get(&slot).filter(|known| known.attempt == report.attempt) {
-            report.count = known.count.saturating_add(1);
+            report.count = known.count.saturating_add(report.count);
         }
         self.reports.insert(slot, report);
         if self.reports.len() > REPORTS_KEPT {

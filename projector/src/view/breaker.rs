@@ -85,7 +85,7 @@ impl Breaker {
             let PeriodCount { restricted, limit, .. } = self.count(period, now, limits);
             limits.periods.contains(&period).then_some(BreakerCount { restricted, limit })
         };
-        let last = self.restricted.back().filter(|_| self.holds.is_some() && !self.tripped);
+        let last = self.restricted.back().filter(|_| self.open && !self.tripped);
         BreakerView {
             open: self.is_open(),
             tripped: self.tripped,

@@ -27,7 +27,8 @@ macro_rules! view_of {
 }
 
 view_of!(flag: Flag => FlagView {
-    id, kind, subject, raised, raised_at, last_seen, evidence, count;
+    id, kind, subject, raised, raised_at, evidence, count;
+    last_seen: flag.last_seen(),
     cleared: flag.cleared.as_ref().map(Into::into),
     confirmed: flag.confirmed.as_deref().map(|review| Box::new(review.into())),
     found: flag.found.as_deref().map(|found| Box::new(found.into()))

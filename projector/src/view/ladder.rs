@@ -166,7 +166,7 @@ impl WorkingState {
     /// Which guard keeps a wanted step from being ordered.
     fn held_by(&self, key: &ClimbKey, climb: &Climb, rung: &Rung) -> Option<String> {
         if self.is_outdated(key, climb) {
-            let seen = self.flags.get(climb.flag)?.last_seen;
+            let seen = self.flags.get(climb.flag)?.last_seen();
             return Some(format!(
                 "the finding was last seen at {seen}, which is too long ago for a new step"
             ));

@@ -20,7 +20,7 @@ pub struct ScenarioFinding {
     /// The scenario's own words for the customer; empty if it has none.
     #[serde(default)]
     pub tell_customer: String,
-    /// The signal that it counted; empty from nodes of earlier versions.
+    /// The signal that it counted; empty if it was found before level 11.
     #[serde(default)]
     pub signal: String,
     /// The participants: for distinct values, all in the bucket when it overflowed; otherwise the last few that were

@@ -33,6 +33,7 @@ mod person_orders;
 mod policies;
 mod previews;
 mod proven_owner;
+mod raised_level;
 mod ratchet;
 mod recall;
 mod renamed_policies;

@@ -32,7 +32,7 @@ impl WorkingState {
             _ => LATE_MILLIS_MAX,
         };
         let waits: u64 = before.iter().filter(|rung| is_only_told(rung.kind)).map(|rung| rung.lasts_ms).sum();
-        self.stamp.millis_since(flag.last_seen.max(climb.resumed_at)) >= late + waits
+        self.stamp.millis_since(flag.last_seen().max(climb.resumed_at)) >= late + waits
     }
 
     /// Whether the step of a position is still to be ordered.
@@ -44,20 +44,24 @@ impl WorkingState {
 impl Step<'_> {
     /// There is new evidence of this time for a finding. Steps for which it was too old are wanted again.
     pub(crate) fn see_again(&mut self, at: u32, when: Timestamp) {
-        let Some(flag) = self.state.flags.get(at).filter(|flag| flag.last_seen < when) else { return };
+        let flag = self.state.flags.get(at).filter(|flag| flag.last_seen() < when);
+        let Some(flag) = flag.filter(|_| self.state.has_level(11)) else { return };
         let was_outdated = |(key, climb): &(&ClimbKey, &Climb)| {
             climb.flag == at && climb.phase == Phase::Wanted && self.state.is_outdated(key, climb)
         };
         let keys: Vec<_> =
             self.state.climbs_of(&flag.subject).filter(was_outdated).map(|(key, _)| key.clone()).collect();
         if let Some(flag) = self.state.flags.get_mut(at) {
-            flag.last_seen = when;
+            flag.seen_again = when;
         }
         keys.iter().for_each(|key| self.want(key));
     }
 
     /// A person lets automation go on with the steps against devices that the breaker holds, however old they are.
     pub(crate) fn resume_held(&mut self) {
+        if !self.state.has_level(11) {
+            return;
+        }
         let of_device = |(key, _): &(&ClimbKey, &Climb)| matches!(key.0, FlagSubject::Device(_));
         let held = self.state.held().filter(of_device).map(|(key, climb)| (key.clone(), climb.clone()));
         for (key, climb) in held.collect::<Vec<_>>() {

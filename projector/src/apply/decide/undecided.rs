@@ -51,7 +51,7 @@ impl WorkingState {
         let license = self.records.get(slot)?.license.and_then(|at| self.licenses.get(at));
         let has_failed = |one: &Claimant<'_>| one.proof.told_at > Timestamp::ZERO && !one.proof.is_complete();
         let is_home = |one: &&Claimant<'_>| {
-            license.is_some_and(|license| license.source == one.row.source) && !has_failed(one)
+            license.is_some_and(|license| license.source == Some(one.row.source)) && !has_failed(one)
         };
         let at_gate = |one: &Claimant<'_>| {
             self.sources.get(one.row.source).is_some_and(|source| source.name.at_gate().is_some())

@@ -88,13 +88,14 @@ impl Step<'_> {
             }
             Some(_) => (overflow.new, Vec::new()),
         };
+        let keeps_signal = self.state.has_level(11) || self.state.trial.is_some();
         let found = ScenarioMatch {
             scenario: scenario.name.clone(),
             version: scenario.version,
             reports_only: is_on_trial,
             says: scenario.says.clone(),
             tell_customer: scenario.tell_customer.clone(),
-            signal: scenario.on.to_string(),
+            signal: if keeps_signal { scenario.on.to_string() } else { String::new() },
             members,
             honest: scenario.honest.clone(),
             gave_way: overflow.gave_way,

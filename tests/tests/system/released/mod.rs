@@ -7,6 +7,7 @@ mod newer;
 mod openapi;
 mod programs;
 mod recorded;
+mod snapshots;
 mod stored;
 
 use serde::de::DeserializeOwned;

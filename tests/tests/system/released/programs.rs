@@ -106,6 +106,20 @@ impl Cluster {
         self.serves().await;
     }
 
+    /// As `restart_as`, while the archived segments are in cold storage.
+    async fn restart_without_archive(&mut self, node: NodeId, programs: &Programs) {
+        let archive = self.data(node).with_file_name(ARCHIVE).join(format!("node-{node}"));
+        let cold = self.staged.dir.path().join("cold.log");
+        let first = archive.join("segment-0000000000000001.log");
+        std::fs::rename(&first, &cold).unwrap();
+        self.restart_as(node, programs).await;
+        std::fs::rename(cold, first).unwrap();
+    }
+
+    fn has_logged(&self, node: NodeId, words: &str) -> bool {
+        text_of(self.staged.dir.path().join(format!("cluster/node-{node}.log"))).contains(words)
+    }
+
     async fn lead(&mut self, node: NodeId) {
         if self.staged.stage.cluster.leader().await != Some(node) {
             self.run(&tests::muster(), &format!("cluster transfer-leader --to {node}"));
@@ -195,6 +209,7 @@ impl Cluster {
     async fn ends_whole(mut self) {
         for node in 1..=3 {
             until("the level to rise", || self.is_raised(node).then_some(())).await;
+            assert!(!self.has_logged(node, "of another level"), "node {node} could not use a snapshot");
         }
         self.serves().await;
         let now = self.applied().await;
@@ -228,7 +243,7 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_un
         cluster.remove_old_segments(node, &released).await;
     }
     cluster.lead(3).await;
-    cluster.restart_as(1, &today).await;
+    cluster.restart_without_archive(1, &today).await;
     cluster.lead(1).await;
 
     let stage = &cluster.staged.stage;
@@ -249,44 +264,21 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_un
 }
 
 #[tokio::test]
-async fn a_released_member_that_was_away_holds_the_level_back_and_catches_up_once_it_is_upgraded() {
+async fn a_member_that_was_away_catches_up_by_the_snapshot_of_a_leader_of_the_other_version() {
     let Some(released) = released() else { return };
     let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
     cluster.shorten_history(&released).await;
-    for node in [1, 2] {
-        cluster.restart_as(node, &today).await;
+    for (leader, away, programs) in [(3, 1, &today), (1, 3, &released)] {
+        cluster.lead(leader).await;
+        cluster.stop(away).await;
+        cluster.purge().await;
+        cluster.start_as(away, programs).await;
+        let now = cluster.applied().await;
+        cluster.until("it follows", |all| all.iter().any(|it| it.node == away && it.applied > now)).await;
+        assert!(cluster.has_logged(away, "received a snapshot"));
     }
-    cluster.lead(1).await;
-    cluster.stop(3).await;
-    cluster.purge().await;
-    cluster.start_as(3, &released).await;
-    let log = cluster.staged.dir.path().join("cluster/node-3.log");
-    until("a refused snapshot", || text_of(log.clone()).contains("of another level").then_some(())).await;
-    cluster.serves().await;
+    cluster.restart_as(2, &today).await;
     assert!(!cluster.is_raised(1));
-    cluster.restart_as(3, &today).await;
-    cluster.ends_whole().await;
-}
-
-#[tokio::test]
-async fn an_upgraded_member_that_was_away_catches_up_once_an_upgraded_one_leads() {
-    let Some(released) = released() else { return };
-    let (mut cluster, today) = (Cluster::start(&released).await, tests::programs());
-    cluster.shorten_history(&released).await;
-    cluster.lead(3).await;
-    cluster.stop(1).await;
-    cluster.purge().await;
-    cluster.start_as(1, &today).await;
-    let log = cluster.staged.dir.path().join("cluster/node-1.log");
-    until("a refused snapshot", || text_of(log.clone()).contains("of another level").then_some(())).await;
-    cluster.serves().await;
-    cluster.stop(2).await;
-    cluster.start_as(2, &today).await;
-    let now = cluster.applied().await;
-    cluster.until("it follows", |all| all.iter().any(|it| it.node == 2 && it.applied > now)).await;
-    cluster.lead(2).await;
-    cluster.staged.stage.cluster.settle().await.unwrap();
-    assert!(!cluster.is_raised(2));
     cluster.restart_as(3, &today).await;
     cluster.ends_whole().await;
 }

@@ -43,7 +43,7 @@ fn differences(at: &str, was: &Value, is: &Value) -> Vec<String> {
                 Some(is) => differences(&format!("{at}.{name}"), was, is),
                 None => vec![format!("{at}.{name} is gone")],
             };
-            // A node has digests of its state only after it folded its log again.
+            // A node has digests of its state only once it has applied some entries.
             fields
                 .iter()
                 .filter(|(name, _)| !["digest", "digests"].contains(&name.as_str()))

@@ -14,7 +14,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 use tempfile::TempDir;
 
 /// The ports in the stored files: of NATS, which does not run, of peers, of the API and of webhooks.
@@ -51,7 +50,7 @@ fn close(path: &Path) {
 }
 
 impl RestartedNode {
-    /// Returns once the node has raised the level of the state, and has a snapshot as the release had.
+    /// Returns once the node has raised the level of the state. It goes on from the release's snapshot.
     pub(super) async fn start(release: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
@@ -84,12 +83,6 @@ impl RestartedNode {
         let node = Node::start(config, deps).await.unwrap();
         let is_raised = || node.core().projector().read(|fold| fold.has_level(projector::SNAPSHOT_VERSION));
         crate::update::until("the level of this version", || is_raised().then_some(())).await;
-        let raft = node.core().raft();
-        raft.trigger().snapshot().await.unwrap();
-        raft.wait(Some(Duration::from_secs(60)))
-            .metrics(|it| it.snapshot.is_some(), "a snapshot")
-            .await
-            .unwrap();
         RestartedNode { api: free[2], receiver: free[3], http: http.build().unwrap(), dir, node }
     }
 
