@@ -28,7 +28,7 @@ impl Step<'_> {
             None => self.add_case(flag, Some(policy.to_owned()), None, until, Some(ask)),
         }
         let Some(at) = self.state.index.reactions.cases.get(&flag).copied() else { return };
-        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
         self.changed(Change::ApprovalAsked { case: CaseNumber::of(at), subject, kind, needed });
     }
 
@@ -83,7 +83,7 @@ impl Step<'_> {
             self.decide_case(event.case, Decision::Reversed, &event.by, &event.reason);
             self.end_case(flag);
         }
-        if let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) {
+        if let Some(subject) = self.state.subject_of(flag) {
             self.leave_alone(&subject);
         }
         Outcome::Accepted

@@ -65,7 +65,7 @@ impl Step<'_> {
     /// Ends a case, since its restriction ended.
     pub(crate) fn end_case(&mut self, flag: u32) {
         let Some(at) = self.state.index.reactions.cases.get(&flag).copied() else { return };
-        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
         let now = self.now;
         if let Some(case) = self.state.cases.get_mut(at).filter(|case| case.is_open()) {
             case.ended_at = now;
@@ -124,7 +124,7 @@ impl Step<'_> {
         // The restriction had ended already, so only the finding is closed.
         self.forget_climbs(subject, Some(flag));
         self.end_case(flag);
-        if self.state.flags.get(flag).is_some_and(|flag| flag.cleared.is_none()) {
+        if self.state.is_open(flag) {
             self.clear_flag(flag, by, reason);
         }
         self.leave_alone(subject);
@@ -162,7 +162,7 @@ impl Step<'_> {
         if decision == Decision::Upheld {
             self.confirm_flag(flag, by, reason);
         }
-        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
         let (by, reason) = (clip(by), clip(reason));
         self.changed(Change::CaseDecided { case: CaseNumber::of(at), subject, decision, by, reason });
     }

@@ -21,7 +21,6 @@ const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
 
 impl WorkingState {
     /// Whether one of those who use the identity answers challenges.
-    #[must_use]
     pub(crate) fn can_answer_challenge(&self, slot: Slot) -> bool {
         let tried = || self.trial.as_ref().is_some_and(|trial| trial.answers.contains(&slot));
         let answers = |record: &Record| record.sessions().any(Session::answers_challenges);
@@ -41,7 +40,6 @@ impl WorkingState {
     }
 
     /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.
-    #[must_use]
     pub(crate) fn asks(&self, slot: Slot, epoch: Epoch) -> Factors {
         let Some(record) = self.records.get(slot) else { return Factors::NONE };
         let incidents = &record.incidents;
@@ -94,7 +92,7 @@ impl Step<'_> {
         if factors.is_empty() || expires <= self.now {
             return Outcome::Declined(Decline::Malformed);
         }
-        let standing = self.state.rows.get(slot).map(|row| row.legitimacy);
+        let standing = self.state.legitimacy_at(slot);
         if matches!(standing, Some(Legitimacy::Revoked | Legitimacy::Retired)) {
             return Outcome::Declined(Decline::NotApplicable);
         }
@@ -174,8 +172,11 @@ impl Step<'_> {
         if !self.state.has_level(11) || self.now.millis_since(before) < OUTAGE_MILLIS {
             return;
         }
-        let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) else { return };
+        let Some(asked) =
+            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+        else {
+            return;
+        };
         let ask_again = |step: &mut Self| {
             let Some(record) = step.state.records.get_mut(slot) else { return };
             let proof = &mut record.incidents.contest.proof;
@@ -209,8 +210,9 @@ impl Step<'_> {
 
     /// Closes the order; missing proofs are still asked for.
     pub(crate) fn end_challenge(&mut self, slot: Slot, settlement: Settlement) {
-        let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        if let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) {
+        if let Some(asked) =
+            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+        {
             self.settle_operation(slot, asked.order, settlement);
         }
     }

@@ -58,7 +58,7 @@ impl WorkingState {
 impl Step<'_> {
     /// A heartbeat came as an event, as all of a second terminal do. While the copy speaks, its finding has not ended.
     pub(crate) fn watch_clone(&mut self, slot: Slot) {
-        let is_suspect = self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Suspect);
+        let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
         let Some(record) = self.state.records.get(slot) else { return };
         let others = &record.incidents.contest.holders;
         if others.is_empty() && !is_suspect {

@@ -69,7 +69,6 @@ impl WorkingState {
     }
 
     /// Whether one terminal proved that it owns the identity, so that restrictions apply to the others.
-    #[must_use]
     pub(crate) fn is_settled(&self, slot: Slot) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
         let contest = &record.incidents.contest;
@@ -82,13 +81,11 @@ impl WorkingState {
 
     /// Whether the challenge could not decide, since the software of some terminals answers none.
     pub(crate) fn is_left_to_people(&self, slot: Slot) -> bool {
-        let challenge = self.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        challenge.is_some_and(|challenge| challenge.judged == ChallengeResult::ForPeople)
+        self.challenge_at(slot).is_some_and(|challenge| challenge.judged == ChallengeResult::ForPeople)
     }
 
     /// Whether an order hits only the other terminals with this identity, since the one in the row proved that it is the
     /// owner's. A person who revokes a device means all of them.
-    #[must_use]
     pub(crate) fn spares_owner(&self, slot: Slot, kind: OperationKind, cause: &Cause) -> bool {
         let may_spare = match cause {
             Cause::Flag(_) => {
@@ -100,7 +97,6 @@ impl WorkingState {
     }
 
     /// Whether another terminal with this identity is restricted or revoked.
-    #[must_use]
     pub(crate) fn others_are_bound(&self, slot: Slot) -> bool {
         self.records.get(slot).is_some_and(|record| record.incidents.contest.holders.iter().any(is_bound))
     }
@@ -143,8 +139,11 @@ impl Step<'_> {
 
     /// Checks the claims again after time passed or a terminal proved something.
     pub(crate) fn weigh_claims(&mut self, slot: Slot) {
-        let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
-        let Some(asked) = challenge.filter(|asked| asked.judged == ChallengeResult::NotYet) else { return };
+        let Some(asked) =
+            self.state.challenge_at(slot).filter(|asked| asked.judged == ChallengeResult::NotYet)
+        else {
+            return;
+        };
         let claims = self.state.claims(slot, &asked);
         let count = |claim: Claim| claims.iter().filter(|(_, other)| *other == claim).count();
         let first = claims.iter().find(|(_, claim)| *claim == Claim::Proven).map(|(place, _)| *place);
@@ -203,7 +202,7 @@ impl Step<'_> {
         let order = record.incidents.bound_by.and_then(|at| self.state.operations.get(at));
         let by_person = order.is_some_and(|order| matches!(order.cause, Cause::Operator { .. }));
         // People allowed each revocation.
-        if by_person || self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Revoked) {
+        if by_person || self.state.legitimacy_at(slot) == Some(Legitimacy::Revoked) {
             return;
         }
         if let Some(record) = self.state.records.get_mut(slot) {
@@ -321,7 +320,7 @@ impl Step<'_> {
 
     /// None could prove it, or several did.
     fn leave_undecided(&mut self, slot: Slot) {
-        let challenge = self.state.records.get(slot).and_then(|record| record.incidents.contest.challenge);
+        let challenge = self.state.challenge_at(slot);
         let nobody = challenge.is_some_and(|asked| {
             self.state.claims(slot, &asked).iter().all(|(_, claim)| *claim != Claim::Proven)
         });

@@ -109,7 +109,7 @@ impl Step<'_> {
     /// A person closes a flag: it leads to nothing more, nobody is asked about it any more, and automation leaves its
     /// subject alone for a while.
     pub(crate) fn close_finding(&mut self, at: u32, by: &str, reason: &str) {
-        let Some(subject) = self.state.flags.get(at).map(|flag| flag.subject.clone()) else { return };
+        let Some(subject) = self.state.subject_of(at) else { return };
         self.forget_climbs(&subject, Some(at));
         self.end_ask(at);
         self.clear_flag(at, by, reason);

@@ -34,7 +34,6 @@ pub(crate) enum HolderPlace {
 
 impl WorkingState {
     /// Whether several terminals are known to use this identity, and its owner is not decided yet.
-    #[must_use]
     pub(crate) fn is_contested(&self, slot: Slot) -> bool {
         let subject = || self.records.get(slot).map(|record| FlagSubject::Device(record.factory.device));
         self.has_policies()
@@ -43,7 +42,6 @@ impl WorkingState {
 
     /// The terminal that asks for a re-key. The random id of its agent's start is known only to itself, so it
     /// identifies the terminal that was granted an epoch with it.
-    #[must_use]
     pub(crate) fn place_of(&self, slot: Slot, boot: &BootId) -> HolderPlace {
         let Some(record) = self.records.get(slot) else { return HolderPlace::Device };
         let beside = || record.incidents.contest.holders.iter().position(|holder| holder.session.is_of(boot));

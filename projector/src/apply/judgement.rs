@@ -46,7 +46,6 @@ pub enum Judgement {
 
 impl WorkingState {
     /// Judges a heartbeat whose tag has verified.
-    #[must_use]
     pub(crate) fn judge(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         if heard.seen > self.applied {
             return Judgement::BehindSeen;
@@ -55,7 +54,6 @@ impl WorkingState {
     }
 
     /// As [`WorkingState::judge`], without waiting for what the sender has seen.
-    #[must_use]
     pub(crate) fn judge_regardless(&self, slot: Slot, heard: &HeardHeader) -> Judgement {
         let (Some((row, session)), Some(record)) = (self.speaker(slot, heard.epoch), self.records.get(slot))
         else {
@@ -205,7 +203,6 @@ impl WorkingState {
 }
 
 /// A revoked or retired device must not use up a paid code.
-#[must_use]
 pub(crate) fn may_redeem(legitimacy: Legitimacy) -> bool {
     match legitimacy {
         Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect | Legitimacy::Restricted => {
@@ -257,7 +254,6 @@ fn fits_a_row(heard: &HeardHeader) -> bool {
 
 /// The epoch that an activation gets: above all epochs that the cluster knows or the device claims. A claim counts
 /// only within a bounded jump (protocol.md rule 6).
-#[must_use]
 pub(crate) fn epoch_after(next_epoch: Epoch, claimed: Epoch) -> Epoch {
     let known = next_epoch.saturating_sub(1);
     known.max(claimed.min(known.saturating_add(EPOCH_CLAIM_JUMP_MAX))).saturating_add(1)

@@ -87,7 +87,7 @@ impl Step<'_> {
 
     /// A revoked or retired device, or one with another license, gets none.
     fn may_take(&self, slot: Slot) -> MoveResult {
-        let legitimacy = self.state.rows.get(slot).map(|row| row.legitimacy);
+        let legitimacy = self.state.legitimacy_at(slot);
         if !legitimacy.is_some_and(may_redeem) {
             return Err(Outcome::Declined(Decline::NotApplicable));
         }
@@ -105,7 +105,7 @@ impl Step<'_> {
             row.set(marks::LICENSED, false);
         }
         self.add_history(slot, HistoryEvent::LicenseGone { license, to });
-        if self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Legitimate) {
+        if self.state.legitimacy_at(slot) == Some(Legitimacy::Legitimate) {
             self.set_legitimacy(slot, Legitimacy::Provisioned);
         }
         self.leave_rollout(slot);
@@ -127,7 +127,7 @@ impl Step<'_> {
 
     /// A provisioned device with a license becomes legitimate.
     fn admit(&mut self, slot: Slot) {
-        if self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Provisioned) {
+        if self.state.legitimacy_at(slot) == Some(Legitimacy::Provisioned) {
             self.set_legitimacy(slot, Legitimacy::Legitimate);
         }
     }

@@ -4,20 +4,26 @@ use super::working_state::WorkingState;
 use crate::state::case::Case;
 use crate::state::flag::Flag;
 use crate::state::license::{Code, CodeStatus, code_of};
+use crate::state::update::Rollout;
 use crate::vocabulary::LicenseMove;
 use crate::vocabulary::subject::FlagSubject;
+use events::ids::RolloutId;
 use events::ids::{CodeDigest, DeviceId, LicenseId, RecordDigest, Slot, StationId};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 
 impl WorkingState {
-    #[must_use]
+    /// A rollout and its index.
+    pub(crate) fn rollout_mut(&mut self, id: &RolloutId) -> Option<(u32, &mut Rollout)> {
+        let at = *self.index.rollouts.get(id)?;
+        Some((at, self.rollouts.get_mut(at)?))
+    }
+
     pub(crate) fn slot_of(&self, device: &DeviceId) -> Option<Slot> {
         self.index.devices.find(device, |slot| self.device_at(slot))
     }
 
     /// The device that a finding is about; none if it is about something else.
-    #[must_use]
     pub(crate) fn slot_of_subject(&self, subject: &FlagSubject) -> Option<Slot> {
         match subject {
             FlagSubject::Device(device) => self.slot_of(device),
@@ -26,29 +32,24 @@ impl WorkingState {
     }
 
     /// The device whose OTP record has this digest.
-    #[must_use]
     pub(crate) fn slot_of_record(&self, record: &RecordDigest) -> Option<Slot> {
         self.index.records.find(record, |slot| self.record_at(slot))
     }
 
-    #[must_use]
     pub(crate) fn slot_of_unit(&self, station: StationId, unit: u32) -> Option<Slot> {
         self.index.units.find(&(station, unit), |slot| self.unit_at(slot))
     }
 
     /// Index of a code.
-    #[must_use]
     pub(crate) fn code_at(&self, digest: &CodeDigest) -> Option<u32> {
         self.index.codes.find(digest, |at| self.code_digest_at(at))
     }
 
-    #[must_use]
     pub(crate) fn code(&self, digest: &CodeDigest) -> Option<&Code> {
         self.codes.get(self.code_at(digest)?)
     }
 
     /// Index of a license.
-    #[must_use]
     pub(crate) fn license_by_id(&self, license: &LicenseId) -> Option<u32> {
         let code = self.code_at(&code_of(license))?;
         let at = match self.codes.get(code)?.status {
@@ -60,7 +61,6 @@ impl WorkingState {
     }
 
     /// Index of the code that opens a license now.
-    #[must_use]
     pub(crate) fn code_in_use(&self, at: u32) -> Option<u32> {
         let moves = self.index.moves_of.get(&self.id_of_license(at)?);
         let reissued = moves.into_iter().flatten().rev().filter_map(|&at| self.moves.get(at));
@@ -72,7 +72,6 @@ impl WorkingState {
     }
 
     /// Whether a license belongs to the device under another code, or belonged to it before a transfer.
-    #[must_use]
     pub(crate) fn was_its_own(&self, slot: Slot, at: u32) -> bool {
         let Some(record) = self.records.get(slot) else { return false };
         let before = |id| self.index.owned_before(&id, &record.factory.device);
@@ -100,7 +99,6 @@ impl WorkingState {
     }
 
     /// The case that the device's screen shows: the last one in force.
-    #[must_use]
     pub(crate) fn case_in_force(&self, subject: &FlagSubject) -> Option<(u32, &Case)> {
         let flags = self.index.flags_of.get(subject)?;
         let case = |flag: &u32| {
@@ -111,7 +109,6 @@ impl WorkingState {
     }
 
     /// What a person decided in the case of this finding.
-    #[must_use]
     pub(crate) fn decided(&self, flag: u32) -> Option<Decision> {
         let case = self.cases.get(*self.index.reactions.cases.get(&flag)?)?;
         case.decided.as_ref().map(|decided| decided.decision)

@@ -55,7 +55,7 @@ use crate::state::level::VERSION;
 use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
-use events::vocabulary::{Event, EventError, OperationOrdered, PoliciesAdopted};
+use events::vocabulary::{Event, EventError, OperationOrdered};
 use outcome::{Decline, HeartbeatOutcomes, Outcome, Outcomes};
 use projector::ApplyError;
 use request::RequestStatus;
@@ -122,13 +122,6 @@ pub(crate) fn order_unlogged(state: &mut WorkingState, want: WantOperation, ordi
     let heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     let outcomes = Outcomes { index, stamp: step.now, duplicate: false, events, heartbeats };
     AppliedEntry { outcomes, effects: step.effects, changes: step.changes, noted: Vec::new() }
-}
-
-/// Policies that are in no log.
-pub(crate) fn adopt_unlogged(state: &mut WorkingState, text: String) -> Outcome {
-    let (index, stamp) = (state.applied, state.stamp);
-    let (by, reason) = ("replay".to_owned(), "what would have been".to_owned());
-    Step::begin(state, index, stamp).policies_adopted(PoliciesAdopted { text, by, reason })
 }
 
 impl Step<'_> {

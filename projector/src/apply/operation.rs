@@ -82,7 +82,7 @@ impl Step<'_> {
 
     /// Whether the device's state allows the operation.
     fn carry_out_check(&self, slot: Slot, event: &OperationOrdered) -> Result<(), Decline> {
-        let legitimacy = self.state.rows.get(slot).map(|row| row.legitimacy).ok_or(Decline::UnknownDevice)?;
+        let legitimacy = self.state.legitimacy_at(slot).ok_or(Decline::UnknownDevice)?;
         let by_person = matches!(event.cause, Cause::Operator { .. });
         let allowed = match event.kind {
             OperationKind::Restrict => match legitimacy {

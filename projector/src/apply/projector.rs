@@ -2,9 +2,8 @@
 
 use super::decide::wanted;
 use super::effects::{AppliedEntry, WantOperation};
-use super::outcome::Outcome;
 use super::working_state::WorkingState;
-use super::{adopt_unlogged, check_next, entry, order_unlogged};
+use super::{check_next, entry, order_unlogged};
 use crate::rules::scenario::ScenarioSet;
 use crate::rules::settings::{QUIET_AFTER_RESTORE_MILLIS, Settings};
 use crate::state::flag::Flag;
@@ -52,11 +51,6 @@ impl Projector {
     /// settings may call this, since the log has no orders that the live cluster did not want. `ordinal` names it.
     pub fn danger_order(&mut self, want: WantOperation, ordinal: u16) -> AppliedEntry {
         order_unlogged(&mut self.state, want, ordinal)
-    }
-
-    /// Adopts policies although the log does not, from the next entry on. Only a what-if replay may call this.
-    pub fn danger_adopt(&mut self, text: String) -> Outcome {
-        adopt_unlogged(&mut self.state, text)
     }
 
     /// Applies one committed entry: stamp ‖ batch (see `events::batch`).

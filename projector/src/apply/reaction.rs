@@ -36,8 +36,7 @@ impl WorkingState {
 
     /// After which time a lease of the device's license is renewed; none without a license.
     fn lease_renewal_millis(&self, slot: Slot) -> Option<u32> {
-        let license = self.license_at(slot)?;
-        let batch = self.code_batches.get(self.codes.get(license.code)?.batch)?;
+        let batch = self.batch_of(self.license_at(slot)?)?;
         let millis = u64::from(batch.plan.lease_seconds) * 1000 / RENEWALS_PER_LEASE;
         (millis > 0).then(|| u32::try_from(millis).unwrap_or(u32::MAX))
     }

@@ -67,8 +67,7 @@ impl Step<'_> {
 
     /// When the last token that the device may have expires.
     fn token_ends(&self, slot: Slot, license: &License) -> Timestamp {
-        let batch =
-            self.state.codes.get(license.code).and_then(|code| self.state.code_batches.get(code.batch));
+        let batch = self.state.batch_of(license);
         let lease_millis = batch.map_or(0, |batch| u64::from(batch.plan.lease_seconds) * 1_000);
         let latest = self.now.plus_millis(lease_millis);
         let due = self.state.rows.get(slot).map_or(Timestamp::ZERO, |row| row.lease_due);

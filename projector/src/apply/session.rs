@@ -261,7 +261,7 @@ impl Step<'_> {
 
     /// Makes a device in good standing suspect. Restricted or revoked devices stay as they are.
     pub(crate) fn suspect(&mut self, slot: Slot) {
-        match self.state.rows.get(slot).map(|row| row.legitimacy) {
+        match self.state.legitimacy_at(slot) {
             Some(Legitimacy::Provisioned | Legitimacy::Legitimate) => {
                 self.set_legitimacy(slot, Legitimacy::Suspect);
             }

@@ -27,7 +27,6 @@ fn hour_of_day(now: Timestamp) -> u32 {
 
 impl WorkingState {
     /// Whether signals of this kind are needed, which may not be the case before scenarios are adopted.
-    #[must_use]
     pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
         self.keeps_signals || self.index.scenarios.as_ref().is_some_and(|set| set.listens_to(kind))
     }

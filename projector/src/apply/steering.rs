@@ -94,10 +94,7 @@ impl Step<'_> {
 
     /// Offers the update again to devices that failed, if their agents retry a rollout. An aborted rollout continues.
     pub(crate) fn update_retried(&mut self, event: &UpdateRetried) -> Outcome {
-        let Some(&at) = self.state.index.rollouts.get(&event.rollout) else {
-            return Outcome::Declined(Decline::UnknownUpdate);
-        };
-        let Some(rollout) = self.state.rollouts.get(at) else {
+        let Some((at, rollout)) = self.state.rollout_mut(&event.rollout) else {
             return Outcome::Declined(Decline::UnknownUpdate);
         };
         let attempt = rollout.steering.as_deref().map_or(1, |steering| steering.attempt);
@@ -153,11 +150,8 @@ impl Step<'_> {
 
     /// Begins the next phase, whatever the result of the present one.
     pub(crate) fn update_pushed(&mut self, event: &UpdatePushed) -> Outcome {
-        let Some(&at) = self.state.index.rollouts.get(&event.rollout) else {
-            return Outcome::Declined(Decline::UnknownUpdate);
-        };
         let now = self.now;
-        let Some(rollout) = self.state.rollouts.get_mut(at) else {
+        let Some((at, rollout)) = self.state.rollout_mut(&event.rollout) else {
             return Outcome::Declined(Decline::UnknownUpdate);
         };
         if !rollout.is_active() {

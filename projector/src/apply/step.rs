@@ -176,8 +176,7 @@ impl<'a> Step<'a> {
     pub(crate) fn lease_is_wanted(&self, slot: Slot) -> bool {
         let Some(record) = self.state.records.get(slot) else { return false };
         let Some(license) = record.license.and_then(|at| self.state.licenses.get(at)) else { return false };
-        let batch = self.state.codes.get(license.code).and_then(|c| self.state.code_batches.get(c.batch));
-        let Some(batch) = batch else { return false };
+        let Some(batch) = self.state.batch_of(license) else { return false };
         let half_millis = u64::from(batch.plan.lease_seconds) * 1000 / 2;
         let held = record.held;
         held.license != record.license

@@ -120,7 +120,7 @@ impl Step<'_> {
         if self.state.open_flag(FlagKind::Clone, &subject).is_none() {
             self.end_contest(slot);
             self.heal_forks(slot);
-            if self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Suspect) {
+            if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {
                 self.set_legitimacy(slot, self.normal_legitimacy(slot));
             }
         }

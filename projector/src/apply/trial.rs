@@ -116,7 +116,6 @@ impl Trial {
 
 impl DeviceFacts {
     /// The device of a signal, if its lot is known.
-    #[must_use]
     pub(crate) fn from_signal(signal: &Signal) -> Option<DeviceFacts> {
         Some(DeviceFacts {
             device: signal.device?,
@@ -133,12 +132,10 @@ impl DeviceFacts {
 }
 
 impl Fleet {
-    #[must_use]
     pub(crate) fn shares(&self, source: &SourceId) -> bool {
         self.shared.contains(source)
     }
 
-    #[must_use]
     pub(crate) fn part(&self, part: &FleetPart) -> u32 {
         let count = match part {
             FleetPart::Lot(lot) => self.lots.get(lot),
@@ -235,7 +232,7 @@ impl Step<'_> {
             record.license = Some(license);
             row.set(marks::LICENSED, true);
         }
-        if self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Provisioned) {
+        if self.state.legitimacy_at(slot) == Some(Legitimacy::Provisioned) {
             self.set_legitimacy(slot, Legitimacy::Legitimate);
         }
     }
@@ -243,7 +240,6 @@ impl Step<'_> {
 
 impl WorkingState {
     /// The size of the fleet, even if only some devices are known.
-    #[must_use]
     pub(crate) fn fleet_size(&self) -> u32 {
         let here = || u32::try_from(self.rows.len()).unwrap_or(u32::MAX);
         self.trial.as_ref().map_or_else(here, |trial| trial.fleet.devices)

@@ -142,11 +142,8 @@ impl Step<'_> {
         by: &str,
         reason: &str,
     ) -> Outcome {
-        let Some(&at) = self.state.index.rollouts.get(rollout) else {
-            return Outcome::Declined(Decline::UnknownUpdate);
-        };
         let now = self.now;
-        let Some(rollout) = self.state.rollouts.get_mut(at) else {
+        let Some((at, rollout)) = self.state.rollout_mut(rollout) else {
             return Outcome::Declined(Decline::UnknownUpdate);
         };
         if !rollout.is_active() {

@@ -52,7 +52,6 @@ const HONEST: [(u8, u64); 2] = [(1, 366), (10, 7)];
 const NUMBERS: [u32; 2] = [1, 1_000_000_000];
 
 /// What is wrong with a scenario, if it makes no sense.
-#[must_use]
 pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
     let doubts = [names_a_pattern, counts_nothing, leaves_out_no_number, never_flows_over, finds_everybody];
     doubts.into_iter().find_map(|doubt| doubt(scenario))

@@ -37,7 +37,6 @@ pub(crate) type TimedNotes = Vec<(LogIndex, Timestamp, Note)>;
 
 impl Projector {
     /// A fold that gets notes. At first it uses the rules that the log adopted.
-    #[must_use]
     pub(crate) fn without_log() -> Projector {
         let mut projector = Projector::new();
         projector.state.trial = Some(Box::default());
@@ -45,8 +44,7 @@ impl Projector {
     }
 
     /// Uses these scenarios from the first note on, and ignores the log's adoptions.
-    #[must_use]
-    pub fn judging_by(set: &ScenarioSet) -> Projector {
+    pub(crate) fn judging_by(set: &ScenarioSet) -> Projector {
         let mut projector = Projector::without_log();
         projector.try_rules(0, Timestamp::ZERO, Some(set), None);
         projector
@@ -95,7 +93,7 @@ impl Projector {
     }
 
     /// Applies the notes of one entry.
-    pub fn take_noted(&mut self, index: LogIndex, stamp: Timestamp, notes: Vec<Note>) -> TimedNotes {
+    pub(crate) fn take_noted(&mut self, index: LogIndex, stamp: Timestamp, notes: Vec<Note>) -> TimedNotes {
         let mut came = self.pass_until(stamp);
         let mut step = Step::begin(&mut self.state, index, stamp);
         notes.into_iter().for_each(|noted| step.take(noted));

@@ -77,7 +77,6 @@ impl Default for BreakerSettings {
 
 impl BreakerSettings {
     /// What automation may restrict within a window, in a fleet of this size.
-    #[must_use]
     pub(crate) fn limit(&self, fleet: u32) -> u32 {
         let share = u64::from(fleet) * u64::from(self.fleet_permille) / 1000;
         self.always_allowed.max(u32::try_from(share).unwrap_or(u32::MAX))

@@ -43,13 +43,11 @@ pub(crate) struct Breaker {
 }
 
 impl Breaker {
-    #[must_use]
     pub(crate) fn is_open(&self) -> bool {
         self.open
     }
 
     /// Whether a person stopped automation.
-    #[must_use]
     pub(crate) fn is_tripped(&self) -> bool {
         self.tripped
     }

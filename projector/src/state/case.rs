@@ -31,7 +31,6 @@ pub(crate) struct Case {
 
 impl Case {
     /// Whether a restriction is in force or people are asked.
-    #[must_use]
     pub(crate) fn is_open(&self) -> bool {
         self.ended_at == Timestamp::ZERO
     }

@@ -85,7 +85,6 @@ impl Charts {
     }
 
     /// Whether the hour that is under way is over.
-    #[must_use]
     pub(crate) fn is_over(&self, now: Timestamp) -> bool {
         now.as_millis() / HOUR_MILLIS > self.hour
     }
@@ -160,7 +159,6 @@ impl State {
     }
 
     /// Devices that should speak and do not, among `count` slots from `from` on, by the region that they spoke in last.
-    #[must_use]
     pub(crate) fn silent_by_region(&self, from: u32, count: u32) -> BTreeMap<String, u32> {
         let mut by_source: BTreeMap<u32, u32> = BTreeMap::new();
         let until = from.saturating_add(count).min(self.rows.len() as u32);

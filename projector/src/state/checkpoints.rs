@@ -15,7 +15,6 @@ pub(crate) const CHECKPOINTS_KEPT: usize = 16;
 pub(crate) struct Checkpoints(VecDeque<CheckpointView>);
 
 impl Checkpoints {
-    #[must_use]
     pub(crate) fn last(&self) -> Option<&CheckpointView> {
         self.0.back()
     }
@@ -33,7 +32,6 @@ impl Checkpoints {
     }
 
     /// Bounded, and in order.
-    #[must_use]
     pub(crate) fn is_sound(&self) -> bool {
         self.0.len() <= CHECKPOINTS_KEPT
             && self.0.iter().all(|checkpoint| checkpoint.size <= checkpoint.index)

@@ -51,7 +51,6 @@ pub(crate) struct Climb {
 
 impl Climb {
     /// The step that follows, and its repetitions, if this one only notified or asked.
-    #[must_use]
     pub(crate) fn next(&self, policy: &Policy) -> (usize, u8) {
         match self.reached {
             Some((rung, repeats)) => policy.step_after(rung, repeats),
@@ -83,7 +82,6 @@ pub(crate) struct ReactionIndex {
 }
 
 impl ReactionIndex {
-    #[must_use]
     pub(crate) fn of(state: &State) -> Self {
         let adopted = state.reactions.adopted.as_ref();
         // The adopted text was parsed before, so it is valid.

@@ -124,7 +124,6 @@ impl Groups {
         self.groups.insert(group, bucket);
     }
 
-    #[must_use]
     pub(crate) fn is_sound(&self) -> bool {
         self.places <= PLACES_MAX
     }

@@ -32,7 +32,6 @@ impl Detection {
         self.counts.clear();
     }
 
-    #[must_use]
     pub(crate) fn is_sound(&self) -> bool {
         self.allowed.len() <= ALLOWANCES_MAX && self.counts.values().all(Groups::is_sound)
     }
@@ -59,7 +58,6 @@ pub(crate) struct Allowance {
 
 impl State {
     /// The scenarios in force, read from what the log adopted; none before.
-    #[must_use]
     pub(crate) fn read_scenarios(&self) -> Option<Arc<ScenarioSet>> {
         self.detection
             .adopted

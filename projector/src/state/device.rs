@@ -89,7 +89,6 @@ pub(crate) struct FactoryData {
 }
 
 impl FactoryData {
-    #[must_use]
     pub(crate) fn new(event: DeviceProvisioned, imported: LogIndex) -> Self {
         FactoryData {
             device: event.device,
@@ -107,7 +106,6 @@ impl FactoryData {
     }
 
     /// Whether a manifest entry is equal. The wrapped key is not compared, since each import wraps it again.
-    #[must_use]
     pub(crate) fn matches(&self, event: &DeviceProvisioned) -> bool {
         self.device == event.device
             && self.lot == event.lot
@@ -121,7 +119,6 @@ impl FactoryData {
 }
 
 impl Record {
-    #[must_use]
     pub(crate) fn new(factory: FactoryData) -> Self {
         Record {
             factory,
@@ -138,7 +135,6 @@ impl Record {
     }
 
     /// Digests of the last transcripts that were granted, oldest first.
-    #[must_use]
     pub(crate) fn transcripts(&self) -> &[[u8; 32]] {
         match &self.session.current {
             Some(Link { origin: Origin::Activation(transcript), .. })
@@ -169,7 +165,6 @@ impl Record {
     }
 
     /// The grant for this activation, to any terminal with this identity.
-    #[must_use]
     pub(crate) fn activated_before(&self, transcript: &[u8; 32]) -> Option<&Link> {
         self.sessions().find_map(|session| session.activated_before(transcript))
     }
@@ -213,7 +208,6 @@ impl Record {
 
     /// The lowest open directive. Devices obey only higher ones afterwards, so they get them in order. Expired ones
     /// were settled before.
-    #[must_use]
     pub(crate) fn directive(&self) -> Option<DirectiveView> {
         self.directives.first().map(|directed| directed.view)
     }

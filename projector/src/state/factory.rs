@@ -18,7 +18,6 @@ pub struct Lot {
 }
 
 impl Lot {
-    #[must_use]
     pub(crate) fn new(event: LotCreated) -> Self {
         Lot {
             sku: event.sku,
@@ -31,7 +30,6 @@ impl Lot {
     }
 
     /// Whether an event is equal. The wrapped key is not compared, since each proposal wraps it again.
-    #[must_use]
     pub(crate) fn matches(&self, event: &LotCreated) -> bool {
         self.sku == event.sku
             && self.required == event.required
@@ -53,7 +51,6 @@ pub struct Station {
 }
 
 impl Station {
-    #[must_use]
     pub(crate) fn new(event: StationCertified) -> Self {
         Station {
             lot: event.lot,

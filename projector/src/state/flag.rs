@@ -85,7 +85,6 @@ impl Flag {
     }
 
     /// Whether this one is known to have taken part.
-    #[must_use]
     pub(crate) fn names(&self, who: &str) -> bool {
         self.found.iter().flat_map(|found| &found.members).any(|member| member.who == who)
     }

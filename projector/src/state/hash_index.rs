@@ -33,7 +33,6 @@ impl<K> Default for HashIndex<K> {
 }
 
 impl<K> HashIndex<K> {
-    #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.parts.iter().map(HashTable::len).sum()
     }
@@ -63,7 +62,6 @@ impl<K> std::fmt::Debug for HashIndex<K> {
 
 impl<K: Key> HashIndex<K> {
     /// Builds the index of the first `items`; of items with the same key only the first is kept.
-    #[must_use]
     pub(crate) fn of(items: usize, key_of: impl Fn(u32) -> Option<K>) -> Self {
         let mut finder = HashIndex::default();
         (0..items as u32).for_each(|at| {
@@ -73,7 +71,6 @@ impl<K: Key> HashIndex<K> {
     }
 
     /// The index of the item with this key; `key_of` reads an item's key.
-    #[must_use]
     pub(crate) fn find(&self, key: &K, key_of: impl Fn(u32) -> Option<K>) -> Option<u32> {
         let hash = hash(key);
         self.parts[part(hash)].find(hash, |&at| key_of(at).as_ref() == Some(key)).copied()

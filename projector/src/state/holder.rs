@@ -101,17 +101,14 @@ impl Proof {
     pub(crate) const NONE: Proof =
         Proof { asked: Factors::NONE, proven: Factors::NONE, heard: 0, told_at: Timestamp::ZERO };
 
-    #[must_use]
     pub(crate) fn asks(factors: Factors) -> Self {
         Proof { asked: factors, ..Proof::NONE }
     }
 
-    #[must_use]
     pub(crate) fn missing(&self) -> Factors {
         self.asked.without(self.proven)
     }
 
-    #[must_use]
     pub(crate) fn is_complete(&self) -> bool {
         !self.asked.is_empty() && self.missing().is_empty()
     }
@@ -119,7 +116,6 @@ impl Proof {
 
 impl Challenge {
     /// The time until which other terminals may still answer.
-    #[must_use]
     pub(crate) fn until(&self) -> Timestamp {
         self.asked_at.plus_millis(self.within_ms)
     }
@@ -127,13 +123,11 @@ impl Challenge {
 
 impl Session {
     /// Whether the agent of this session can answer challenges.
-    #[must_use]
     pub(crate) fn answers_challenges(&self) -> bool {
         self.current.as_ref().is_some_and(|link| link.abilities & ANSWERS_CHALLENGES != 0)
     }
 
     /// Whether this start of an agent was granted the session's epoch, or one that may follow.
-    #[must_use]
     pub(crate) fn is_of(&self, boot: &BootId) -> bool {
         self.current.iter().chain(self.pending.iter()).any(|link| link.boot == *boot)
     }
@@ -141,14 +135,12 @@ impl Session {
 
 impl State {
     /// The place among the others of the terminal that this epoch was granted to; none for the one in the row.
-    #[must_use]
     pub(crate) fn holder_of(&self, slot: Slot, epoch: Epoch) -> Option<usize> {
         let holders = &self.records.get(slot)?.incidents.contest.holders;
         holders.iter().position(|holder| holder.session.find(epoch).is_some())
     }
 
     /// Row and session of the terminal that this epoch was granted to; those of the device's row if there is none.
-    #[must_use]
     pub(crate) fn speaker(&self, slot: Slot, epoch: Epoch) -> Option<(&Row, &Session)> {
         let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
         match self.holder_of(slot, epoch).and_then(|at| record.incidents.contest.holders.get(at)) {

@@ -61,7 +61,6 @@ pub(crate) struct Index {
 
 impl Index {
     /// Builds the index; equal to the one that is updated with each entry.
-    #[must_use]
     pub(crate) fn of(state: &State, do_all: DoAll<'_>) -> Self {
         let (mut devices, mut records, mut units, mut codes) = Default::default();
         do_all(vec![
@@ -150,7 +149,6 @@ impl Index {
         }
     }
 
-    #[must_use]
     pub(crate) fn owned_before(&self, license: &LicenseId, device: &DeviceId) -> bool {
         self.owners_before.contains(&(*license, *device))
     }
@@ -198,13 +196,11 @@ impl State {
     }
 
     /// The name of a license.
-    #[must_use]
     pub(crate) fn id_of_license(&self, at: u32) -> Option<LicenseId> {
         self.codes.get(self.licenses.get(at)?.code).map(|code| license_id(&code.digest))
     }
 
     /// The code that was sold: for a reissued code the one that created the license, else the code itself.
-    #[must_use]
     pub(crate) fn code_sold(&self, code: u32) -> u32 {
         match self.codes.get(code).map(|code| code.status) {
             Some(CodeStatus::Used(license) | CodeStatus::Replaced(license)) => {

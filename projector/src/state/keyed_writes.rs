@@ -119,7 +119,6 @@ impl KeyedWrites {
     }
 
     /// Every key once, no part empty, every sum that of its keys.
-    #[must_use]
     pub(crate) fn is_sound(&self, known: &KnownWrites) -> bool {
         let parts = || self.callers.values().flatten();
         let count: usize = parts().map(|part| part.writes.len()).sum();

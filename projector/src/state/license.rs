@@ -68,20 +68,17 @@ pub(crate) struct LicenseChange {
 }
 
 /// A license is named by the code that created it.
-#[must_use]
 pub(crate) fn license_id(code: &CodeDigest) -> LicenseId {
     LicenseId::from_bytes(*code.as_bytes())
 }
 
 /// The code that created a license.
-#[must_use]
 pub(crate) fn code_of(license: &LicenseId) -> CodeDigest {
     CodeDigest::from_bytes(*license.as_bytes())
 }
 
 impl License {
     /// Whether the license ended, so that its device may redeem another code.
-    #[must_use]
     pub(crate) fn has_ended(&self) -> bool {
         self.state == LicenseState::Expired
     }

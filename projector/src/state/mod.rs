@@ -52,6 +52,7 @@ pub(crate) mod timers;
 pub(crate) mod update;
 pub(crate) mod window;
 
+use crate::vocabulary::subject::FlagSubject;
 use bans::Bans;
 use batches::Batches;
 use breaker::Breaker;
@@ -64,8 +65,10 @@ use detection::Detection;
 use device::{Record, Records};
 use events::ids::{ClusterId, DeviceId, Generation, LogIndex, LotId, Slot, StationId};
 use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
 use factory::{Lot, Station};
 use flag::Flag;
+use holder::Challenge;
 use keyed_writes::KeyedWrites;
 use level::Since;
 use license::{Code, CodeBatch, License, LicenseChange};
@@ -155,6 +158,28 @@ impl State {
 
     pub(crate) fn device_at(&self, slot: Slot) -> Option<DeviceId> {
         self.records.get(slot).map(|record| record.factory.device)
+    }
+
+    pub(crate) fn subject_of(&self, flag: u32) -> Option<FlagSubject> {
+        self.flags.get(flag).map(|flag| flag.subject.clone())
+    }
+
+    pub(crate) fn is_open(&self, flag: u32) -> bool {
+        self.flags.get(flag).is_some_and(|flag| flag.cleared.is_none())
+    }
+
+    pub(crate) fn legitimacy_at(&self, slot: Slot) -> Option<Legitimacy> {
+        self.rows.get(slot).map(|row| row.legitimacy)
+    }
+
+    /// The last challenge for a device's identity.
+    pub(crate) fn challenge_at(&self, slot: Slot) -> Option<Challenge> {
+        self.records.get(slot)?.incidents.contest.challenge
+    }
+
+    /// The issue that a license was sold in.
+    pub(crate) fn batch_of(&self, license: &License) -> Option<&CodeBatch> {
+        self.code_batches.get(self.codes.get(license.code)?.batch)
     }
 
     /// The license that a device owns.

@@ -15,7 +15,6 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    #[must_use]
     pub(crate) fn is_sound(&self) -> bool {
         self.pending.len() <= PENDING_MAX
     }

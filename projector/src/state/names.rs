@@ -11,12 +11,10 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.texts.len()
     }
 
-    #[must_use]
     pub(crate) fn get(&self, at: u32) -> Option<&str> {
         self.texts.get(at)?.as_deref()
     }
@@ -39,7 +37,6 @@ impl Names {
         self.texts.digest()
     }
 
-    #[must_use]
     pub(crate) fn is_sound(&self) -> bool {
         self.texts.iter().flatten().all(|text| !text.is_empty())
     }

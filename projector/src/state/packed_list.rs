@@ -75,12 +75,10 @@ impl Bytes {
 }
 
 impl<T> PackedList<T> {
-    #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.bytes.count() as usize
     }
 
-    #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -97,7 +95,6 @@ impl<T: DeltaEncoded + Copy> PackedList<T> {
         })
     }
 
-    #[must_use]
     pub(crate) fn last(&self) -> Option<T> {
         self.iter().last()
     }

@@ -53,12 +53,10 @@ impl<T: PartialEq, const PAGE: usize> PartialEq for Pages<T, PAGE> {
 impl<T: Eq, const PAGE: usize> Eq for Pages<T, PAGE> {}
 
 impl<T, const PAGE: usize> Pages<T, PAGE> {
-    #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.full.len() * PAGE + self.tail.len()
     }
 
-    #[must_use]
     pub(crate) fn get(&self, index: u32) -> Option<&T> {
         let (page, at) = Self::place(index);
         match self.full.get(page) {

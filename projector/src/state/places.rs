@@ -38,20 +38,17 @@ pub(crate) struct Places {
 }
 
 impl Places {
-    #[must_use]
     pub(crate) fn at(here: Network) -> Self {
         Places { here, ..Places::default() }
     }
 
     /// The network from which the device connected last.
-    #[must_use]
     pub(crate) fn here(&self) -> &Network {
         &self.here
     }
 
     /// Of the places in use, the one where the device was seen later. Unknown if the device connects through the many
     /// networks of a carrier: which of them it used first says nothing.
-    #[must_use]
     pub(crate) fn newer(&self, now: Timestamp) -> &Network {
         match self.here_is_older && self.uses_other(now) {
             _ if self.roams >= ROAMS_FROM => &UNKNOWN,
@@ -62,7 +59,6 @@ impl Places {
 
     /// Whether the device has just arrived from a place where it lived. Terminals that change their network all the time
     /// never do, and those that return after a week do.
-    #[must_use]
     pub(crate) fn has_just_moved(&self, now: Timestamp) -> bool {
         self.left_home && hours(now).saturating_sub(self.arrived) <= ARRIVES_WITHIN_HOURS
     }

@@ -17,7 +17,6 @@ pub(crate) struct Requests {
 
 impl Requests {
     /// What the key was used for, and the entry that did it.
-    #[must_use]
     pub(crate) fn find(&self, key: &[u8; 16]) -> Option<([u8; 16], LogIndex)> {
         self.known.get(key).copied()
     }
@@ -35,7 +34,6 @@ impl Requests {
     }
 
     /// Bounded, and every key in order.
-    #[must_use]
     pub(crate) fn is_sound(&self) -> bool {
         self.known.len() == self.order.len()
             && self.order.len() <= REQUESTS_KEPT

@@ -60,7 +60,6 @@ pub(crate) mod marks {
 }
 
 impl Row {
-    #[must_use]
     pub(crate) fn new(generation: Generation) -> Self {
         Row {
             window: Window::default(),
@@ -99,13 +98,11 @@ impl Row {
         other.marks = others & !DEVICES_OWN | own & DEVICES_OWN;
     }
 
-    #[must_use]
     pub(crate) fn has(&self, mark: u8) -> bool {
         self.marks & mark != 0
     }
 
     /// Whether the device has an active license, and was not written off.
-    #[must_use]
     pub(crate) fn is_licensed(&self) -> bool {
         self.has(marks::LICENSED) && !matches!(self.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
     }

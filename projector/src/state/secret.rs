@@ -24,7 +24,6 @@ struct SecretParts<'a>(u32, [u8; 16], #[serde(borrow, with = "super::octets")] &
 
 impl InlineSecret {
     /// Number of the key-encryption key.
-    #[must_use]
     pub(crate) fn key(&self) -> u32 {
         self.stored().0
     }

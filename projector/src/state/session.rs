@@ -148,7 +148,6 @@ pub(crate) enum Standing<'a> {
 }
 
 impl<'a> Standing<'a> {
-    #[must_use]
     pub(crate) fn link(self) -> &'a Link {
         match self {
             Standing::Current(link) | Standing::Pending(link) => link,
@@ -166,32 +165,27 @@ impl Session {
     }
 
     /// The confirmed epoch; 0 if there was none yet.
-    #[must_use]
     pub(crate) fn current_epoch(&self) -> Epoch {
         self.current.as_ref().map_or(0, |link| link.epoch)
     }
 
-    #[must_use]
     pub(crate) fn find(&self, epoch: Epoch) -> Option<Standing<'_>> {
         self.all().find(|standing| standing.link().epoch == epoch)
     }
 
     /// The grant for the same resume before.
-    #[must_use]
     pub(crate) fn resumed_before(&self, from: Epoch, nonce: &[u8; 16]) -> Option<&Link> {
         let same = |link: &&Link| link.parent == from && link.origin == Origin::Resume(*nonce);
         self.all().map(Standing::link).find(same)
     }
 
     /// The grant for the same activation before.
-    #[must_use]
     pub(crate) fn activated_before(&self, transcript: &[u8; 32]) -> Option<&Link> {
         self.all().map(Standing::link).find(|link| link.origin == Origin::Activation(*transcript))
     }
 
     /// Whether a successor of `parent` with this ticket would be kept. Not if it may have been evicted before, nor if
     /// it would have to evict one with a newer ticket.
-    #[must_use]
     pub(crate) fn has_place(&self, parent: Epoch, ticket: LogIndex) -> bool {
         let outdated =
             self.evicted.iter().any(|evicted| evicted.parent == parent && ticket <= evicted.ticket);
@@ -347,7 +341,6 @@ impl Session {
     /// An earlier fork that, together with this one, proves a clone: twice a re-key without an outside reason took
     /// the session, and twice the other side took it back by a resume. Flash that lost a write explains the first
     /// time. The second re-key came from a terminal that does not know the grant of the first fork.
-    #[must_use]
     pub(crate) fn alternates(&self, from: &Link, second: &Fork) -> Option<Fork> {
         let first = |fork: &&Fork| {
             fork.generation == second.generation
@@ -360,7 +353,6 @@ impl Session {
 
     /// The fork that a message under `link` proves to be a clone. The message shows knowledge of the log up to
     /// `fresh`, so the other branch was used after the fork.
-    #[must_use]
     pub(crate) fn clone_proof(&self, link: &Link, fresh: LogIndex, generation: Generation) -> Option<Fork> {
         let proves = |fork: &&Fork| {
             !fork.healed

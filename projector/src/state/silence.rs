@@ -23,13 +23,11 @@ pub(crate) struct Round {
 
 impl State {
     /// How long the terminal in a device's row waits between heartbeats.
-    #[must_use]
     pub(crate) fn interval_of(&self, slot: Slot) -> u32 {
         self.rows.get(slot).map_or(self.heartbeat_millis, |row| self.interval_in(slot, row))
     }
 
     /// As [`State::interval_of`], of the terminal in `row`, which may be another one with the device's identity.
-    #[must_use]
     pub(crate) fn interval_in(&self, slot: Slot, row: &Row) -> u32 {
         if !row.has(marks::THROTTLED) {
             return self.heartbeat_millis;
@@ -39,7 +37,6 @@ impl State {
     }
 
     /// Whether it was heard before, is neither revoked nor retired, and missed [`MISSED_MAX`] heartbeats.
-    #[must_use]
     pub(crate) fn is_silent(&self, slot: Slot, row: &Row) -> bool {
         let is_served = !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
         let was_heard = row.epoch != 0 && row.last_heard != Timestamp::ZERO;

@@ -22,7 +22,6 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    #[must_use]
     pub(crate) fn new(name: SourceId, now: Timestamp) -> Self {
         let (licensed_heard, refused) = (Timestamp::ZERO, BTreeMap::new());
         Source { name, first_heard: now, last_heard: now, licensed_heard, heartbeats: 0, refused }

@@ -187,7 +187,6 @@ impl Story {
     }
 
     /// How many lines there were so far, dropped ones included.
-    #[must_use]
     pub(crate) fn told(&self) -> u64 {
         self.first.len() as u64 + self.dropped() + self.last().map_or(0, PackedList::len) as u64
     }

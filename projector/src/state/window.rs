@@ -37,7 +37,6 @@ pub(crate) enum SequenceStatus {
 
 impl Window {
     /// Checks a sequence without a change.
-    #[must_use]
     pub(crate) fn place(&self, sequence: Sequence, digest: u32) -> SequenceStatus {
         if sequence > self.highest {
             return SequenceStatus::New;

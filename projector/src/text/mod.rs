@@ -8,7 +8,6 @@ pub(crate) mod typing_errors;
 const CHARS_MAX: usize = 200;
 
 /// Shortens a text to what the state keeps of it.
-#[must_use]
 pub(crate) fn clip(text: &str) -> String {
     text.chars().take(CHARS_MAX).collect()
 }

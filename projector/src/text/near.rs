@@ -9,7 +9,6 @@ const LETTERS_FOR_ONE: usize = 3;
 const CHARS_MAX: usize = 64;
 
 /// The allowed word that is nearest, if one is near.
-#[must_use]
 pub(crate) fn near<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let mut word = TypedWord::new(letters(word).chars());
     if word.len() == 0 || word.len() > CHARS_MAX {
@@ -21,7 +20,6 @@ pub(crate) fn near<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -
 }
 
 /// `; did you mean NEAREST?`, or nothing.
-#[must_use]
 pub(crate) fn hint<'a>(word: &str, allowed: impl IntoIterator<Item = &'a str>) -> String {
     near(word, allowed).map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"))
 }

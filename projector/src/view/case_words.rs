@@ -6,7 +6,6 @@ use events::ids::LicenseId;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
 /// What the customer notices.
-#[must_use]
 pub(crate) const fn effect(step: OperationKind) -> &'static str {
     match step {
         OperationKind::Restrict => "the device takes software updates and does nothing else",
@@ -31,7 +30,6 @@ const BY_CODE: &str = "the customer types the activation code at the terminal: i
     stays restricted. Whoever lost the code shows the proof of purchase and gets another one: `muster license reissue`";
 
 /// How a step can be lifted before its end. `by_code` says that the terminal asks for the activation code.
-#[must_use]
 pub(crate) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: bool) -> String {
     match by_code {
         true => format!("{BY_CODE}. `muster case decide --reverse` gives both their rights back"),
@@ -56,7 +54,6 @@ const fn way_back_by_person(kind: Option<FlagKind>, step: OperationKind) -> &'st
 }
 
 /// The same after somebody found the step right: a case is decided once.
-#[must_use]
 pub(crate) fn way_back_after_all(
     step: OperationKind,
     subject: &FlagSubject,

@@ -44,7 +44,6 @@ pub struct RegionBar {
 
 impl State {
     /// The bars as they stand; the last ones are not over yet.
-    #[must_use]
     pub(crate) fn charts_view(&self) -> Charts {
         let charts = &self.charts;
         let found = RegionCounts { heartbeats: self.counted_by_region(), silent: BTreeMap::new() };

@@ -297,7 +297,6 @@ impl Projector {
         lines
     }
 
-    #[must_use]
     pub(crate) fn story_without_reasons(&self, device: &DeviceId) -> Vec<StoryLine> {
         let record = self.slot_of(device).and_then(|slot| self.state.records.get(slot));
         record.map(|record| record.story.lines()).unwrap_or_default()
@@ -305,13 +304,11 @@ impl Projector {
 
     /// How many lines a device's history has had so far, dropped ones included, which shows whether an entry added
     /// some. Zero for an unknown device.
-    #[must_use]
     pub(crate) fn story_length(&self, slot: Slot) -> u64 {
         self.state.records.get(slot).map_or(0, |record| record.story.told())
     }
 
     /// The last line of a device's story. What comes in many messages, as a spool does, is one line whose words change.
-    #[must_use]
     pub(crate) fn story_end(&self, slot: Slot) -> Option<StoryLine> {
         self.state.records.get(slot)?.story.end_line()
     }

@@ -139,7 +139,6 @@ impl From<Line> for StoryLine {
 
 impl Story {
     /// The lines in order, without their reasons; one line says how many were left out.
-    #[must_use]
     pub(crate) fn lines(&self) -> Vec<StoryLine> {
         let gap = self.first.last().filter(|_| self.dropped() > 0).map(|line| StoryLine {
             index: line.index,
@@ -154,7 +153,6 @@ impl Story {
     }
 
     /// The last line in its present form.
-    #[must_use]
     pub(crate) fn end_line(&self) -> Option<StoryLine> {
         let line = self.last().filter(|last| !last.is_empty()).unwrap_or(&self.first).last()?;
         Some(line.into())

@@ -42,7 +42,7 @@ impl Step<'_> {
     /// Enough people allowed the step: the leader is to order it.
     pub(crate) fn allow_step(&mut self, flag: u32) {
         let of_flag = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
-        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
         let found =
             self.state.climbs_of(&subject).find(of_flag).map(|(key, climb)| (key.clone(), climb.clone()));
         let Some((key, climb)) = found else { return };
@@ -69,7 +69,7 @@ impl Step<'_> {
 
     /// People refused the step: running restrictions end as planned, and this finding leads to nothing more.
     pub(crate) fn refuse_step(&mut self, flag: u32) {
-        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
+        let Some(subject) = self.state.subject_of(flag) else { return };
         self.end_undecided(&subject);
         let asking = |(_, climb): &(&ClimbKey, &Climb)| climb.flag == flag && climb.asks.is_some();
         let found =

@@ -35,7 +35,6 @@ impl WorkingState {
     }
 
     /// Whether a part that the device belongs to was stopped.
-    #[must_use]
     pub(crate) fn part_is_stopped(&self, slot: Slot) -> bool {
         // Nearly always there are none.
         !self.reactions.parts.is_empty() && self.any_is_stopped(&self.parts_of(slot))
@@ -46,7 +45,6 @@ impl WorkingState {
     }
 
     /// Whether any breaker is open: that of the fleet, or of a part.
-    #[must_use]
     pub(crate) fn is_stopped(&self) -> bool {
         self.breaker.is_open() || self.reactions.parts.values().any(|part| part.breaker.is_open())
     }

@@ -188,7 +188,7 @@ impl Step<'_> {
                 Some(_) => self.rest(&policy, key),
                 None => self.state.set_climb(key, None),
             }
-            if self.state.flags.get(climb.flag).is_some_and(|flag| flag.cleared.is_none()) {
+            if self.state.is_open(climb.flag) {
                 self.clear_flag(climb.flag, POLICY, "the terminal proved what it was asked for");
             }
         }
@@ -263,7 +263,7 @@ impl Step<'_> {
             return self.state.set_climb(key, None);
         };
         let rung = policy.ladder.get(usize::from(climb.rung));
-        let is_open = self.state.flags.get(climb.flag).is_some_and(|flag| flag.cleared.is_none());
+        let is_open = self.state.is_open(climb.flag);
         match climb.phase {
             _ if self.state.undecided_until(&key, &climb).is_some() => self.close_undecided(key),
             Phase::Over => self.come_down(&policy, key, climb),

@@ -36,7 +36,6 @@ pub(crate) const POLICY: &str = "policy";
 
 /// The operations that policy wants and that were not ordered yet, the earliest finding first; none while the breaker
 /// is open.
-#[must_use]
 pub(crate) fn wanted(state: &WorkingState) -> Vec<WantOperation> {
     if state.has_policies() {
         let flag = |key| state.reactions.climbs.get(key).map(|climb| climb.flag);

@@ -86,7 +86,7 @@ impl Step<'_> {
             return;
         }
         self.end_case(flag);
-        if self.state.flags.get(flag).is_some_and(|found| found.cleared.is_none()) {
+        if self.state.is_open(flag) {
             self.clear_flag(flag, POLICY, &format!("its {kind} ended"));
         }
     }

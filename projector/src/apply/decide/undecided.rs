@@ -90,8 +90,8 @@ impl Step<'_> {
 
     /// A terminal with a cloned identity spoke. Its challenge may be possible now, or the time to decide may be over.
     pub(crate) fn review_challenge(&mut self, slot: Slot, flag: u32) {
-        let Some(subject) = self.state.flags.get(flag).map(|flag| flag.subject.clone()) else { return };
-        let is_suspect = self.state.rows.get(slot).is_some_and(|row| row.legitimacy == Legitimacy::Suspect);
+        let Some(subject) = self.state.subject_of(flag) else { return };
+        let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
         if !self.state.has_level(11) || !is_suspect || self.state.is_let_alone(&subject) {
             return;
         }

@@ -85,7 +85,6 @@ impl WorkingState {
 
     /// Whether there is an exception for this subject or, for a device, for its lot or source. Then automation does
     /// nothing, but findings are still flagged.
-    #[must_use]
     pub(crate) fn is_let_alone(&self, subject: &FlagSubject) -> bool {
         let allowed = &self.detection.allowed;
         if allowed.is_empty() {
@@ -153,7 +152,6 @@ impl WorkingState {
     }
 
     /// Whether the device has a license that has not ended.
-    #[must_use]
     pub(crate) fn has_customer(&self, slot: u32) -> bool {
         self.license_at(slot).is_some_and(|license| !license.has_ended())
     }
@@ -188,20 +186,17 @@ impl WorkingState {
     }
 
     /// Whether a policy reacts to this finding. A simulated one only counts.
-    #[must_use]
     pub(crate) fn is_on_ladder(&self, flag: u32) -> bool {
         let Some(found) = self.flags.get(flag) else { return false };
         let acts = |name: &str| self.policy(name).is_some_and(|policy| !policy.simulate);
         self.climbs_of(&found.subject).any(|((_, policy), climb)| climb.flag == flag && acts(policy))
     }
 
-    #[must_use]
     pub(crate) fn policy(&self, name: &str) -> Option<&Policy> {
         self.index.reactions.policies.as_ref()?.iter().find(|policy| policy.name == name)
     }
 
     /// Whether policies were adopted. Before that the fold restricts proven clones.
-    #[must_use]
     pub(crate) fn has_policies(&self) -> bool {
         self.index.reactions.policies.is_some()
     }

@@ -13,8 +13,7 @@ use events::vocabulary::shared::FlagKind;
 impl Step<'_> {
     /// Flags the device as cloned, with these entries as evidence.
     pub(crate) fn flag_clone(&mut self, slot: Slot, evidence: &[LogIndex]) {
-        let Some(record) = self.state.records.get(slot) else { return };
-        let device = record.factory.device;
+        let Some(device) = self.state.device_at(slot) else { return };
         self.suspect(slot);
         if self.raise(FlagKind::Clone, FlagSubject::Device(device), evidence, 1) {
             let wanted = decide::wanted_for(self.state, &FlagSubject::Device(device));

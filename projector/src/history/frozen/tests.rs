@@ -8,7 +8,6 @@ use events::ids::{BootId, DeviceId, LotId, RecordDigest, StationId};
 use events::time::Timestamp;
 use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::{ComponentKind, Suite, Wrapped};
-use std::time::{Duration, Instant};
 
 fn wrapped() -> Wrapped {
     Wrapped { key: 1, salt: [1; 16], sealed: vec![2; 64] }
@@ -101,48 +100,4 @@ fn a_frozen_state_does_not_change_while_the_fold_continues() {
     send_heartbeats(&mut projector, 500);
     assert!(frozen.to_snapshot() == before, "the copy moved with the fold");
     assert!(projector.to_snapshot() != before, "the fold did go on");
-}
-
-/// `cargo test --release -p projector --lib -- --ignored --nocapture a_million`
-#[test]
-#[ignore = "measures, with a gigabyte of memory: cargo test --release -p projector --lib -- --ignored --nocapture a_million_devices"]
-#[allow(
-    clippy::print_stdout,
-    clippy::disallowed_methods,
-    reason = "its figures are for the reader, and its clock for them"
-)]
-fn a_million_devices_are_frozen_in_this_time() {
-    const DEVICES: u32 = 1_000_000;
-    let mut projector = fleet(DEVICES);
-    let _ = projector.digest();
-    let timed = |what: &str, work: &mut dyn FnMut()| -> Duration {
-        let began = Instant::now();
-        work();
-        let took = began.elapsed();
-        println!("{what}: {:.3} ms", 1000.0 * took.as_secs_f64());
-        took
-    };
-    let mut kept = None;
-    let deep = timed("a deep copy, as before", &mut || {
-        let state = &projector.state;
-        let rows: Vec<Row> = state.rows.iter().cloned().collect();
-        let records: Vec<Record> = state.records.iter().cloned().collect();
-        let timers: std::collections::BTreeSet<_> = (0..DEVICES).collect();
-        kept = Some((rows, records, state.index.clone(), timers));
-    });
-    kept = None;
-    assert!(kept.is_none());
-    timed("a third of all devices changed, nothing shared", &mut || send_heartbeats(&mut projector, DEVICES));
-    let mut frozen = None;
-    let shallow = timed("frozen", &mut || frozen = Some(projector.freeze()));
-    timed("a third of all devices changed, every page shared", &mut || {
-        send_heartbeats(&mut projector, DEVICES)
-    });
-    timed("the digest after that", &mut || assert_ne!(projector.digest().0, [0; 32]));
-    timed("encoded, off the apply path", &mut || {
-        let bytes = frozen.as_ref().map(FrozenState::to_snapshot).map_or(0, |bytes| bytes.len());
-        println!("  {bytes} bytes");
-    });
-    timed("dropped, off the apply path", &mut || drop(frozen.take()));
-    assert!(shallow * 20 < deep, "{shallow:?} against {deep:?}");
 }

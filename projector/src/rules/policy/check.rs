@@ -69,7 +69,7 @@ impl Rung {
     }
 }
 
-fn span(millis: u64) -> humantime::FormattedDuration {
+pub(super) fn span(millis: u64) -> humantime::FormattedDuration {
     humantime::format_duration(std::time::Duration::from_millis(millis))
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod select;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use check::span;
 pub use read::{read, read_adopted};
 pub use select::{FindingType, PROVEN, PolicyTargets};
 
@@ -78,15 +79,13 @@ impl Rung {
     }
 
     /// How long it lasts at the repetition `repeats`, counted from 0.
-    #[must_use]
-    pub fn lasts_at(&self, repeats: u8) -> u64 {
+    pub(crate) fn lasts_at(&self, repeats: u8) -> u64 {
         let doubled = self.lasts_ms.saturating_mul(1_u64.checked_shl(u32::from(repeats)).unwrap_or(u64::MAX));
         if self.doubles { doubled.min(self.most_ms) } else { self.lasts_ms }
     }
 
     /// Whether one more repetition lasts longer.
-    #[must_use]
-    pub fn grows_after(&self, repeats: u8) -> bool {
+    pub(crate) fn grows_after(&self, repeats: u8) -> bool {
         self.doubles && self.lasts_at(repeats) < self.most_ms
     }
 
@@ -110,7 +109,6 @@ pub(crate) struct Finding {
 
 impl Policy {
     /// The step for the next finding after this one was taken, and its repetitions.
-    #[must_use]
     pub(crate) fn step_after(&self, rung: u8, repeats: u8) -> (usize, u8) {
         let last = self.ladder.len().saturating_sub(1);
         let rung = usize::from(rung).min(last);
@@ -122,7 +120,6 @@ impl Policy {
     }
 
     /// The challenge that comes before this step.
-    #[must_use]
     pub(crate) fn challenge_before(&self, rung: usize) -> Option<usize> {
         self.ladder.iter().take(rung).position(|step| step.kind == OperationKind::Challenge)
     }
@@ -153,7 +150,6 @@ pub(crate) fn answering<'a>(
 /// `restrict for 1day; each repetition lasts twice as long, up to 30days`
 impl std::fmt::Display for Rung {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let span = |millis| humantime::format_duration(std::time::Duration::from_millis(millis));
         write!(f, "{}", self.kind)?;
         match self.kind {
             OperationKind::Notify => {

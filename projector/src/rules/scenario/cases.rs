@@ -255,7 +255,7 @@ fn detail(field: Field, text: &str) -> Option<Detail> {
         Field::Factor => named(Factor::ALL, Factor::as_str, text).map(Detail::Factor),
         Field::Kind => named(FlagKind::ALL, FlagKind::as_str, text).map(Detail::Flag),
         _ => {
-            let code = named(&CodeTrouble::ALL, CodeTrouble::as_str, text).map(Detail::Code);
+            let code = CodeTrouble::named(text).map(Detail::Code);
             code.or_else(|| named(TamperReason::ALL, TamperReason::as_str, text).map(Detail::Tamper))
         }
     }

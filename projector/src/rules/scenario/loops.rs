@@ -6,7 +6,6 @@ use events::vocabulary::shared::FlagKind;
 
 /// A scenario that counts the flags that it raises, and those by way of which it does: each counts what the one before
 /// raises, and the first what the last does.
-#[must_use]
 pub(crate) fn find(set: &ScenarioSet) -> Option<Vec<&Scenario>> {
     set.iter().find_map(|first| {
         let mut chains = vec![vec![first]];

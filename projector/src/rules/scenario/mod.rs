@@ -152,7 +152,6 @@ impl ScenarioSet {
         ScenarioSet { scenarios }
     }
 
-    #[must_use]
     pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
         self.iter().any(|scenario| scenario.on == kind)
     }

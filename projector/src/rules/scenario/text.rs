@@ -81,7 +81,6 @@ fn quoted(text: &str) -> String {
 }
 
 /// In the largest unit that says it exactly.
-#[must_use]
 pub(crate) fn duration(millis: u64) -> String {
     let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
     let exact = units.iter().find(|(_, unit)| millis >= *unit && millis.is_multiple_of(*unit));

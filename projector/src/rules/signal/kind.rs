@@ -119,6 +119,18 @@ words! {
     }
 }
 
+words! {
+    /// Why a code that exists was refused.
+    CodeTrouble {
+        /// It opened another device's license.
+        Used => "used",
+        /// It was voided, or another code took its place.
+        Void => "void",
+        /// It is unused, and the device may not redeem it now.
+        NotNow => "not_now",
+    }
+}
+
 impl SignalKind {
     /// The fields that it may have; each is there where it is known.
     #[must_use]
@@ -181,8 +193,7 @@ impl SignalKind {
 
 impl Field {
     /// Whether it names a subject that a scenario can count by and flag.
-    #[must_use]
-    pub const fn names_somebody(self) -> bool {
+    pub(crate) const fn names_somebody(self) -> bool {
         match self {
             Field::Device
             | Field::Source
@@ -213,8 +224,7 @@ impl Field {
     }
 
     /// Whether its values are true and false.
-    #[must_use]
-    pub const fn is_yes_or_no(self) -> bool {
+    pub(crate) const fn is_yes_or_no(self) -> bool {
         matches!(self, Field::Mismatched | Field::Directed | Field::First | Field::NewAddress | Field::Known)
     }
 }

@@ -11,7 +11,7 @@
 mod kind;
 mod value;
 
-pub use kind::{Field, SignalKind};
+pub use kind::{CodeTrouble, Field, SignalKind};
 pub use value::Value;
 
 use crate::vocabulary::subject::FlagSubject;
@@ -69,33 +69,8 @@ pub enum Detail {
 }
 
 /// How long something lasted, as a signal says it.
-#[must_use]
 pub(crate) fn minutes_between(from: Timestamp, until: Timestamp) -> u32 {
     u32::try_from(until.millis_since(from) / 60_000).unwrap_or(u32::MAX)
-}
-
-/// Why a code that exists was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CodeTrouble {
-    /// It opened another device's license.
-    Used,
-    /// It was voided, or another code took its place.
-    Void,
-    /// It is unused, and the device may not redeem it now.
-    NotNow,
-}
-
-impl CodeTrouble {
-    pub(crate) const ALL: [CodeTrouble; 3] = [CodeTrouble::Used, CodeTrouble::Void, CodeTrouble::NotNow];
-
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            CodeTrouble::Used => "used",
-            CodeTrouble::Void => "void",
-            CodeTrouble::NotNow => "not_now",
-        }
-    }
 }
 
 impl Detail {

@@ -24,7 +24,6 @@ pub enum Value {
 
 impl Value {
     /// Whether a signal's value meets this one of a condition.
-    #[must_use]
     pub(crate) fn takes(&self, value: &Value) -> bool {
         match (self, value) {
             (Value::Below(limit), Value::Number(number)) => number < limit,

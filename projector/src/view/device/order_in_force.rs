@@ -29,7 +29,6 @@ pub(crate) struct OrderInForce<'a> {
 impl WorkingState {
     /// A terminal that is restricted gets no license token either, so its restriction counts before the suspension of
     /// its license.
-    #[must_use]
     pub(crate) fn taken(&self, slot: Slot, epoch: Epoch) -> Option<OrderInForce<'_>> {
         let (row, record) = (self.rows.get(slot)?, self.records.get(slot)?);
         let incidents = &record.incidents;
