@@ -5,7 +5,10 @@ mod past_changes;
 pub use past_changes::PastChanges;
 
 use crate::storage::error::StorageError;
-use crate::storage::node_history::NodeHistory;
+use crate::storage::log_reader::EntryPlace;
+use crate::storage::node_history::{NodeHistory, SPAN_READ_BYTES};
+use crate::storage::tree_index::{EntrySink, HistorySource};
+use std::ops::RangeInclusive;
 use crate::storage::retention::MissingSegments;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
@@ -61,20 +64,30 @@ impl HistoryReader {
         through: LogIndex,
         mut take: impl FnMut(&LogEntry) -> bool,
     ) -> Result<(), HistoryError> {
-        let (mut next, mut missing_since) = (from, None);
+        self.read_placed(from..=through, None, READ_BYTES, &mut |entry, _| take(entry))
+    }
+
+    fn read_placed(
+        &self,
+        span: RangeInclusive<LogIndex>,
+        mut hint: Option<EntryPlace>,
+        bytes_max: usize,
+        take: EntrySink<'_>,
+    ) -> Result<(), HistoryError> {
+        let ((mut next, through), mut missing_since) = (span.into_inner(), None);
         loop {
             if self.asked.strong_count() == 0 {
                 return Err(HistoryError::NobodyAsks);
             }
             let began = Instant::now();
-            let entries = self.archive.range(next, READ_BYTES);
+            let entries = self.archive.placed_range(next, hint, bytes_max);
             if !entries.as_ref().is_ok_and(|entries| !entries.is_empty())
                 && let Some(absent) = self.archive.missing(&(next..=through))
             {
                 return Err(HistoryError::MovedAway { absent });
             }
             let entries = entries?;
-            let Some(last) = entries.last() else {
+            let Some((last, place)) = entries.last() else {
                 if next > through {
                     return Ok(());
                 }
@@ -84,12 +97,25 @@ impl HistoryReader {
                 std::thread::sleep(LOOKS_AGAIN_AFTER);
                 continue;
             };
-            (next, missing_since) = (last.at.index + 1, None);
-            if entries.iter().any(&mut take) {
+            (next, hint, missing_since) = (last.at.index + 1, place.or(hint), None);
+            if entries.iter().any(|(entry, place)| take(entry, *place)) {
                 return Ok(());
             }
             std::thread::sleep(began.elapsed());
         }
+    }
+}
+
+impl HistorySource for &HistoryReader {
+    type Error = HistoryError;
+
+    fn read_span(
+        &mut self,
+        span: RangeInclusive<LogIndex>,
+        hint: Option<EntryPlace>,
+        take: EntrySink<'_>,
+    ) -> Result<(), HistoryError> {
+        self.read_placed(span, hint, SPAN_READ_BYTES, take)
     }
 }
 

@@ -33,8 +33,8 @@ pub fn node_hash(left: &TreeHash, right: &TreeHash) -> TreeHash {
 /// Invariant: one hash per set bit of `size`, of the perfect subtrees from the largest (left) to the smallest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Frontier {
-    size: u64,
-    subtrees: Vec<TreeHash>,
+    pub(super) size: u64,
+pub(super) subtrees: Vec<TreeHash>,
 }
 
 /// Bytes that are no frontier.

@@ -21,6 +21,7 @@
 //! Numbers are little endian. All offsets and lengths are in bytes.
 
 pub mod checkpoint;
+pub mod compact_range;
 pub mod frame;
 mod header;
 pub mod keys;

@@ -1,13 +1,14 @@
-//! Makes a proof while a log's entries are streamed, from the first on, so that a long log needs no memory.
+//! Makes a proof from an entry and the roots of subtrees.
 
 use super::checkpoint::Checkpoint;
 use super::leaf::{entry_leaf, item_with_path};
-use super::merkle::{Frontier, TreeHash, leaf_hash};
-use super::proof::{Path, consistency_ranges, inclusion_ranges};
+use super::merkle::{TreeHash, leaf_hash};
+use super::proof::{consistency_ranges, inclusion_ranges, is_consistent, root_by_inclusion};
 use super::proof_file::{EntryProof, ProofFile};
 use super::record::EntryBody;
 use crate::batch::{BatchError, access, split_stamp};
 use crate::ids::LogIndex;
+use std::ops::Range;
 
 /// What to prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,87 +42,49 @@ pub enum ProverError {
 /// An item's bytes, and its path to the batch's root.
 type ItemWithPath = (Vec<u8>, Vec<TreeHash>);
 
-/// A proof that is being made.
-pub struct Prover {
-    ask: ProofRequest,
-    head: Checkpoint,
-    path: Path,
-    tree: Frontier,
-    leaf: Vec<u8>,
-    item: ItemWithPath,
+impl ProofRequest {
+    /// The subtrees whose roots are the proof's path in a tree of `size` leaves.
+    pub fn subtrees(self, size: u64) -> Result<Vec<Range<u64>>, ProverError> {
+        match self {
+            ProofRequest::Entry(index) | ProofRequest::Item(index, _) => {
+                inclusion_ranges(index, size).ok_or(ProverError::NotCovered { index, size })
+            }
+            ProofRequest::Growth(old) => consistency_ranges(old, size).ok_or(ProverError::NotOlder { old, size }),
+        }
+    }
 }
 
-impl Prover {
-    /// A prover for the log with this head.
-    pub fn new(ask: ProofRequest, head: Checkpoint) -> Result<Prover, ProverError> {
-        let size = head.size;
-        let ranges = match ask {
-            ProofRequest::Entry(index) | ProofRequest::Item(index, _) => {
-                inclusion_ranges(index, size).ok_or(ProverError::NotCovered { index, size })?
-            }
-            ProofRequest::Growth(old) => {
-                consistency_ranges(old, size).ok_or(ProverError::NotOlder { old, size })?
-            }
-        };
-        let (path, tree) = (Path::over(ranges), Frontier::default());
-        Ok(Prover { ask, head, path, tree, leaf: Vec::new(), item: Default::default() })
-    }
-
-    /// The number of entries so far.
-    #[must_use]
-    pub fn seen(&self) -> u64 {
-        self.tree.size()
-    }
-
-    /// The next entry. True once it needs no more of them.
-    pub fn push<B: AsRef<[u8]>>(
-        &mut self,
-        term: u64,
-        index: LogIndex,
-        body: &EntryBody<B>,
-    ) -> Result<bool, ProverError> {
-        let expected = self.tree.size();
-        if expected == self.head.size {
-            return Ok(true);
+/// The proof against `head`, with `note` as its checkpoint. `entry` is the term and the body of the requested entry.
+/// Whatever `root_of` returns for a subtree, a proof is made only if it leads to the root of `head`.
+pub fn prove<B: AsRef<[u8]>, E: From<ProverError>>(
+    request: ProofRequest,
+    head: Checkpoint,
+    note: &str,
+    entry: Option<(u64, &EntryBody<B>)>,
+    mut root_of: impl FnMut(Range<u64>) -> Result<TreeHash, E>,
+) -> Result<ProofFile, E> {
+    let path = request.subtrees(head.size)?.into_iter().map(&mut root_of).collect::<Result<Vec<_>, E>>()?;
+    let note = note.to_owned();
+    let index = match request {
+        ProofRequest::Entry(index) | ProofRequest::Item(index, _) => index,
+        ProofRequest::Growth(since) => {
+            return match is_consistent((since, root_of(0..since)?), (head.size, head.root), &path) {
+                true => Ok(ProofFile::Growth { since, path, note }),
+                false => Err(ProverError::OtherRoot.into()),
+            };
         }
-        if index != expected {
-            return Err(ProverError::OutOfOrder { expected, got: index });
-        }
-        let unreadable = |source| ProverError::Entry { index, source };
-        let leaf = entry_leaf(term, body).map_err(unreadable)?;
-        let hash = leaf_hash(&leaf);
-        self.path.push(hash);
-        self.tree.push(hash);
-        match self.ask {
-            ProofRequest::Entry(asked) if asked == index => self.leaf = leaf,
-            ProofRequest::Item(asked, number) if asked == index => {
-                self.leaf = leaf;
-                self.item = item_of(body, number)
-                    .map_err(unreadable)?
-                    .map_err(|count| ProverError::NoItem { index, number, count })?;
-            }
-            ProofRequest::Entry(_) | ProofRequest::Item(..) | ProofRequest::Growth(_) => {}
-        }
-        Ok(self.tree.size() == self.head.size)
+    };
+    let (term, body) = entry.ok_or(ProverError::TooShort { got: index, size: head.size })?;
+    let unreadable = |source| ProverError::Entry { index, source };
+    let leaf = entry_leaf(term, body).map_err(unreadable)?;
+    if root_by_inclusion(leaf_hash(&leaf), index, head.size, &path) != Some(head.root) {
+        return Err(ProverError::OtherRoot.into());
     }
-
-    /// The proof, with `note` as its checkpoint.
-    pub fn finish(self, note: String) -> Result<ProofFile, ProverError> {
-        let (got, size) = (self.tree.size(), self.head.size);
-        let path = self.path.hashes().filter(|_| got == size).ok_or(ProverError::TooShort { got, size })?;
-        if self.tree.root() != self.head.root {
-            return Err(ProverError::OtherRoot);
-        }
-        let entry = |index| EntryProof { leaf: self.leaf, index, path: path.clone(), note: note.clone() };
-        Ok(match self.ask {
-            ProofRequest::Entry(index) => ProofFile::Entry(entry(index)),
-            ProofRequest::Item(index, number) => {
-                let (item, item_path) = self.item;
-                ProofFile::Item { number, item, path: item_path, entry: entry(index) }
-            }
-            ProofRequest::Growth(since) => ProofFile::Growth { since, path, note },
-        })
-    }
+    let entry = EntryProof { leaf, index, path, note };
+    let ProofRequest::Item(_, number) = request else { return Ok(ProofFile::Entry(entry)) };
+    let found = item_of(body, number).map_err(unreadable)?;
+    let (item, path) = found.map_err(|count| ProverError::NoItem { index, number, count })?;
+    Ok(ProofFile::Item { number, item, path, entry })
 }
 
 /// An item and its path, or the number of items if there is no such item.
@@ -144,7 +107,8 @@ mod tests {
     use crate::log::checkpoint::CheckpointError;
     use crate::log::leaf::{Item, entry_leaf_hash};
     use crate::log::proof_file::{ProofError, ProvenClaim};
-    use crate::time::Timestamp;
+    use crate::log::merkle::Frontier;
+use crate::time::Timestamp;
     use crate::vocabulary::{CheckpointSigned, Event, Tick};
 
     fn body(index: u64) -> EntryBody<Vec<u8>> {
@@ -166,19 +130,17 @@ mod tests {
     }
 
     fn head(size: u64) -> Checkpoint {
-        let leaves = (0..size).map(|index| entry_leaf_hash(1, &body(index)).unwrap());
-        let root = leaves.collect::<Frontier>().root();
-        Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size, root }
+        let root = root_of(0..size);
+Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size, root }
     }
 
-    fn prove(ask: ProofRequest, head: Checkpoint, entries: u64) -> Result<ProofFile, ProverError> {
-        let mut prover = Prover::new(ask, head)?;
-        for index in 0..entries {
-            if prover.push(1, index, &body(index))? {
-                break;
-            }
-        }
-        prover.finish(head.sign(&key()))
+    fn root_of(entries: Range<u64>) -> TreeHash {
+        entries.map(|index| entry_leaf_hash(1, &body(index)).unwrap()).collect::<Frontier>().root()
+    }
+
+    fn prove(ask: ProofRequest, head: Checkpoint) -> Result<ProofFile, ProverError> {
+        let (ProofRequest::Entry(index) | ProofRequest::Item(index, _) | ProofRequest::Growth(index)) = ask;
+        super::prove(ask, head, &head.sign(&key()), Some((1, &body(index))), |entries| Ok(root_of(entries)))
     }
 
     #[test]
@@ -191,7 +153,7 @@ mod tests {
             ProofRequest::Item(22, 1),
             ProofRequest::Growth(11),
         ] {
-            let proof = prove(ask, head, 30).unwrap();
+            let proof = prove(ask, head).unwrap();
             let read = ProofFile::parse(&proof.write()).unwrap();
             assert_eq!(read, proof);
             let older = self::head(11);
@@ -219,7 +181,7 @@ mod tests {
     fn every_changed_line_of_a_proof_breaks_it() {
         let older = head(11);
         for ask in [ProofRequest::Entry(7), ProofRequest::Item(7, 1), ProofRequest::Growth(11)] {
-            let text = prove(ask, head(23), 23).unwrap().write();
+            let text = prove(ask, head(23)).unwrap().write();
             for (at, byte) in text.bytes().enumerate() {
                 let mut changed = text.clone().into_bytes();
                 changed[at] = if byte == b'1' { b'2' } else { b'1' };
@@ -235,7 +197,7 @@ mod tests {
     fn a_proof_that_lost_a_line_is_damaged_and_not_wrong() {
         let older = head(11);
         for ask in [ProofRequest::Entry(7), ProofRequest::Item(7, 1), ProofRequest::Growth(11)] {
-            let text = prove(ask, head(23), 23).unwrap().write();
+            let text = prove(ask, head(23)).unwrap().write();
             let lines: Vec<_> = text.lines().collect();
             // The generation of a checkpoint may be missing, so its text is another one without it.
             for at in (0..lines.len()).filter(|at| !lines[*at].starts_with("generation")) {
@@ -254,7 +216,7 @@ mod tests {
 
     #[test]
     fn growth_is_shown_from_its_own_beginning_only() {
-        let proof = prove(ProofRequest::Growth(11), head(23), 23).unwrap();
+        let proof = prove(ProofRequest::Growth(11), head(23)).unwrap();
         assert_eq!(proof.check(&key().public(), None), Err(ProofError::NoOlder));
         let other = Checkpoint { root: [9; 32], ..head(11) };
         assert_eq!(proof.check(&key().public(), Some(&other)), Err(ProofError::NotGrown));
@@ -263,25 +225,19 @@ mod tests {
 
     #[test]
     fn what_cannot_be_shown_is_refused_and_says_why() {
-        let refused = |ask, head, entries| prove(ask, head, entries).unwrap_err();
+        let refused = |ask, head| prove(ask, head).unwrap_err();
         let not_covered = ProverError::NotCovered { index: 23, size: 23 };
-        assert_eq!(refused(ProofRequest::Entry(23), head(23), 30), not_covered);
+        assert_eq!(refused(ProofRequest::Entry(23), head(23)), not_covered);
         assert_eq!(
-            refused(ProofRequest::Growth(24), head(23), 30),
+            refused(ProofRequest::Growth(24), head(23)),
             ProverError::NotOlder { old: 24, size: 23 }
         );
-        assert_eq!(
-            refused(ProofRequest::Entry(2), head(23), 22),
-            ProverError::TooShort { got: 22, size: 23 }
-        );
         let other = Checkpoint { root: [9; 32], ..head(23) };
-        assert_eq!(refused(ProofRequest::Entry(2), other, 23), ProverError::OtherRoot);
+        assert_eq!(refused(ProofRequest::Entry(2), other), ProverError::OtherRoot);
         let no_item = ProverError::NoItem { index: 7, number: 2, count: 2 };
-        assert_eq!(refused(ProofRequest::Item(7, 2), head(23), 23), no_item);
+        assert_eq!(refused(ProofRequest::Item(7, 2), head(23)), no_item);
         let no_item = ProverError::NoItem { index: 6, number: 0, count: 0 };
-        assert_eq!(refused(ProofRequest::Item(6, 0), head(23), 23), no_item);
-        let mut prover = Prover::new(ProofRequest::Entry(2), head(23)).unwrap();
-        let out_of_order = ProverError::OutOfOrder { expected: 0, got: 1 };
-        assert_eq!(prover.push(1, 1, &body(1)), Err(out_of_order));
+        assert_eq!(refused(ProofRequest::Item(6, 0), head(23)), no_item);
+        assert_eq!(refused(ProofRequest::Growth(11), other), ProverError::OtherRoot);
     }
 }

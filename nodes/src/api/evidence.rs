@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::{QueryParams, Write};
-use super::history::{History, with_history};
+use super::history::with_history;
 use super::limits::LargePlace;
 use super::refusal::{Answer, Refused};
 use super::shapes::{
@@ -16,8 +16,8 @@ use axum::extract::Extension;
 use data_encoding::BASE64;
 use events::identity::key::PublicKey;
 use events::ids::ClusterId;
-use events::log::checkpoint::Checkpoint;
-use events::log::prover::{ProofRequest, Prover, ProverError};
+use crate::storage::tree_index::{LogTree, TreeError};
+use events::log::prover::{ProofRequest, ProverError};
 use projector::view::CheckpointView;
 
 /// The last signed heads of the log, and whether this node's own log has the same root.
@@ -80,16 +80,15 @@ pub(super) async fn prove(
     })?;
     let head = last.checkpoint(state.deps.config.cluster);
     let note = head.note(&last.signature, &state.deps.checkpoint_signer.key.public());
-    let proof = with_history(&state.deps.history, place, move |log| make(log, ask, head, note)).await?;
-    Ok(Json(ProofAnswer { size: last.size, proof }))
-}
-
-/// Blocks.
-fn make(log: &History, ask: ProofRequest, head: Checkpoint, note: String) -> Result<String, Refused> {
-    let through = head.size.saturating_sub(1);
-    let mut prover = Prover::new(ask, head).map_err(not_proven)?;
-    log.read(through, |entry| prover.push(entry.at.term, entry.at.index, &entry.body).map_err(not_proven))?;
-    prover.finish(note).map(|proof| proof.write()).map_err(not_proven)
+    let index = state.deps.history.tree_index(&state.deps.config, &state.deps.keyring);
+    let size = state.deps.projector.read(|fold| fold.applied()) + 1;
+    let proof = with_history(&state.deps.history, place, move |log| {
+        LogTree::open(&index, &log.0, size).prove(ask, head, &note).map_err(|error| match error {
+            TreeError::Source(error) => error.into(),
+            TreeError::Prover(error) => not_proven(error),
+        })
+    });
+    Ok(Json(ProofAnswer { size: last.size, proof: proof.await?.write() }))
 }
 
 fn show(checkpoint: &CheckpointView, cluster: ClusterId, key: &PublicKey) -> CheckpointAnswer {

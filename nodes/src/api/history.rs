@@ -10,7 +10,7 @@ use events::ids::LogIndex;
 use std::sync::Arc;
 
 /// The log for one request. Reading stops when the client disconnects.
-pub(super) struct History(HistoryReader);
+pub(super) struct History(pub HistoryReader);
 
 /// Runs `work` with the log on a thread for blocking work.
 pub(super) async fn with_history<T: Send + 'static>(

@@ -9,13 +9,13 @@
 //! It is not urgent, so it fetches one range at a time with a pause after each, and asks again later if no peer has a
 //! range.
 
+use super::blocking::blocking;
 use super::history_verifier::{HistoryVerifier, Verdict};
 use super::peer_ranking::PeerRanking;
 use super::ranges::fetch;
 use crate::peers::{PeerTransport, Roster};
 use crate::storage::backfill::BackfillPlace;
 use crate::storage::disk_space::DiskSpace;
-use crate::storage::error::StorageError;
 use crate::storage::gaps::GapTracker;
 use crate::storage::view::LogEntry;
 use crate::telemetry::measures::Measures;
@@ -77,7 +77,7 @@ impl BackfillTask {
     /// Fills the lowest gap first, since fetched entries are written to a log, in order.
     async fn fill_first(&mut self) -> Result<(), String> {
         let (place, gaps) = (self.place.clone(), self.gaps.clone());
-        let mut backfill = blocking(move || place.open(&gaps)).await?;
+        let mut backfill = blocking(move || place.open(&gaps)).await.map_err(|e| e.to_string())?;
         // Read after opening, which may have found damage and opened gaps again.
         let Some(gap) = self.gaps.first() else { return Ok(()) };
         while let Some(from) = backfill.missing_from(gap) {
@@ -97,9 +97,7 @@ impl BackfillTask {
         // The file is closed before the gap is, so that readers find it complete.
         blocking(move || {
             drop(backfill);
-            gaps.close(gap)
-        })
-        .await?;
+            gaps.close(gap) }).await.map_err(|e| e.to_string())?;
         tracing::info!(gap.from, gap.through, "a gap of this node's history is filled");
         Ok(())
     }
@@ -135,15 +133,9 @@ impl BackfillTask {
         );
         let (place, gaps) = (self.place.clone(), self.gaps.clone());
         if let Err(why) = blocking(move || place.disbelieve(&gaps)).await {
-            tracing::warn!(why, "false history cannot be set aside yet");
+            tracing::warn!(%why, "false history cannot be set aside yet");
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
-) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
-}

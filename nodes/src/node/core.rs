@@ -5,11 +5,8 @@ mod open;
 mod parts;
 
 use super::NodeError;
-use super::backfill::BackfillTask;
 use super::form::form_cluster;
 use super::peer_handler::PeerHandler;
-use super::retention::RetentionTask;
-use super::scrubbing::ScrubTask;
 use super::task_end::TaskEndNotice;
 use crate::clock::Clock;
 use crate::clock_guard::ClockGuard;
@@ -39,12 +36,13 @@ use crate::raft::snapshotting::{LogGrowth, SnapshotTask};
 use crate::shared_projector::SharedProjector;
 use crate::storage::backup::RESTORED_FILE;
 use crate::storage::disk::Disk;
-use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
+use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::PoisonError;
 use crate::storage::gaps::GapTracker;
 use crate::storage::node_history::NodeHistory;
 use crate::telemetry::measures::Measures;
-use crate::webhooks::{WebhookReadings, Webhooks};
+use crate::webhooks::WebhookReadings;
+use futures::future::BoxFuture;
 use events::keyring::Keyring;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -91,12 +89,9 @@ pub struct Core {
     /// The first task that ended although it never should.
     ended: watch::Sender<Option<&'static str>>,
     gaps: Arc<GapTracker>,
-    /// Taken by [`Core::run`].
-    backfilling: Mutex<Option<BackfillTask>>,
-    webhooks: Mutex<Option<Webhooks>>,
+    /// The tasks that maintain log and webhooks, by name. Taken by [`Core::run`].
+    maintenance: Mutex<Vec<(&'static str, BoxFuture<'static, ()>)>>,
     webhook_readings: WebhookReadings,
-    retaining: Mutex<Option<RetentionTask>>,
-    scrubbing: Mutex<Option<ScrubTask>>,
     disk_space: watch::Sender<DiskSpace>,
     disk: Arc<dyn Disk>,
     roster: Arc<Roster>,
@@ -203,26 +198,8 @@ impl Core {
                 .then(|| Duration::from_millis(self.config.limits.checkpoint_ms)),
         };
         tasks.spawn(self.must_not_end("duties", duties.run()));
-        if let Some(backfilling) = self.backfilling.lock().take() {
-            tasks.spawn(self.must_not_end("backfill", backfilling.run()));
-        }
-        if let Some(webhooks) = self.webhooks.lock().take() {
-            tasks.spawn(self.must_not_end("cursors of webhooks", webhooks.keep_cursors()));
-            tasks.spawn(self.must_not_end("webhooks", webhooks.run()));
-        }
-        let (disk, dir) = (self.disk.clone(), self.config.data_directory.clone());
-        tasks.spawn(
-            self.must_not_end(
-                "disk space",
-                DiskSpaceWatch { disk, dir, space: self.disk_space.clone() }.run(),
-            ),
-        );
-        if let Some(scrubbing) = self.scrubbing.lock().take() {
-            // It may end by itself, so it is not watched.
-            tasks.spawn(scrubbing.run());
-        }
-        if let Some(retaining) = self.retaining.lock().take() {
-            tasks.spawn(self.must_not_end("retention", retaining.run()));
+        for (name, task) in self.maintenance.lock().drain(..) {
+            tasks.spawn(self.must_not_end(name, task));
         }
     }
 

@@ -2,16 +2,18 @@
 //! contents.
 //!
 //! It computes the tree of all entries up to a checkpoint that covers the fetched ones, starting from what was proven
-//! before, and compares its root with the signed one. If this node's own log contradicts a checkpoint too (automation
+//! before or is in the index of the tree, and compares its root with the signed one.
+//! If this node's own log contradicts a checkpoint too (automation
 //! stopped), a checkpoint proves nothing about fetched entries, and nothing is judged.
 
-use super::retention::blocking;
+use super::blocking::blocking;
+use super::ranges::archive_lacks;
 use crate::shared_projector::SharedProjector;
 use crate::storage::gaps::{GapTracker, UnprovenHistory};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::view::LogEntry;
-use events::identity::key::PublicKey;
-use events::ids::{ClusterId, LogIndex};
+use crate::storage::tree_index::{LogTree, TreeIndex};
+use events::ids::LogIndex;
 use events::log::merkle::Frontier;
 use projector::view::CheckpointView;
 use std::sync::Arc;
@@ -29,8 +31,7 @@ pub(super) struct HistoryVerifier {
     pub gaps: Arc<GapTracker>,
     pub history: Arc<NodeHistory>,
     pub projector: SharedProjector,
-    pub cluster: ClusterId,
-    pub checkpoint_key: PublicKey,
+    pub index: TreeIndex,
 }
 
 /// The result of comparing fetched history with a checkpoint.
@@ -58,7 +59,7 @@ impl HistoryVerifier {
                 // There is a gap again; the caller waits for that and calls again.
                 Ok(false) => return std::future::pending().await,
                 Err(why) => {
-                    tracing::warn!(why, "the proof of this node's history cannot be stored");
+                    tracing::warn!(%why, "the proof of this node's history cannot be stored");
                     tokio::time::sleep(LOOK_AGAIN_AFTER).await;
                 }
             }
@@ -77,7 +78,7 @@ impl HistoryVerifier {
         let is_disputed = self.projector.tree().compared().borrow().difference.is_some();
         let signed = self.signed_over(last).filter(|_| !is_disputed)?;
         let (history, proven) = (Arc::new(history), self.gaps.proven());
-        let mut tree = if proven.size() <= first { proven } else { Frontier::default() };
+        let mut tree = self.tree_before(first, proven).await;
         while tree.size() < signed.size {
             let (began, history, mut grown) = (Instant::now(), history.clone(), tree);
             let grow = move || history.grow(&mut grown, signed.size - 1).map(|grew| grew.then_some(grown));
@@ -85,6 +86,14 @@ impl HistoryVerifier {
             tokio::time::sleep(began.elapsed() * REST_RATIO).await;
         }
         Some(tree.root() == signed.root)
+    }
+
+    /// The largest known tree without entry `doubted`, so that older segments are not read: they may be in cold storage.
+    async fn tree_before(&self, doubted: LogIndex, proven: Frontier) -> Frontier {
+        let (index, history) = (self.index.clone(), self.history.again());
+        let indexed = tokio::task::spawn_blocking(move || LogTree::open(&index, history, doubted).stored_frontier());
+        let known = [proven, indexed.await.unwrap_or_default()].into_iter();
+        known.filter(|tree| tree.size() <= doubted).max_by_key(Frontier::size).unwrap_or_default()
     }
 
     /// The smallest valid checkpoint of this cluster that covers entry `through`.
@@ -106,12 +115,12 @@ impl HistoryVerifier {
     }
 
     fn is_signed(&self, signed: &CheckpointView) -> bool {
-        signed.checkpoint(self.cluster).verify(&signed.signature, &self.checkpoint_key).is_ok()
+        signed.checkpoint(self.index.cluster).verify(&signed.signature, &self.index.checkpoint_key).is_ok()
     }
 
     async fn tree_of(&self, signed: &CheckpointView, unproven: UnprovenHistory) -> Frontier {
         // An archive of its own, since an archive remembers its place and the files that it knows.
-        let (archive, mut tree) = (Arc::new(self.history.again()), unproven.proven);
+        let (archive, mut tree) = (Arc::new(self.history.again()), self.tree_before(unproven.from, unproven.proven).await);
         let last = signed.size.saturating_sub(1);
         let (mut lacked, mut is_told) = (None, false);
         while tree.size() < signed.size {
@@ -126,12 +135,16 @@ impl HistoryVerifier {
                 Ok((false, _)) if lacked.replace(tree.size()) != Some(tree.size()) => {
                     tracing::debug!(entry = tree.size(), "not in this node's files yet");
                 }
-                Ok((false, _)) if !std::mem::replace(&mut is_told, true) => tracing::warn!(
+                Ok((false, _)) if !std::mem::replace(&mut is_told, true) => {
+let missing = archive_lacks(&self.history, tree.size()..=last).await;
+tracing::warn!(
                     entry = tree.size(),
+                    missing,
                     "this node's files do not hold that entry of history: nothing that was fetched can be proven before"
-                ),
+);
+}
                 Ok((false, _)) => {}
-                Err(why) => tracing::warn!(why, "this node's history cannot be read to prove it"),
+                Err(why) => tracing::warn!(%why, "this node's history cannot be read to prove it"),
             }
             tokio::time::sleep(LOOK_AGAIN_AFTER).await;
         }

@@ -13,6 +13,7 @@
 
 mod addresses;
 mod backfill;
+mod blocking;
 mod check;
 pub mod core;
 mod error;
@@ -33,6 +34,7 @@ mod scrubbing;
 mod segment_repairer;
 mod service_switch;
 mod task_end;
+mod tree_indexer;
 
 pub use check::check;
 pub use error::NodeError;

@@ -1,5 +1,6 @@
 //! Opens what is on a node's disk, in the order in which the parts need each other.
 
+use super::blocking::blocking;
 use super::NodeError;
 use crate::config::NodeConfig;
 use crate::entropy::Entropy;
@@ -49,16 +50,11 @@ pub(super) async fn open_disk(
         let refused = RefusedSnapshots::new(log.clone(), measures);
         let mut machine = Machine::open(projector, shelf.clone(), floor, refused).map_err(recovery)?;
         machine.reach_floor(&history).map_err(recovery)?;
-        Ok((log, machine, shelf, gaps))
+        Ok::<_, NodeError>((log, machine, shelf, gaps))
     };
     blocking(open).await
 }
 
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, NodeError> + Send + 'static,
-) -> Result<T, NodeError> {
-    tokio::task::spawn_blocking(work).await.map_err(|e| NodeError::Failed(e.to_string()))?
-}
 
 /// Where the log of this node lies, and with which keys.
 pub(super) fn log_options(config: &NodeConfig, keys: SegmentKeys) -> LogOptions {

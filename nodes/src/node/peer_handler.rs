@@ -1,5 +1,7 @@
 //! Handles calls of the other members.
 
+use super::blocking::blocking;
+use super::ranges::archive_lacks;
 use crate::clock::Clock;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
 use crate::leader::home::LeadershipHold;
@@ -13,7 +15,6 @@ use crate::peers::{PeerReply, PeerRequest, PeerService, PeerStatus};
 use crate::proposer::{ProposeError, Proposer};
 use crate::raft::MusterRaft;
 use crate::raft::inbound::{Inbound, Progress};
-use crate::raft::leadership::Leadership;
 use crate::raft::snapshot::other_level;
 use crate::raft::snapshot_bytes::SnapshotBytes;
 use crate::raft_types::TypeConfig;
@@ -187,11 +188,6 @@ impl PeerHandler {
         }
     }
 
-    /// Whether this node leads; for tests and status.
-    #[must_use]
-    pub fn leadership(&self) -> Leadership {
-        Leadership::now(&self.raft)
-    }
 }
 
 /// During a rolling upgrade a leader may send a snapshot of another level, which this program cannot use. It is
@@ -241,11 +237,13 @@ impl PeerService for PeerHandler {
 
 /// A range of the history in `archive`.
 pub(crate) async fn log_range(archive: Arc<NodeHistory>, from: LogIndex) -> PeerReply {
-    let read = tokio::task::spawn_blocking(move || archive.range(from, RANGE_BYTES_TARGET)).await;
-    match read {
-        Ok(Ok(entries)) => PeerReply::LogRange(entries.into_iter().map(CommittedEntry::from).collect()),
-        Ok(Err(error)) => PeerReply::Refused(error.to_string()),
-        Err(error) => PeerReply::Refused(error.to_string()),
+    let history = archive.clone();
+    match blocking(move || history.range(from, RANGE_BYTES_TARGET)).await {
+        Ok(entries) if !entries.is_empty() => PeerReply::LogRange(entries.into_iter().map(CommittedEntry::from).collect()),
+        read => match archive_lacks(&archive, from..=LogIndex::MAX).await.or(read.err().map(|e| e.to_string())) {
+            Some(why) => PeerReply::Refused(why),
+            None => PeerReply::LogRange(Vec::new()),
+        },
     }
 }
 

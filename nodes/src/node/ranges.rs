@@ -6,6 +6,8 @@ use crate::storage::view::LogEntry;
 use events::batch::{access, split_stamp};
 use events::ids::{LogIndex, NodeId};
 use events::log::record::EntryBody;
+use crate::storage::node_history::NodeHistory;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// A peer reads a range from its disk within this time.
@@ -26,11 +28,18 @@ pub(super) async fn fetch<'a>(
                 }
                 tracing::warn!(peer = peer.node, from, "a peer sent entries that this version cannot read");
             }
-            Ok(_) => {}
+            Ok(PeerReply::Refused(why)) => tracing::warn!(peer = peer.node, from, why, "a peer gives no history"),
+Ok(_) => {}
             Err(error) => tracing::debug!(%error, from, "no range of the log"),
         }
     }
     None
+}
+
+/// The files to bring back from cold storage for `span`, if there are any.
+pub(super) async fn archive_lacks(history: &NodeHistory, span: RangeInclusive<LogIndex>) -> Option<String> {
+    let history = history.again();
+    Some(tokio::task::spawn_blocking(move || history.missing(&span)).await.ok()??.to_string())
 }
 
 /// Whether raft and the fold can read it.

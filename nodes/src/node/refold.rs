@@ -4,7 +4,7 @@
 //! the purge floor.
 
 use super::NodeError;
-use super::opening::blocking;
+use super::blocking::blocking;
 use super::peer_ranking::PeerRanking;
 use super::ranges::fetch;
 use crate::config::NodeConfig;
@@ -70,6 +70,14 @@ pub(super) async fn check_state(
     let is_unproven = *gaps.unproven().borrow() > 0;
     let (dir, log) = (config.data_directory.join(SNAPSHOT_FOLDER), log.clone());
     blocking(move || {
+        let floor = log.standing().floor.map_or(0, |floor| floor.index);
+        if let Some(missing) = machine.below_floor().and_then(|next| history.missing(&(next..=floor))) {
+            return Err(NodeError::Recovery(format!(
+                "no snapshot in {} can be used, so the state must be folded again from the log, and {missing}. Nothing was \
+                 lost: put back what was moved to cold storage, and start this node again",
+                dir.display()
+            )));
+        }
         if let Some(next) = machine.below_floor().filter(|_| machine.folds_anew()) {
             return Err(NodeError::Recovery(format!(
                 "no snapshot in {} is of this version's level, and entry {next} of the history, from which the state would \

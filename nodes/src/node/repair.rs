@@ -14,6 +14,7 @@
 //! acknowledgements included. If it knows for sure where its own log ended, it tells another node that repairs, since
 //! two of them would otherwise wait for each other for ever.
 
+use super::blocking::blocking;
 use super::core::CoreDeps;
 use super::opening::{archive, log_options, segment_keys};
 use super::peer_handler::log_range;
@@ -135,7 +136,7 @@ impl Repair {
             let from = rebuild.next_index();
             match self.fetch(from, &standings, &refused).await {
                 Some((peer, entries)) => {
-                    let (taken, back) = blocking(move || Ok((rebuild.take(entries), rebuild))).await?;
+                    let (taken, back) = blocking(move || Ok::<_, NodeError>((rebuild.take(entries), rebuild))).await?;
                     rebuild = back;
                     match taken {
                         Ok(()) => {
@@ -276,9 +277,3 @@ fn known_standing(need: &RepairPlan) -> Option<LogStanding> {
     is_sure.then_some(LogStanding { term, leads: false, committed: None, last: need.acknowledged })
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
-) -> Result<T, NodeError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    Ok(done.map_err(|e| NodeError::Failed(e.to_string()))??)
-}

@@ -1,6 +1,7 @@
 //! Copies closed segments to the archive, and removes those beyond the configured age or size. It runs only if an
 //! operator configured it.
 
+use super::blocking::blocking;
 use crate::clock::Clock;
 use crate::config::{NodeConfig, RetentionConfig};
 use crate::storage::LOG_FOLDER;
@@ -64,7 +65,7 @@ impl RetentionTask {
             let failure = self.look().await.err();
             if looks % LOOKS_PER_CHECK == 0 || report.failure.is_some() || report.mixed.is_some() {
                 let logs = self.logs.clone();
-                report = blocking(move || Ok(check(&logs))).await.unwrap_or_default();
+                report = tokio::task::spawn_blocking(move || check(&logs)).await.unwrap_or_default();
             }
             report.failure = failure.or(report.failure);
             if let Some(why) = &report.failure {
@@ -90,14 +91,14 @@ impl RetentionTask {
         // The node's own log comes first, since it keeps an earlier history apart for both.
         for (number, log) in self.logs.iter().enumerate().rev() {
             let (log, waits) = (log.clone(), number == FETCHED && *self.unproven.borrow() > 0);
-            holdings.insert(0, blocking(move || if waits { log.archived() } else { log.archive() }).await?);
+            holdings.insert(0, blocking(move || if waits { log.archived() } else { log.archive() }).await.map_err(|e| e.to_string())?);
         }
         self.tell(&holdings);
         let going = too_much(&holdings, &self.config, self.clock.now());
         for (log, through) in self.logs.iter().zip(going) {
             let Some(through) = through else { continue };
             let log = log.clone();
-            if let Some(through) = blocking(move || log.retire(through)).await? {
+            if let Some(through) = blocking(move || log.retire(through)).await.map_err(|e| e.to_string())? {
                 tracing::info!(through, "segments that lie in the archive were removed from this node");
             }
         }
@@ -155,13 +156,6 @@ fn too_much(holdings: &[Holdings], config: &RetentionConfig, now: Timestamp) -> 
     going.collect()
 }
 
-/// Does work that waits for the disk on a thread for blocking work.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
-) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
-}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! A running node: its start and its end, in an order that loses no message.
 
 use super::core::{Core, CoreDeps};
-use super::opening::blocking;
+use super::blocking::blocking;
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
@@ -125,7 +125,7 @@ impl Node {
             move || {
                 let changes = RecentChanges::open(&config, &keyring, &deps, projector)?;
                 changes.recall();
-                Ok(Arc::new(changes))
+                Ok::<_, NodeError>(Arc::new(changes))
             }
         })
         .await?;

@@ -15,7 +15,8 @@ use crate::storage::log::DurableLog;
 use crate::storage::scrub::{Scrub, ScrubReport};
 use crate::telemetry::measures::Measures;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use super::NodeError;
+use super::blocking::{at_leisure, blocking};
 use std::time::{Duration, Instant};
 
 /// The time between two checks.
@@ -37,29 +38,6 @@ pub(super) struct ScrubTask {
     pub snapshots: Arc<dyn SnapshotStore>,
     /// Triggers a new snapshot.
     pub grown: LogGrowth,
-}
-
-/// Stops a check between two files once its task was dropped.
-struct StopWhenDropped(Arc<AtomicBool>);
-
-impl Drop for StopWhenDropped {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Returns a function that a check calls after each piece: it pauses, and returns whether to continue. The check
-/// stops when the second value is dropped.
-fn at_leisure() -> (impl FnMut() -> bool + Send + 'static, StopWhenDropped) {
-    let stopped = Arc::new(AtomicBool::new(false));
-    let stop = StopWhenDropped(stopped.clone());
-    let mut since = Instant::now();
-    let goes_on = move || {
-        std::thread::sleep(since.elapsed() * REST_RATIO);
-        since = Instant::now();
-        !stopped.load(Ordering::Relaxed)
-    };
-    (goes_on, stop)
 }
 
 impl ScrubTask {
@@ -114,17 +92,14 @@ impl ScrubTask {
     /// Compares the gaps that the log reports with the recorded ones.
     async fn recall(&self, absent: Vec<Gap>) {
         let gaps = self.gaps.clone();
-        let recalled = tokio::task::spawn_blocking(move || gaps.recall(&absent)).await;
-        match recalled {
-            Ok(Ok(forgotten)) => forgotten.iter().for_each(|Gap { from, through, .. }| {
+        match blocking(move || gaps.recall(&absent)).await { Ok(forgotten) => forgotten.iter().for_each(|Gap { from, through, .. }| {
                 tracing::error!(
                     from,
                     through,
                     "these entries were missing from the record of this node's gaps: they are fetched again"
                 );
             }),
-            Ok(Err(error)) => tracing::warn!(%error, "gaps of this node's history cannot be noted"),
-            Err(_) => {}
+            Err(error) => tracing::warn!(%error, "gaps of this node's history cannot be noted"),
         }
     }
 
@@ -145,7 +120,7 @@ impl ScrubTask {
                     return tracing::error!(%damage, "fetched history cannot be read; see docs/operating.md");
                 }
                 Err(why) => {
-                    return tracing::error!(%damage, why, "fetched history is damaged, and that cannot be noted");
+                    return tracing::error!(%damage, %why, "fetched history is damaged, and that cannot be noted");
                 }
             }
             // Its sender lives in `self`. While no peer has it, the node's own log is checked all the same.
@@ -158,19 +133,18 @@ impl ScrubTask {
     }
 
     /// Notes damage for the next opening of that log, and opens its gaps again; false if it cannot be repaired.
-    async fn note_fetched(&self, damage: Corruption) -> Result<bool, String> {
+    async fn note_fetched(&self, damage: Corruption) -> Result<bool, NodeError> {
         let (fetched, gaps) = (self.fetched.clone(), self.gaps.clone());
         let note = move || {
             // Noted first, so that the task that fills the gaps finds the damage when it opens the log.
             let is_noted = DamageNote::note(&*fetched.disk, &fetched.dir, &damage)?.is_some();
             if is_noted { gaps.reopen().map(|()| true) } else { Ok(false) }
         };
-        let noted = tokio::task::spawn_blocking(note).await.map_err(|e| e.to_string())?;
-        noted.map_err(|e: StorageError| e.to_string())
-    }
+        blocking(note).await
+}
 
-    async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<ScrubReport>, StorageError> {
-        let (mut goes_on, _stop) = at_leisure();
+async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<ScrubReport>, StorageError> {
+        let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let scrub = scrub.clone();
         let check = move || scrub.run(&mut goes_on);
         // A panic is logged by itself, and the next check finds the damage.
@@ -179,53 +153,35 @@ impl ScrubTask {
 
     /// Checks the snapshots before this node or a lagging member needs one. Returns how many were damaged.
     async fn check_snapshots(&self) -> usize {
-        let (mut goes_on, _stop) = at_leisure();
+        let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let snapshots = self.snapshots.clone();
-        match tokio::task::spawn_blocking(move || snapshots.check(&mut goes_on)).await {
-            // Each was logged when it was set aside.
-            Ok(Ok(damaged)) => damaged,
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "the snapshots could not be checked");
-                0
-            }
-            Err(_) => 0,
-        }
+        // Each was logged when it was set aside.
+        let checked = blocking(move || snapshots.check(&mut goes_on).map_err(NodeError::io)).await;
+        checked.inspect_err(|error| tracing::warn!(%error, "the snapshots could not be checked")).unwrap_or(0)
     }
 
     /// Whether an earlier check, or the open of the log, found damage.
     async fn is_suspected(&self) -> bool {
         let own = self.own.clone();
-        let read = tokio::task::spawn_blocking(move || DamageNote::read(&*own.disk, &own.dir)).await;
-        matches!(read, Ok(Ok(Some(_))))
-    }
+        matches!(blocking(move || DamageNote::read(&*own.disk, &own.dir)).await, Ok(Some(_)))
+}
 
-    /// Removes the note of damage after a repair.
+/// Removes the note of damage after a repair.
     async fn clear(&self) {
         let own = self.own.clone();
-        let clear = move || match DamageNote::read(&*own.disk, &own.dir)? {
-            Some(_) => DamageNote::clear(&*own.disk, &own.dir),
-            None => Ok(()),
-        };
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(clear).await {
-            tracing::warn!(%error, "the note of damage cannot be removed");
+        if self.is_suspected().await && let Err(error) = blocking(move || DamageNote::clear(&*own.disk, &own.dir)).await {
+tracing::warn!(%error, "the note of damage cannot be removed");
         }
     }
 
     async fn note(&self, damage: Corruption) {
         let (own, found) = (self.own.clone(), damage.clone());
-        let noted = tokio::task::spawn_blocking(move || DamageNote::note(&*own.disk, &own.dir, &found)).await;
-        match noted {
-            Ok(Ok(Some(suspect))) if self.log.reads(suspect.segment) => {
+        match blocking(move || DamageNote::note(&*own.disk, &own.dir, &found)).await { Ok(Some(suspect)) if self.log.reads(suspect.segment) => {
                 self.log.condemn(&format!("a check found damage: {damage}"));
             }
-            Ok(Ok(_)) => tracing::error!(
+            Ok(_) => tracing::error!(
                 %damage,
                 "older history of this node is damaged: noted; raft does not need it, and the node goes on"
             ),
-            Ok(Err(error)) => {
-                tracing::error!(%damage, %error, "the log is damaged, and that cannot be noted")
-            }
-            Err(_) => {}
-        }
-    }
-}
+            Err(error) => tracing::error!(%damage, %error, "the log is damaged, and that cannot be noted"),
+}}}

@@ -5,13 +5,14 @@
 //! ever. If no checkpoint covers them yet, or other history is missing too, they cannot be checked and are put into
 //! place nevertheless: raft does not need them, and with a hole nothing could ever be checked.
 
+use super::blocking::blocking;
 use super::history_verifier::HistoryVerifier;
 use super::peer_ranking::PeerRanking;
 use super::ranges;
 use crate::entropy::Entropy;
 use crate::peers::{PeerTransport, Roster};
 use crate::storage::disk_space::DiskSpace;
-use crate::storage::error::{Corruption, StorageError};
+use crate::storage::error::Corruption;
 use crate::storage::log::DurableLog;
 use crate::storage::scrub::Scrub;
 use crate::storage::segment_number_of;
@@ -72,7 +73,7 @@ impl SegmentRepairer {
                 let begin = move || {
                     SegmentRepair::begin(own.disk.clone(), own.dir.clone(), own.keys.clone(), segment)
                 };
-                let Some(mend) = blocking(begin).await? else { return Ok(false) };
+                let Some(mend) = blocking(begin).await.map_err(|e| e.to_string())? else { return Ok(false) };
                 mend
             }
         };
@@ -90,7 +91,7 @@ impl SegmentRepairer {
         // Its sender lives in the core, which ends this task.
         let _ = self.disk_space.wait_for(DiskSpace::is_enough).await;
         let (given, entropy) = (mend.given(), self.entropy.clone());
-        let Some(mended) = blocking(move || mend.write(&*entropy)).await? else {
+        let Some(mended) = blocking(move || mend.write(&*entropy)).await.map_err(|e| e.to_string())? else {
             self.ranking.doubt();
             return Err(
                 "peers' entries do not fill the damage: if this stays, restore that file from a copy".into(),
@@ -107,7 +108,7 @@ impl SegmentRepairer {
                 "entries from nodes {from:?} are not what a signed checkpoint vouches for, and others are asked"
             ));
         }
-        blocking(move || mended.install()).await?;
+        blocking(move || mended.install()).await.map_err(|e| e.to_string())?;
         match is_true {
             // The peer may still turn out to have given false entries.
             None => tracing::warn!(segment, "no signed checkpoint covers the repaired entries yet"),
@@ -129,9 +130,3 @@ impl SegmentRepairer {
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
-) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
-}

@@ -55,8 +55,9 @@ struct Gaps {
 /// History without a gap, of which the last part is not proven yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnprovenHistory {
-    /// The last entry that was fetched.
-    pub through: LogIndex,
+    /// The first and the last entry that was fetched and is not proven.
+pub from: LogIndex,
+pub through: LogIndex,
     /// The tree of what is proven.
     pub proven: Frontier,
 }
@@ -142,8 +143,8 @@ impl GapTracker {
     pub fn to_prove(&self) -> Option<UnprovenHistory> {
         let gaps = self.gaps.lock();
         let through = gaps.filled.last().map(|last| last.through)?;
-        let is_due = gaps.open.is_empty() && through >= gaps.proven.size();
-        is_due.then(|| UnprovenHistory { through, proven: gaps.proven.clone() })
+        let from = gaps.filled.iter().find(|gap| gap.through >= gaps.proven.size())?.from.max(gaps.proven.size());
+        gaps.open.is_empty().then(|| UnprovenHistory { from, through, proven: gaps.proven.clone() })
     }
 
     /// The tree of what is proven.

@@ -1,5 +1,7 @@
 //! What a reader of a log returns: parts of history, and a report.
 
+use super::log_reader::EntryPlace;
+use super::segment_file::segment_number_of;
 use super::view::LogEntry;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::standing::Standing;
@@ -25,6 +27,14 @@ pub struct HistoryEntry {
     pub file: Arc<Path>,
     /// Of its frame, in bytes.
     pub offset: u64,
+}
+
+impl HistoryEntry {
+    #[must_use]
+    pub fn place(&self) -> Option<EntryPlace> {
+        let (at, segment) = (self.entry.at, segment_number_of(&self.file)?);
+        Some(EntryPlace { index: at.index, term: at.term, segment, offset: self.offset.try_into().ok()? })
+    }
 }
 
 /// Counts of what was read; complete once the iterator ended.

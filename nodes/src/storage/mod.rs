@@ -4,7 +4,7 @@
 //!   calls ──▶ log.rs ──┬─ view.rs          positions and recent bodies, at once
 //!                      └─ writer.rs        one thread: take all that is queued, write, fdatasync, call back
 //!                           └─ segment_writer.rs ──▶ disk.rs      frames into segments
-//!   open  ──▶ recover.rs ──▶ scan.rs       believe, cut a torn tail, or refuse by file and offset
+//!   open  ──▶ recover.rs ──▶ stream.rs     believe, cut a torn tail, or refuse by file and offset
 //!        └──▶ outline.rs                   headers held against each other: from where on to read
 //!        └──▶ newest_segment.rs                    which segment was begun last: so the loss of the last file is seen
 //!        └──▶ birth.rs                     an empty log begins with a birth file, or not at all
@@ -12,10 +12,11 @@
 //!        └──▶ repair/                      damage below what was durable: made good from peers before raft starts
 //!        └──▶ scrub.rs ─▶ damage_note.rs      what an open does not read is checked beside it; damage is kept in mind, and
 //!                        └─▶ segment_repair.rs       such a segment is mended in its place, with entries of peers
-//!   replay, verify ──▶ log_reader.rs       committed history, read-only, beside a running node; stream.rs: one segment of it
+//!   replay, verify ──▶ log_reader.rs       committed history, read-only, beside a running node; it seeks by index and time
 //!   a peer repairs ──▶ node_history.rs          ranges of it, from the log that this node has open
 //!   a snapshot came ─▶ gaps.rs             what the log lacks since; backfill.rs keeps what peers gave for it
 //!                        └─▶ proven_tree.rs     how much of it a signed checkpoint vouched for
+//!   a proof ─────────▶ tree_index/         the upper hashes of the Merkle tree
 //!   a segment is old ▶ retention/          copied to the archive, and removed where an operator said so
 //!   cluster backup ──▶ backup/             copies all of it beside a running node, and puts it back
 //! ```
@@ -31,6 +32,7 @@ pub mod disk;
 pub mod disk_space;
 pub mod error;
 pub mod gaps;
+mod files;
 mod history;
 pub mod log;
 pub mod log_reader;
@@ -44,6 +46,7 @@ pub mod segment_repair;
 pub mod snapshot_file;
 pub mod snapshot_on_disk;
 pub mod snapshot_spill;
+pub mod tree_index;
 pub mod view;
 pub mod writer;
 
@@ -53,7 +56,7 @@ mod outline;
 mod proven_tree;
 mod recover;
 mod salvage;
-mod scan;
+
 mod segment_file;
 mod segment_writer;
 pub mod snapshot_cores;

@@ -1,10 +1,14 @@
-//! Ranges of committed history, for a peer that repairs its log: read from the files, also while the node writes them
-//! and if some are damaged.
+//! Ranges of committed history, for peers and proofs: read from the files, also while the node writes them and if some
+//! are damaged.
 
 use super::disk::Disk;
 use super::error::StorageError;
 use super::log::DurableLog;
-use super::log_reader::{History, LogReader};
+use super::gaps::BACKFILL_FOLDER;
+use super::log_reader::{EntryPlace, History, LogReader};
+use super::tree_index::{EntrySink, HistorySource, TreeIndex};
+use crate::config::NodeConfig;
+use events::keyring::Keyring;
 use super::retention::MissingSegments;
 use super::view::LogEntry;
 use events::ids::LogIndex;
@@ -18,6 +22,8 @@ use std::sync::Arc;
 
 /// Bytes that are read at once when everything is read.
 const READ_BYTES: usize = 4 * 1024 * 1024;
+/// Bytes that are read at once of a span that may be short.
+pub(crate) const SPAN_READ_BYTES: usize = 256 * 1024;
 
 /// The committed history of one node: its own log, what it fetched to fill that one's gaps, and what it archived.
 pub struct NodeHistory {
@@ -36,8 +42,11 @@ struct Cursor {
     reader: LogReader,
 }
 
+/// An entry and its place, if it was read from a file.
+pub(crate) type PlacedEntry = (LogEntry, Option<EntryPlace>);
+
 /// The entries that were read, and the reader for the rest if the end was not reached.
-type Read = (Vec<LogEntry>, Option<Cursor>);
+type Read = (Vec<PlacedEntry>, Option<Cursor>);
 
 impl NodeHistory {
     #[must_use]
@@ -55,6 +64,16 @@ impl NodeHistory {
     /// Entries from `from` on, without a gap, until their bodies exceed `bytes_max`; none if `from` is not held or
     /// not known committed. Entries that are unreadable in one folder may be in another. Blocks on the disk.
     pub fn range(&self, from: LogIndex, bytes_max: usize) -> Result<Vec<LogEntry>, StorageError> {
+        Ok(self.placed_range(from, None, bytes_max)?.into_iter().map(|(entry, _)| entry).collect())
+    }
+
+    /// As [`NodeHistory::range`]. `hint` is the place of that entry or an earlier one.
+    pub(crate) fn placed_range(
+        &self,
+        from: LogIndex,
+        hint: Option<EntryPlace>,
+        bytes_max: usize,
+    ) -> Result<Vec<PlacedEntry>, StorageError> {
         let mut reading = self.reading.lock();
         if let Some(kept) = reading.take_if(|kept| kept.next == from)
             && let Ok((entries, left)) = kept.read_on(bytes_max)
@@ -66,17 +85,18 @@ impl NodeHistory {
         // The reader's knowledge of a growing log may be outdated.
         *reading = None;
         let mut failed = None;
-        for dir in self.dirs.iter().filter(|dir| self.disk.list(dir).is_ok()) {
-            match self.read_in(dir, from, bytes_max) {
+        for dir in &self.dirs {
+            match self.read_in(dir, from, hint, bytes_max) {
                 Ok((entries, left)) if !entries.is_empty() => {
                     *reading = left;
                     return Ok(entries);
                 }
-                Ok(_) => {}
-                Err(error) => failed = failed.or(Some(error)),
+                // A folder that cannot be listed is missing, or is not mounted.
+Ok(_) | Err(StorageError::Io { doing: "listing", .. }) => {}
+Err(error) => failed = failed.or(Some(error)),
             }
         }
-        let newest = self.newest(from, bytes_max)?;
+        let newest: Vec<_> = self.newest(from, bytes_max)?.into_iter().map(|entry| (entry, None)).collect();
         if newest.is_empty() { failed.map_or(Ok(newest), Err) } else { Ok(newest) }
     }
 
@@ -97,13 +117,32 @@ impl NodeHistory {
         Ok(entries)
     }
 
-    fn read_in(&self, dir: &Path, from: LogIndex, bytes_max: usize) -> Result<Read, StorageError> {
+    fn read_in(&self, dir: &Path, from: LogIndex, hint: Option<EntryPlace>, bytes_max: usize) -> Result<Read, StorageError> {
         let reader = LogReader::open_past_damage(Arc::clone(&self.disk), dir.to_owned(), self.keys.clone())?;
-        Cursor { next: from, reader: reader.starting_near(from) }.read_on(bytes_max)
+        Cursor { next: from, reader: reader.with_hint(hint).starting_near(from) }.read_on(bytes_max)
     }
-}
 
-impl NodeHistory {
+    /// The index of this history's Merkle tree: in the data directory, with a copy in the archive.
+    #[must_use]
+    pub fn tree_index(&self, config: &NodeConfig, keyring: &Keyring) -> TreeIndex {
+        let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
+        TreeIndex {
+            disk: Arc::clone(&self.disk),
+            dirs: std::iter::once(config.data_directory.clone()).chain(archive).collect(),
+            cluster: config.cluster,
+            keys: self.keys.clone(),
+            checkpoint_key: keyring.checkpoint_key.public(),
+        }
+    }
+
+    /// The same history without the entries that peers gave.
+    #[must_use]
+    pub fn without_fetched(&self) -> NodeHistory {
+        let dirs = self.dirs.iter().filter(|dir| !dir.ends_with(BACKFILL_FOLDER)).cloned().collect();
+        NodeHistory { dirs, ..self.again() }
+    }
+
+
     /// The same history, for another reader.
     #[must_use]
     pub fn again(&self) -> NodeHistory {
@@ -139,6 +178,28 @@ impl NodeHistory {
     }
 }
 
+impl HistorySource for NodeHistory {
+    /// The first entry that cannot be read.
+    type Error = LogIndex;
+
+    fn read_span(
+        &mut self,
+        span: RangeInclusive<LogIndex>,
+        mut hint: Option<EntryPlace>,
+        take: EntrySink<'_>,
+    ) -> Result<(), LogIndex> {
+        let mut next = *span.start();
+        loop {
+            let entries = self.placed_range(next, hint, SPAN_READ_BYTES).unwrap_or_default();
+            let (last, place) = entries.last().ok_or(next)?;
+            (next, hint) = (last.at.index + 1, place.or(hint));
+            if entries.iter().any(|(entry, place)| take(entry, *place)) {
+                return Ok(());
+            }
+        }
+    }
+}
+
 impl Cursor {
     fn read_on(mut self, bytes_max: usize) -> Result<Read, StorageError> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -155,7 +216,8 @@ impl Cursor {
                 Some(History::Entry(held)) if held.entry.at.index == self.next => {
                     self.next += 1;
                     bytes += held.entry.body.bytes().len();
-                    entries.push(held.entry);
+                    let place = held.place();
+entries.push((held.entry, place));
                 }
                 Some(History::Gap { through, .. }) if through < self.next => {}
                 // A gap follows, so no more consecutive entries are here.

@@ -5,6 +5,7 @@
 
 mod check;
 mod checkpoint;
+mod history;
 mod prove;
 
 pub(crate) use check::{CheckArguments, check};

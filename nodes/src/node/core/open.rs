@@ -34,7 +34,9 @@ use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
 use crate::storage::LOG_FOLDER;
 use crate::storage::backfill::BackfillPlace;
-use crate::storage::disk_space::DiskSpace;
+use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
+use crate::node::tree_indexer::TreeIndexer;
+use futures::FutureExt;
 use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::scrub::Scrub;
@@ -85,6 +87,18 @@ impl Core {
             deps.config.api.limits.whole_story_devices,
         );
         let (webhooks, webhook_cursors) = webhooks(&deps, &recovered, &leadership, &past_changes)?;
+        let webhook_readings = webhooks.readings();
+        let (disk, dir) = (deps.disk.clone(), deps.config.data_directory.clone());
+        let mut maintenance = vec![
+            ("backfill", backfilling.run().boxed()),
+            ("cursors of webhooks", webhooks.keep_cursors().boxed()),
+            ("webhooks", webhooks.run().boxed()),
+            ("disk space", DiskSpaceWatch { disk, dir, space: disk_space.clone() }.run().boxed()),
+            // It may end by itself.
+            ("scrubbing", scrubbing.run().then(|()| std::future::pending()).boxed()),
+            ("the tree's index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
+        ];
+        maintenance.extend(retaining.map(|retaining| ("retention", retaining.run().boxed())));
         let serving = watch::Sender::new(false);
         let checkpoint_signer = checkpoint_signer(&deps, &recovered, &proposer, &serving)?;
         let (held, heard) = (LeadershipHold::default(), LeaderHeard::default());
@@ -131,12 +145,9 @@ impl Core {
             tasks: Mutex::default(),
             ended: watch::Sender::new(None),
             gaps: recovered.gaps,
-            backfilling: Mutex::new(Some(backfilling)),
-            webhook_readings: webhooks.readings(),
-            webhooks: Mutex::new(Some(webhooks)),
-            retaining: Mutex::new(retaining),
-            scrubbing: Mutex::new(Some(scrubbing)),
-        })
+            maintenance: Mutex::new(maintenance),
+webhook_readings,
+})
     }
 }
 
@@ -227,11 +238,23 @@ fn scrubbing(
 
 fn verifier(deps: &CoreDeps, recovered: &RecoveredNode) -> HistoryVerifier {
     HistoryVerifier {
-        gaps: recovered.gaps.clone(),
+index: recovered.history.tree_index(&deps.config, &deps.keyring),
+gaps: recovered.gaps.clone(),
         history: recovered.history.clone(),
         projector: recovered.projector.clone(),
-        cluster: deps.config.cluster,
-        checkpoint_key: deps.keyring.checkpoint_key.public(),
+        
+    }
+}
+
+fn tree_indexer(deps: &CoreDeps, recovered: &RecoveredNode, disk_space: &watch::Sender<DiskSpace>) -> TreeIndexer {
+    TreeIndexer {
+        index: recovered.history.tree_index(&deps.config, &deps.keyring),
+        history: recovered.history.clone(),
+        log: recovered.store.log().clone(),
+        projector: recovered.projector.clone(),
+        entropy: deps.entropy.clone(),
+        unproven: recovered.gaps.unproven(),
+        disk_space: disk_space.subscribe(),
     }
 }
 

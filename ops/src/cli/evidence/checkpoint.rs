@@ -2,12 +2,11 @@
 
 use super::put;
 use crate::cli::Global;
-use crate::cli::progress::Progress;
+use super::history::{FolderHistory, not_proven};
 use anyhow::Result;
 use clap::Args;
 use control::exit::{REFUSED, coded};
-use control::offline::audit::Audit;
-use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::read_keyring;
 use nodes::api::shapes::{CheckpointAnswer, CheckpointList, SignCheckpoint};
 use std::path::PathBuf;
 
@@ -55,15 +54,7 @@ pub(crate) async fn checkpoint(global: &Global, arguments: CheckpointArguments) 
 
 fn from_files(global: &Global, arguments: &CheckpointArguments) -> Result<(String, u64)> {
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.keyring.clone())?)?;
-    let logs = open_logs(&arguments.data, &keyring)?;
-    let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
-    let mut fold = Fold::new(logs);
-    let mut audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), Vec::new());
-    while let Some(entry) = fold.read_up_to(Moment::END)? {
-        audit.take(&entry)?;
-        progress.read(fold.bytes_passed(), entry.entry.at.index);
-    }
-    progress.end();
-    let head = audit.head();
-    Ok((head.sign(&keyring.checkpoint_key), head.size))
+    let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
+let head = history.tree()?.head().map_err(not_proven)?;
+Ok((head.sign(&keyring.checkpoint_key), head.size))
 }

@@ -6,12 +6,12 @@ use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, coded};
-use control::offline::audit::Audit;
+use super::history::{FolderHistory, not_proven};
 use control::offline::{Fold, Moment, items_about, open_logs, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
-use events::log::prover::{ProofRequest, Prover, ProverError};
+use events::log::prover::ProofRequest;
 use nodes::api::shapes::ProofAnswer;
 use std::path::{Path, PathBuf};
 
@@ -81,86 +81,47 @@ fn query(arguments: &ProveArguments, since: Option<&str>) -> Result<String> {
 fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) -> Result<(String, u64)> {
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.keyring.clone())?)?;
     let key = keyring.checkpoint_key.public();
-    let bytes = open_logs(&arguments.data, &keyring)?.bytes_total()?;
-    // Passes over the log: to find the item, to find the head, and to make the proof.
-    let passes = if arguments.device.is_some() { 3 } else { 2 };
-    let mut progress = Progress::new(global, arguments.progress, passes * bytes);
     let ask = match (arguments.index, arguments.item, arguments.device, since) {
         (Some(index), Some(item), ..) => ProofRequest::Item(index, item),
         (Some(index), None, Some(device), _) => {
-            let item = the_item(arguments, &keyring, index, device, &mut progress)?;
-            progress.pass_done(bytes);
-            ProofRequest::Item(index, item)
-        }
-        (Some(index), None, None, _) => ProofRequest::Entry(index),
+            ProofRequest::Item(index, the_item(global, arguments, &keyring, index, device)?)
+}
+(Some(index), None, None, _) => ProofRequest::Entry(index),
         (None, _, _, Some(since)) => {
             let path = arguments.since.as_deref().unwrap_or(Path::new("--since"));
             ProofRequest::Growth(open_note(path, since, &key)?.size)
         }
         (None, _, _, None) => return Err(coded(USAGE, "give an index, or --since")),
     };
-    let (head, note) = head_for(arguments, &keyring, ask, &mut progress)?;
-    progress.pass_done(bytes);
-    let not_proven = |error: ProverError| coded(CHECK_FAILED, error.to_string());
-    let mut prover = Prover::new(ask, head).map_err(not_proven)?;
-    let mut fold = Fold::new(open_logs(&arguments.data, &keyring)?);
-    while let Some(entry) = fold.read_up_to(Moment::END)? {
-        let at = entry.entry.at;
-        progress.read(fold.bytes_passed(), at.index);
-        if prover.push(at.term, at.index, &entry.entry.body).map_err(not_proven)? {
-            break;
-        }
-    }
-    progress.end();
-    Ok((prover.finish(note).map_err(not_proven)?.write(), head.size))
-}
-
-/// The cluster's newest checkpoint that covers the entry; otherwise the present head, signed here.
-fn head_for(
-    arguments: &ProveArguments,
-    keyring: &Keyring,
-    ask: ProofRequest,
-    progress: &mut Progress,
-) -> Result<(Checkpoint, String)> {
-    let mut fold = Fold::new(open_logs(&arguments.data, keyring)?);
-    let mut audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), Vec::new());
-    while let Some(entry) = fold.read_up_to(Moment::END)? {
-        audit.take(&entry)?;
-        progress.read(fold.bytes_passed(), entry.entry.at.index);
-    }
-    let covers = |size: u64| match ask {
-        ProofRequest::Entry(index) | ProofRequest::Item(index, _) => index < size,
-        ProofRequest::Growth(old) => old <= size,
+    let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
+    let mut tree = history.tree()?;
+    let covers = |(head, _): &(Checkpoint, String)| !arguments.sign && ask.subtrees(head.size).is_ok();
+    let (head, note) = match tree.newest_checkpoint().map_err(not_proven)?.filter(covers) {
+        Some(signed) => signed,
+        None => tree.head().map(|head| (head, head.sign(&keyring.checkpoint_key))).map_err(not_proven)?,
     };
-    let carried = audit.carried().iter().rev().find(|carried| covers(carried.checkpoint.size));
-    Ok(match carried.filter(|_| !arguments.sign) {
-        Some(carried) => {
-            let note = carried.checkpoint.note(&carried.signature, &keyring.checkpoint_key.public());
-            (carried.checkpoint, note)
-        }
-        None => {
-            let head = audit.head();
-            (head, head.sign(&keyring.checkpoint_key))
-        }
-    })
+    Ok((tree.prove(ask, head, &note).map_err(not_proven)?.write(), head.size))
 }
 
 /// The number of the only item that concerns the device.
-fn the_item(
+fn the_item(global: &Global,
     arguments: &ProveArguments,
     keyring: &Keyring,
     index: LogIndex,
     device: DeviceId,
-    progress: &mut Progress,
+    
 ) -> Result<u32> {
-    let mut fold = Fold::new(open_logs(&arguments.data, keyring)?);
+    let logs = open_logs(&arguments.data, keyring)?;
+let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
+let mut fold = Fold::new(logs);
     while let Some(entry) = fold.read_up_to(Moment::Index(index))? {
         if entry.entry.at.index < index {
             fold.apply(&entry)?;
             progress.show(&fold);
             continue;
         }
-        let items = items_about(&entry, device, fold.state())?;
+        progress.end();
+let items = items_about(&entry, device, fold.state())?;
         return match items[..] {
             [item] => Ok(item),
             [] => Err(coded(CHECK_FAILED, format!("entry {index} has nothing about {device}"))),

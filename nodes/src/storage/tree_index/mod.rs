@@ -1,0 +1,73 @@
+//! The upper hashes of the log's Merkle tree, so that a proof reads a few megabytes however long the log is.
+//!
+//! ```text
+//!   entries ─▶ chunk.rs: at most 2 MiB of one segment, as some dozen hashes ─▶ folder.rs: 256 chunks in a file
+//!   writer.rs     makes the files that are missing, damaged or of another history; copies them to the archive
+//!   log_tree.rs   finds any subtree's root: in a chunk, or from the entries of one. What no file has, it computes
+//! ```
+//!
+//! The files are derived data. They hold committed entries only, so raft's truncations do not concern them. Before
+//! they are used, the newest chunk is compared with the log, and each proof is checked against its signed root.
+
+mod chunk;
+mod folder;
+mod log_tree;
+mod writer;
+
+pub use log_tree::{LogTree, TreeError};
+pub use writer::IndexWriter;
+
+use super::disk::Disk;
+use super::log_reader::EntryPlace;
+use super::view::LogEntry;
+use events::identity::key::PublicKey;
+use events::ids::{ClusterId, LogIndex};
+use events::keyring::Keyring;
+use events::log::keys::{SegmentKeys, SegmentKeysError};
+use folder::IndexFolder;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The index's folder within a data directory, and within a node's archive.
+pub const TREE_FOLDER: &str = "tree";
+
+/// Where the index of one history lies, and its keys. Everything here blocks on the disk.
+#[derive(Clone)]
+pub struct TreeIndex {
+    pub disk: Arc<dyn Disk>,
+    /// Data directories and archives. Any of them may be missing.
+    pub dirs: Vec<PathBuf>,
+    pub cluster: ClusterId,
+    pub keys: SegmentKeys,
+    pub checkpoint_key: PublicKey,
+}
+
+/// Takes an entry and its place, if it was read from a file. True once it needs no more.
+pub type EntrySink<'a> = &'a mut dyn FnMut(&LogEntry, Option<EntryPlace>) -> bool;
+
+/// Committed history.
+pub trait HistorySource {
+    type Error;
+
+    /// Passes on the entries from the start of `span` on, until `take` has enough or history ends. `take` has enough
+    /// at the end of `span`. `hint` is the place of that entry or an earlier one.
+    fn read_span(
+        &mut self,
+        span: RangeInclusive<LogIndex>,
+        hint: Option<EntryPlace>,
+        take: EntrySink<'_>,
+    ) -> Result<(), Self::Error>;
+}
+
+impl TreeIndex {
+    pub fn new(disk: Arc<dyn Disk>, dirs: Vec<PathBuf>, keyring: &Keyring) -> Result<Self, SegmentKeysError> {
+        let (cluster, checkpoint_key) = (keyring.cluster, keyring.checkpoint_key.public());
+        Ok(TreeIndex { disk, dirs, cluster, keys: keyring.segment_keys()?, checkpoint_key })
+    }
+
+
+    fn folders(&self) -> impl Iterator<Item = IndexFolder<'_>> {
+        self.dirs.iter().map(|dir| IndexFolder { index: self, dir: dir.join(TREE_FOLDER) })
+    }
+}

@@ -1,0 +1,83 @@
+//! The Merkle tree of the logs in folders.
+
+use crate::cli::Global;
+use crate::cli::progress::Progress;
+use anyhow::Result;
+use control::exit::{CHECK_FAILED, coded};
+use control::offline::{Logs, open_folders};
+use events::ids::LogIndex;
+use events::keyring::Keyring;
+use nodes::storage::disk::OsDisk;
+use nodes::storage::log_reader::{EntryPlace, LogReader};
+use nodes::storage::retention::{MANIFEST_FILE, MissingSegments};
+use nodes::storage::tree_index::{EntrySink, HistorySource, LogTree, TreeError, TreeIndex};
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Folders of one cluster as one history.
+pub(super) struct FolderHistory<'a> {
+    global: &'a Global,
+    shows_progress: bool,
+    keyring: &'a Keyring,
+    index: TreeIndex,
+}
+
+impl<'a> FolderHistory<'a> {
+    pub fn new(global: &'a Global, shows_progress: bool, data: &[PathBuf], keyring: &'a Keyring) -> Result<Self> {
+        Ok(FolderHistory { global, shows_progress, keyring, index: TreeIndex::new(Arc::new(OsDisk), data.to_vec(), keyring)? })
+    }
+
+    pub fn tree(&self) -> Result<LogTree<'_, &Self>> {
+        // The index in an archive covers more than its segments.
+        let size_max = match self.index.dirs.iter().all(|dir| dir.join(MANIFEST_FILE).exists()) {
+            true => self.readers()?.iter().filter_map(LogReader::last_committed).max().map_or(0, |last| last + 1),
+            false => u64::MAX,
+        };
+        Ok(LogTree::open(&self.index, self, size_max))
+    }
+
+    fn readers(&self) -> Result<Vec<LogReader>> {
+        let folders = self.index.dirs.iter().map(|data| open_folders(data, self.keyring));
+        Ok(folders.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+    }
+}
+
+impl HistorySource for &FolderHistory<'_> {
+    type Error = anyhow::Error;
+
+    fn read_span(&mut self, span: RangeInclusive<LogIndex>, hint: Option<EntryPlace>, take: EntrySink<'_>) -> Result<()> {
+        let readers = self.readers()?;
+        let folders: Vec<_> = readers.iter().map(|reader| reader.dir().to_owned()).collect();
+        let name_files = |error| match MissingSegments::find(&OsDisk, &folders, &span) {
+            Some(missing) => coded(CHECK_FAILED, format!("{missing}; put back what was moved to cold storage")),
+            None => error,
+        };
+        let readers = readers.into_iter().map(|reader| reader.with_hint(hint));
+        let mut logs = Logs::new(readers.collect()).starting_at(*span.start());
+        // Only reading to the end can take long: where there is no index.
+        let mut progress = match *span.end() {
+            LogIndex::MAX => Some(Progress::new(self.global, self.shows_progress, logs.bytes_total()?)),
+            _ => None,
+        };
+        while let Some(entry) = logs.next_entry().map_err(name_files)? {
+            if let Some(progress) = &mut progress {
+                progress.read(logs.bytes_passed(), entry.entry.at.index);
+            }
+            if take(&entry.entry, entry.place()) {
+                break;
+            }
+        }
+        if let Some(mut progress) = progress {
+            progress.end();
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn not_proven(error: TreeError<anyhow::Error>) -> anyhow::Error {
+    match error {
+        TreeError::Source(error) => error,
+        TreeError::Prover(error) => coded(CHECK_FAILED, error.to_string()),
+    }
+}
