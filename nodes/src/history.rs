@@ -7,12 +7,12 @@ pub use past_changes::PastChanges;
 use crate::storage::error::StorageError;
 use crate::storage::log_reader::EntryPlace;
 use crate::storage::node_history::{NodeHistory, SPAN_READ_BYTES};
-use crate::storage::tree_index::{EntrySink, HistorySource};
-use std::ops::RangeInclusive;
 use crate::storage::retention::MissingSegments;
+use crate::storage::tree_index::{EntrySink, HistorySource};
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use projector::ApplyError;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 

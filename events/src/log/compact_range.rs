@@ -45,7 +45,12 @@ impl CompactRange {
         (self.start == 0).then(|| Frontier { size: self.end, subtrees: self.hashes.clone() })
     }
 
-    fn push_subtree(&mut self, mut size: u64, mut hash: TreeHash, visit: &mut impl FnMut(Range<u64>, TreeHash)) {
+    fn push_subtree(
+        &mut self,
+        mut size: u64,
+        mut hash: TreeHash,
+        visit: &mut impl FnMut(Range<u64>, TreeHash),
+    ) {
         let mut from = self.end;
         self.end += size;
         visit(from..self.end, hash);

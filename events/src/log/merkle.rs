@@ -34,7 +34,7 @@ pub fn node_hash(left: &TreeHash, right: &TreeHash) -> TreeHash {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Frontier {
     pub(super) size: u64,
-pub(super) subtrees: Vec<TreeHash>,
+    pub(super) subtrees: Vec<TreeHash>,
 }
 
 /// Bytes that are no frontier.

@@ -49,7 +49,9 @@ impl ProofRequest {
             ProofRequest::Entry(index) | ProofRequest::Item(index, _) => {
                 inclusion_ranges(index, size).ok_or(ProverError::NotCovered { index, size })
             }
-            ProofRequest::Growth(old) => consistency_ranges(old, size).ok_or(ProverError::NotOlder { old, size }),
+            ProofRequest::Growth(old) => {
+                consistency_ranges(old, size).ok_or(ProverError::NotOlder { old, size })
+            }
         }
     }
 }
@@ -106,9 +108,9 @@ mod tests {
     use crate::ids::ClusterId;
     use crate::log::checkpoint::CheckpointError;
     use crate::log::leaf::{Item, entry_leaf_hash};
-    use crate::log::proof_file::{ProofError, ProvenClaim};
     use crate::log::merkle::Frontier;
-use crate::time::Timestamp;
+    use crate::log::proof_file::{ProofError, ProvenClaim};
+    use crate::time::Timestamp;
     use crate::vocabulary::{CheckpointSigned, Event, Tick};
 
     fn body(index: u64) -> EntryBody<Vec<u8>> {
@@ -131,7 +133,7 @@ use crate::time::Timestamp;
 
     fn head(size: u64) -> Checkpoint {
         let root = root_of(0..size);
-Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size, root }
+        Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size, root }
     }
 
     fn root_of(entries: Range<u64>) -> TreeHash {
@@ -228,10 +230,7 @@ Checkpoint { cluster: ClusterId::from_bytes([7; 16]), generation: Some(1), size,
         let refused = |ask, head| prove(ask, head).unwrap_err();
         let not_covered = ProverError::NotCovered { index: 23, size: 23 };
         assert_eq!(refused(ProofRequest::Entry(23), head(23)), not_covered);
-        assert_eq!(
-            refused(ProofRequest::Growth(24), head(23)),
-            ProverError::NotOlder { old: 24, size: 23 }
-        );
+        assert_eq!(refused(ProofRequest::Growth(24), head(23)), ProverError::NotOlder { old: 24, size: 23 });
         let other = Checkpoint { root: [9; 32], ..head(23) };
         assert_eq!(refused(ProofRequest::Entry(2), other), ProverError::OtherRoot);
         let no_item = ProverError::NoItem { index: 7, number: 2, count: 2 };

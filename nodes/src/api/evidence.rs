@@ -11,12 +11,12 @@ use super::shapes::{
 };
 use crate::applied_tree::{Head, Verdict};
 use crate::leader::checkpoint_signer::SignCheckpointError;
+use crate::storage::tree_index::{LogTree, TreeError};
 use axum::Json;
 use axum::extract::Extension;
 use data_encoding::BASE64;
 use events::identity::key::PublicKey;
 use events::ids::ClusterId;
-use crate::storage::tree_index::{LogTree, TreeError};
 use events::log::prover::{ProofRequest, ProverError};
 use projector::view::CheckpointView;
 

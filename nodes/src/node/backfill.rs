@@ -97,7 +97,10 @@ impl BackfillTask {
         // The file is closed before the gap is, so that readers find it complete.
         blocking(move || {
             drop(backfill);
-            gaps.close(gap) }).await.map_err(|e| e.to_string())?;
+            gaps.close(gap)
+        })
+        .await
+        .map_err(|e| e.to_string())?;
         tracing::info!(gap.from, gap.through, "a gap of this node's history is filled");
         Ok(())
     }
@@ -138,4 +141,3 @@ impl BackfillTask {
         }
     }
 }
-

@@ -11,8 +11,8 @@ use super::ranges::archive_lacks;
 use crate::shared_projector::SharedProjector;
 use crate::storage::gaps::{GapTracker, UnprovenHistory};
 use crate::storage::node_history::NodeHistory;
-use crate::storage::view::LogEntry;
 use crate::storage::tree_index::{LogTree, TreeIndex};
+use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
 use projector::view::CheckpointView;
@@ -91,7 +91,8 @@ impl HistoryVerifier {
     /// The largest known tree without entry `doubted`, so that older segments are not read: they may be in cold storage.
     async fn tree_before(&self, doubted: LogIndex, proven: Frontier) -> Frontier {
         let (index, history) = (self.index.clone(), self.history.again());
-        let indexed = tokio::task::spawn_blocking(move || LogTree::open(&index, history, doubted).stored_frontier());
+        let indexed =
+            tokio::task::spawn_blocking(move || LogTree::open(&index, history, doubted).stored_frontier());
         let known = [proven, indexed.await.unwrap_or_default()].into_iter();
         known.filter(|tree| tree.size() <= doubted).max_by_key(Frontier::size).unwrap_or_default()
     }
@@ -120,7 +121,8 @@ impl HistoryVerifier {
 
     async fn tree_of(&self, signed: &CheckpointView, unproven: UnprovenHistory) -> Frontier {
         // An archive of its own, since an archive remembers its place and the files that it knows.
-        let (archive, mut tree) = (Arc::new(self.history.again()), self.tree_before(unproven.from, unproven.proven).await);
+        let (archive, mut tree) =
+            (Arc::new(self.history.again()), self.tree_before(unproven.from, unproven.proven).await);
         let last = signed.size.saturating_sub(1);
         let (mut lacked, mut is_told) = (None, false);
         while tree.size() < signed.size {
@@ -136,13 +138,13 @@ impl HistoryVerifier {
                     tracing::debug!(entry = tree.size(), "not in this node's files yet");
                 }
                 Ok((false, _)) if !std::mem::replace(&mut is_told, true) => {
-let missing = archive_lacks(&self.history, tree.size()..=last).await;
-tracing::warn!(
-                    entry = tree.size(),
-                    missing,
-                    "this node's files do not hold that entry of history: nothing that was fetched can be proven before"
-);
-}
+                    let missing = archive_lacks(&self.history, tree.size()..=last).await;
+                    tracing::warn!(
+                        entry = tree.size(),
+                        missing,
+                        "this node's files do not hold that entry of history: nothing that was fetched can be proven before"
+                    );
+                }
                 Ok((false, _)) => {}
                 Err(why) => tracing::warn!(%why, "this node's history cannot be read to prove it"),
             }

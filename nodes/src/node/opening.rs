@@ -1,7 +1,7 @@
 //! Opens what is on a node's disk, in the order in which the parts need each other.
 
-use super::blocking::blocking;
 use super::NodeError;
+use super::blocking::blocking;
 use crate::config::NodeConfig;
 use crate::entropy::Entropy;
 use crate::raft::machine::Machine;
@@ -54,7 +54,6 @@ pub(super) async fn open_disk(
     };
     blocking(open).await
 }
-
 
 /// Where the log of this node lies, and with which keys.
 pub(super) fn log_options(config: &NodeConfig, keys: SegmentKeys) -> LogOptions {

@@ -187,7 +187,6 @@ impl PeerHandler {
             _ => Some(PeerReply::Refused("only a leader sends snapshots".to_owned())),
         }
     }
-
 }
 
 /// During a rolling upgrade a leader may send a snapshot of another level, which this program cannot use. It is
@@ -239,11 +238,15 @@ impl PeerService for PeerHandler {
 pub(crate) async fn log_range(archive: Arc<NodeHistory>, from: LogIndex) -> PeerReply {
     let history = archive.clone();
     match blocking(move || history.range(from, RANGE_BYTES_TARGET)).await {
-        Ok(entries) if !entries.is_empty() => PeerReply::LogRange(entries.into_iter().map(CommittedEntry::from).collect()),
-        read => match archive_lacks(&archive, from..=LogIndex::MAX).await.or(read.err().map(|e| e.to_string())) {
-            Some(why) => PeerReply::Refused(why),
-            None => PeerReply::LogRange(Vec::new()),
-        },
+        Ok(entries) if !entries.is_empty() => {
+            PeerReply::LogRange(entries.into_iter().map(CommittedEntry::from).collect())
+        }
+        read => {
+            match archive_lacks(&archive, from..=LogIndex::MAX).await.or(read.err().map(|e| e.to_string())) {
+                Some(why) => PeerReply::Refused(why),
+                None => PeerReply::LogRange(Vec::new()),
+            }
+        }
     }
 }
 

@@ -2,11 +2,11 @@
 
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport};
 use crate::raft::log_store::decode_membership;
+use crate::storage::node_history::NodeHistory;
 use crate::storage::view::LogEntry;
 use events::batch::{access, split_stamp};
 use events::ids::{LogIndex, NodeId};
 use events::log::record::EntryBody;
-use crate::storage::node_history::NodeHistory;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -28,8 +28,10 @@ pub(super) async fn fetch<'a>(
                 }
                 tracing::warn!(peer = peer.node, from, "a peer sent entries that this version cannot read");
             }
-            Ok(PeerReply::Refused(why)) => tracing::warn!(peer = peer.node, from, why, "a peer gives no history"),
-Ok(_) => {}
+            Ok(PeerReply::Refused(why)) => {
+                tracing::warn!(peer = peer.node, from, why, "a peer gives no history")
+            }
+            Ok(_) => {}
             Err(error) => tracing::debug!(%error, from, "no range of the log"),
         }
     }

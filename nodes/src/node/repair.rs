@@ -136,7 +136,8 @@ impl Repair {
             let from = rebuild.next_index();
             match self.fetch(from, &standings, &refused).await {
                 Some((peer, entries)) => {
-                    let (taken, back) = blocking(move || Ok::<_, NodeError>((rebuild.take(entries), rebuild))).await?;
+                    let (taken, back) =
+                        blocking(move || Ok::<_, NodeError>((rebuild.take(entries), rebuild))).await?;
                     rebuild = back;
                     match taken {
                         Ok(()) => {
@@ -276,4 +277,3 @@ fn known_standing(need: &RepairPlan) -> Option<LogStanding> {
     let term = need.vote.map_or(0, |(term, ..)| term);
     is_sure.then_some(LogStanding { term, leads: false, committed: None, last: need.acknowledged })
 }
-

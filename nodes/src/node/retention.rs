@@ -91,7 +91,12 @@ impl RetentionTask {
         // The node's own log comes first, since it keeps an earlier history apart for both.
         for (number, log) in self.logs.iter().enumerate().rev() {
             let (log, waits) = (log.clone(), number == FETCHED && *self.unproven.borrow() > 0);
-            holdings.insert(0, blocking(move || if waits { log.archived() } else { log.archive() }).await.map_err(|e| e.to_string())?);
+            holdings.insert(
+                0,
+                blocking(move || if waits { log.archived() } else { log.archive() })
+                    .await
+                    .map_err(|e| e.to_string())?,
+            );
         }
         self.tell(&holdings);
         let going = too_much(&holdings, &self.config, self.clock.now());
@@ -155,7 +160,6 @@ fn too_much(holdings: &[Holdings], config: &RetentionConfig, now: Timestamp) -> 
     });
     going.collect()
 }
-
 
 #[cfg(test)]
 mod tests {

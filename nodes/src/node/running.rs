@@ -1,7 +1,7 @@
 //! A running node: its start and its end, in an order that loses no message.
 
-use super::core::{Core, CoreDeps};
 use super::blocking::blocking;
+use super::core::{Core, CoreDeps};
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
 use super::service_switch::ServiceSwitch;

@@ -5,6 +5,8 @@
 //! and repairs that segment with entries of its peers. Damaged history that was fetched to fill gaps is fetched again
 //! at once. A damaged snapshot is set aside, and a new one is made from the present state.
 
+use super::NodeError;
+use super::blocking::{at_leisure, blocking};
 use super::segment_repairer::SegmentRepairer;
 use crate::raft::snapshot::SnapshotStore;
 use crate::raft::snapshotting::LogGrowth;
@@ -15,8 +17,6 @@ use crate::storage::log::DurableLog;
 use crate::storage::scrub::{Scrub, ScrubReport};
 use crate::telemetry::measures::Measures;
 use std::sync::Arc;
-use super::NodeError;
-use super::blocking::{at_leisure, blocking};
 use std::time::{Duration, Instant};
 
 /// The time between two checks.
@@ -92,7 +92,8 @@ impl ScrubTask {
     /// Compares the gaps that the log reports with the recorded ones.
     async fn recall(&self, absent: Vec<Gap>) {
         let gaps = self.gaps.clone();
-        match blocking(move || gaps.recall(&absent)).await { Ok(forgotten) => forgotten.iter().for_each(|Gap { from, through, .. }| {
+        match blocking(move || gaps.recall(&absent)).await {
+            Ok(forgotten) => forgotten.iter().for_each(|Gap { from, through, .. }| {
                 tracing::error!(
                     from,
                     through,
@@ -141,9 +142,9 @@ impl ScrubTask {
             if is_noted { gaps.reopen().map(|()| true) } else { Ok(false) }
         };
         blocking(note).await
-}
+    }
 
-async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<ScrubReport>, StorageError> {
+    async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<ScrubReport>, StorageError> {
         let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let scrub = scrub.clone();
         let check = move || scrub.run(&mut goes_on);
@@ -164,19 +165,22 @@ async fn check(&self, scrub: &Arc<Scrub>) -> Result<Option<ScrubReport>, Storage
     async fn is_suspected(&self) -> bool {
         let own = self.own.clone();
         matches!(blocking(move || DamageNote::read(&*own.disk, &own.dir)).await, Ok(Some(_)))
-}
+    }
 
-/// Removes the note of damage after a repair.
+    /// Removes the note of damage after a repair.
     async fn clear(&self) {
         let own = self.own.clone();
-        if self.is_suspected().await && let Err(error) = blocking(move || DamageNote::clear(&*own.disk, &own.dir)).await {
-tracing::warn!(%error, "the note of damage cannot be removed");
+        if self.is_suspected().await
+            && let Err(error) = blocking(move || DamageNote::clear(&*own.disk, &own.dir)).await
+        {
+            tracing::warn!(%error, "the note of damage cannot be removed");
         }
     }
 
     async fn note(&self, damage: Corruption) {
         let (own, found) = (self.own.clone(), damage.clone());
-        match blocking(move || DamageNote::note(&*own.disk, &own.dir, &found)).await { Ok(Some(suspect)) if self.log.reads(suspect.segment) => {
+        match blocking(move || DamageNote::note(&*own.disk, &own.dir, &found)).await {
+            Ok(Some(suspect)) if self.log.reads(suspect.segment) => {
                 self.log.condemn(&format!("a check found damage: {damage}"));
             }
             Ok(_) => tracing::error!(
@@ -184,4 +188,6 @@ tracing::warn!(%error, "the note of damage cannot be removed");
                 "older history of this node is damaged: noted; raft does not need it, and the node goes on"
             ),
             Err(error) => tracing::error!(%damage, %error, "the log is damaged, and that cannot be noted"),
-}}}
+        }
+    }
+}

@@ -129,4 +129,3 @@ impl SegmentRepairer {
         Some(entries)
     }
 }
-

@@ -86,13 +86,18 @@ impl TreeIndexer {
         let standing = self.log.standing();
         let committed = standing.committed.max(standing.floor).map_or(0, |last| last.index + 1);
         if progress.writer.as_ref().is_none_or(|(_, checked)| checked.elapsed() > CHECK_AGAIN_AFTER) {
-            let opened = IndexWriter::open(self.index.clone(), self.entropy.clone(), (source(), committed), goes_on)?;
+            let opened =
+                IndexWriter::open(self.index.clone(), self.entropy.clone(), (source(), committed), goes_on)?;
             progress.writer = opened.map(|writer| (writer, Instant::now()));
         }
         let Some((writer, _)) = &mut progress.writer else { return Ok(()) };
         let began = Instant::now();
         let mut goes_on = || goes_on() && began.elapsed() < READ_FOR;
-        writer.extend(&mut source(), applied.as_ref().map_or(committed, |(tree, _)| tree.size()), &mut goes_on)?;
+        writer.extend(
+            &mut source(),
+            applied.as_ref().map_or(committed, |(tree, _)| tree.size()),
+            &mut goes_on,
+        )?;
         if let Some((tree, generation)) = applied {
             writer.follow(tree, generation);
         }
@@ -108,7 +113,9 @@ impl TreeIndexer {
             }
         }
         if writer.is_contradictory() && !std::mem::replace(&mut progress.was_cleared, true) {
-            tracing::error!("the hashes in `tree/` are not those of the applied entries: they are made again");
+            tracing::error!(
+                "the hashes in `tree/` are not those of the applied entries: they are made again"
+            );
             writer.clear()?;
         }
         // Rests for the work since the last chunk.

@@ -13,6 +13,7 @@
 
 use super::disk::Disk;
 use super::error::StorageError;
+use super::files::{open_if_there, replace_file, sync_dir};
 use super::segment_file::read_range;
 use crate::entropy::Entropy;
 use events::ids::{ClusterId, Generation, NodeId};
@@ -65,19 +66,9 @@ impl BirthFile {
         if names.iter().any(|name| name == BIRTH_FILE) {
             return Err(StorageError::io("creating", &path)(ErrorKind::AlreadyExists.into()));
         }
-        match disk.remove(&temporary) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(StorageError::io("removing", &temporary)(error));
-            }
-            Ok(()) | Err(_) => {}
-        }
         let malformed = |error: serde_json::Error| StorageError::io("encoding", &path)(error.into());
         let text = serde_json::to_vec_pretty(self).map_err(malformed)?;
-        let file = disk.create_new(&temporary).map_err(StorageError::io("creating", &temporary))?;
-        file.write_at(0, &text).map_err(StorageError::write(&temporary, 0))?;
-        file.sync_data().map_err(StorageError::io("syncing", &temporary))?;
-        disk.rename(&temporary, &path).map_err(StorageError::io("renaming to", &path))?;
-        disk.sync_dir(data).map_err(StorageError::io("syncing", data))
+        replace_file(disk, &path, &temporary, &text)
     }
 
     /// The mark in the log's segments: a digest of the birth file, never 0.
@@ -94,11 +85,7 @@ impl BirthFile {
     }
 
     fn read(disk: &dyn Disk, path: &Path) -> Result<Option<BirthFile>, StorageError> {
-        let file = match disk.open_read(path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StorageError::io("opening", path)(error)),
-        };
+        let Some(file) = open_if_there(disk, path)? else { return Ok(None) };
         let bytes = read_range(&*file, 0, 4096).map_err(StorageError::io("reading", path))?;
         let malformed = |error: serde_json::Error| StorageError::BirthMalformed {
             path: path.to_owned(),
@@ -152,9 +139,6 @@ impl BirthMark {
     pub(super) fn consume(self, disk: &dyn Disk) -> Result<(), StorageError> {
         let Some(path) = self.file else { return Ok(()) };
         disk.remove(&path).map_err(StorageError::io("removing", &path))?;
-        match path.parent() {
-            Some(dir) => disk.sync_dir(dir).map_err(StorageError::io("syncing", dir)),
-            None => Ok(()),
-        }
+        path.parent().map_or(Ok(()), |dir| sync_dir(disk, dir))
     }
 }

@@ -3,7 +3,8 @@
 
 use super::disk::Disk;
 use super::error::{Corruption, StorageError};
-use super::json_file::{self, remove_if_there};
+use super::files::remove_if_there;
+use super::json_file;
 use super::segment_file::segment_number_of;
 use serde::{Deserialize, Serialize};
 use std::path::Path;

@@ -19,7 +19,11 @@ pub(super) fn length_of(file: &dyn DiskFile, path: &Path) -> Result<u64, Storage
 }
 
 /// The bytes of a file; `None` without a file. A larger one than `bytes_max` is damaged.
-pub(super) fn read_file(disk: &dyn Disk, path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>, StorageError> {
+pub(super) fn read_file(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes_max: u64,
+) -> Result<Option<Vec<u8>>, StorageError> {
     let Some(file) = open_if_there(disk, path)? else { return Ok(None) };
     match length_of(&*file, path)? {
         length if length > bytes_max => Err(StorageError::corrupt(path, 0, CorruptionKind::Note)),

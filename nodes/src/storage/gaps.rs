@@ -8,6 +8,7 @@
 
 use super::disk::Disk;
 use super::error::StorageError;
+use super::files::create_dir_durably;
 use super::json_file::{self, is_malformed, set_aside};
 use super::proven_tree;
 use events::ids::LogIndex;
@@ -56,8 +57,8 @@ struct Gaps {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnprovenHistory {
     /// The first and the last entry that was fetched and is not proven.
-pub from: LogIndex,
-pub through: LogIndex,
+    pub from: LogIndex,
+    pub through: LogIndex,
     /// The tree of what is proven.
     pub proven: Frontier,
 }
@@ -143,7 +144,8 @@ impl GapTracker {
     pub fn to_prove(&self) -> Option<UnprovenHistory> {
         let gaps = self.gaps.lock();
         let through = gaps.filled.last().map(|last| last.through)?;
-        let from = gaps.filled.iter().find(|gap| gap.through >= gaps.proven.size())?.from.max(gaps.proven.size());
+        let from =
+            gaps.filled.iter().find(|gap| gap.through >= gaps.proven.size())?.from.max(gaps.proven.size());
         gaps.open.is_empty().then(|| UnprovenHistory { from, through, proven: gaps.proven.clone() })
     }
 
@@ -168,10 +170,7 @@ impl GapTracker {
             list.dedup();
         }
         changed.filled = coalesced(std::mem::take(&mut changed.filled));
-        self.disk.create_dir(&self.dir).map_err(StorageError::io("creating", &self.dir))?;
-        if let Some(parent) = self.dir.parent() {
-            self.disk.sync_dir(parent).map_err(StorageError::io("syncing", parent))?;
-        }
+        create_dir_durably(&*self.disk, &self.dir)?;
         let persist = |file, list: &Vec<Gap>| json_file::persist(&*self.disk, &self.dir.join(file), list);
         // An entry is added to one list before it is removed from the other, so that after a crash it is in at least
         // one.

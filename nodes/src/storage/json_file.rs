@@ -8,8 +8,8 @@
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
+use super::files::{read_file, rename_durably, replace_file};
 use super::segment_file::Owner;
-use super::unreadable::read_whole;
 use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, NodeId};
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
@@ -125,31 +125,15 @@ fn decoded<T: DeserializeOwned>(path: &Path, text: &[u8]) -> Result<T, StorageEr
 }
 
 fn replace(disk: &dyn Disk, path: &Path, mut text: Vec<u8>, proof: &Proof) -> Result<(), StorageError> {
-    let temporary = path.with_extension("tmp");
-    remove_if_there(disk, &temporary)?;
     text.push(b'\n');
     text.extend(serde_json::to_vec(proof).map_err(|e| StorageError::io("encoding", path)(e.into()))?);
     text.push(b'\n');
-    let file = disk.create_new(&temporary).map_err(StorageError::io("creating", &temporary))?;
-    file.write_at(0, &text).map_err(StorageError::write(&temporary, 0))?;
-    file.sync_data().map_err(StorageError::io("syncing", &temporary))?;
-    disk.rename(&temporary, path).map_err(StorageError::io("renaming to", path))?;
-    let dir = path.parent().unwrap_or(Path::new("."));
-    disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+    replace_file(disk, path, &path.with_extension("tmp"), &text)
 }
 
 /// The contents of a file, and its last line.
 fn take_apart(disk: &dyn Disk, path: &Path) -> Result<Option<(Vec<u8>, Proof)>, StorageError> {
-    let file = match disk.open_read(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io("opening", path)(error)),
-    };
-    let length = file.length().map_err(StorageError::io("reading the length of", path))?;
-    if length > BYTES_MAX {
-        return Err(changed(path));
-    }
-    let bytes = read_whole(&*file, path, 0, length as usize)?;
+    let Some(bytes) = read_file(disk, path, BYTES_MAX)? else { return Ok(None) };
     let lines = bytes.strip_suffix(b"\n").ok_or_else(|| changed(path))?;
     let split = lines.iter().rposition(|byte| *byte == b'\n').ok_or_else(|| changed(path))?;
     let proof = serde_json::from_slice(&lines[split + 1..]).map_err(|_| changed(path))?;
@@ -166,17 +150,7 @@ fn tag(key: &KeyEncryptionKey, path: &Path, whose: (ClusterId, NodeId), text: &[
     HEXLOWER.encode(&key.authenticate(&[name, whose.0.as_bytes(), &whose.1.to_le_bytes(), text]))
 }
 
-pub(super) fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    match disk.remove(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::io("removing", path)(error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
 /// Renames a damaged file, so that it is kept and not used.
 pub(super) fn set_aside(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    let aside = path.with_extension("json.malformed");
-    disk.rename(path, &aside).map_err(StorageError::io("renaming to", &aside))?;
-    let dir = path.parent().unwrap_or(Path::new("."));
-    disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+    rename_durably(disk, path, &path.with_extension("json.malformed"))
 }

@@ -6,6 +6,7 @@
 use super::birth::EmptyLogPolicy;
 use super::disk::{Disk, DiskLock};
 use super::error::{PoisonError, StorageError};
+use super::files::create_dir_durably;
 use super::gaps::Gap;
 use super::poison::Poison;
 use super::recover::{RecoveredLog, recover};
@@ -25,7 +26,7 @@ use events::log::standing::Standing;
 use parking_lot::{Mutex, RwLock};
 use std::io::ErrorKind;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
@@ -87,6 +88,10 @@ impl LogOptions {
             needs_history: false,
         }
     }
+
+    pub(super) fn owner(&self) -> Owner {
+        Owner { cluster: Some(self.cluster), node: Some(self.node), keys: self.keys.clone() }
+    }
 }
 
 impl DurableLog {
@@ -96,33 +101,13 @@ impl DurableLog {
         entropy: Arc<dyn Entropy>,
         options: LogOptions,
     ) -> Result<DurableLog, StorageError> {
-        let LogOptions {
-            dir,
-            cluster,
-            node,
-            keys,
-            beginning,
-            segment_bytes_target,
-            cache_bytes_max,
-            needs_history,
-        } = options;
-        let lock = prepare(&*disk, &dir)?;
-        let owner = Owner { cluster: Some(cluster), node: Some(node), keys };
-        refuse_if_needed(&*disk, &dir, &owner)?;
+        let (dir, owner) = (&options.dir, options.owner());
+        let lock = prepare(&*disk, dir)?;
+        refuse_if_needed(&*disk, dir, &owner)?;
         let RecoveredLog { view, next, birth } =
-            recover(&*disk, &dir, &owner, cache_bytes_max, needs_history)?;
-        let decided = beginning.decide(&*disk, (cluster, node), birth)?;
-        let birth = decided.mark;
-        let options = WriterOptions {
-            disk: Arc::clone(&disk),
-            entropy,
-            dir,
-            cluster,
-            node,
-            birth,
-            keys: owner.keys,
-            segment_bytes_target,
-        };
+            recover(&*disk, dir, &owner, options.cache_bytes_max, options.needs_history)?;
+        let decided = options.beginning.decide(&*disk, (options.cluster, options.node), birth)?;
+        let options = WriterOptions { disk: Arc::clone(&disk), entropy, log: options, birth: decided.mark };
         let segments = SegmentWriter::begin(options, *view.standing(), next)?;
         decided.consume(&*disk)?;
         DurableLog::start(segments, view, lock)
@@ -139,11 +124,7 @@ impl DurableLog {
         let thread = std::thread::Builder::new()
             .name("muster-log-writer".to_owned())
             .spawn(move || writer.run(&queue))
-            .map_err(|source| StorageError::Io {
-                doing: "starting the writer of",
-                path: PathBuf::new(),
-                source,
-            })?;
+            .map_err(StorageError::io("starting the writer of", Path::new("")))?;
         let writer = Mutex::new(Some(WriterThread { requests, thread, _lock: lock }));
         Ok(DurableLog { view, poison, writer })
     }
@@ -286,11 +267,8 @@ impl Entries {
 }
 
 /// Creates the directory durably, and locks it for this process.
-pub(super) fn prepare(disk: &dyn Disk, dir: &std::path::Path) -> Result<Box<dyn DiskLock>, StorageError> {
-    disk.create_dir(dir).map_err(StorageError::io("creating", dir))?;
-    if let Some(parent) = dir.parent() {
-        disk.sync_dir(parent).map_err(StorageError::io("syncing", parent))?;
-    }
+pub(super) fn prepare(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, StorageError> {
+    create_dir_durably(disk, dir)?;
     disk.lock(&dir.join("lock")).map_err(|source| match source.kind() {
         ErrorKind::WouldBlock => StorageError::InUse { dir: dir.to_owned() },
         _ => StorageError::io("locking", dir)(source),

@@ -14,6 +14,7 @@ pub use seek::EntryPlace;
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
+use super::files::{length_of, open_if_there};
 use super::newest_segment::NewestSegment;
 use super::retention::{Manifest, RetiredSegments};
 use super::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_number_of, segment_path};
@@ -186,11 +187,7 @@ impl LogReader {
                 return Ok(line.bytes);
             }
             let path = segment_path(&self.dir, *segment);
-            match self.disk.open_read(&path) {
-                Ok(file) => file.length().map_err(StorageError::io("reading the length of", &path)),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
-                Err(error) => Err(StorageError::io("opening", &path)(error)),
-            }
+            open_if_there(&*self.disk, &path)?.map_or(Ok(0), |file| length_of(&*file, &path))
         };
         let first = self.segment + u64::from(self.current.is_none());
         self.present.iter().filter(|segment| **segment >= first).map(length).sum()
@@ -338,7 +335,7 @@ impl LogReader {
             }
             Err(error) => return Err(StorageError::io("opening", &path)(error)),
         };
-        let length = file.length().map_err(StorageError::io("reading the length of", &path))?;
+        let length = length_of(&*file, &path)?;
         let (file, header) = match SegmentFile::open(path.clone(), file, self.segment, &self.owner)? {
             Ok(opened) => opened,
             // A node may be creating this segment and has not written its header yet.

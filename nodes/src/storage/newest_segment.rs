@@ -19,7 +19,8 @@
 
 use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
-use super::json_file::{self, remove_if_there};
+use super::files::remove_if_there;
+use super::json_file;
 use super::segment_file::Owner;
 use events::log::segment::SegmentHeader;
 use serde::{Deserialize, Serialize};

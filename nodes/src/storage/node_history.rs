@@ -3,15 +3,15 @@
 
 use super::disk::Disk;
 use super::error::StorageError;
-use super::log::DurableLog;
 use super::gaps::BACKFILL_FOLDER;
+use super::log::DurableLog;
 use super::log_reader::{EntryPlace, History, LogReader};
-use super::tree_index::{EntrySink, HistorySource, TreeIndex};
-use crate::config::NodeConfig;
-use events::keyring::Keyring;
 use super::retention::MissingSegments;
+use super::tree_index::{EntrySink, HistorySource, TreeIndex};
 use super::view::LogEntry;
+use crate::config::NodeConfig;
 use events::ids::LogIndex;
+use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::Frontier;
@@ -92,8 +92,8 @@ impl NodeHistory {
                     return Ok(entries);
                 }
                 // A folder that cannot be listed is missing, or is not mounted.
-Ok(_) | Err(StorageError::Io { doing: "listing", .. }) => {}
-Err(error) => failed = failed.or(Some(error)),
+                Ok(_) | Err(StorageError::Io { doing: "listing", .. }) => {}
+                Err(error) => failed = failed.or(Some(error)),
             }
         }
         let newest: Vec<_> = self.newest(from, bytes_max)?.into_iter().map(|entry| (entry, None)).collect();
@@ -117,7 +117,13 @@ Err(error) => failed = failed.or(Some(error)),
         Ok(entries)
     }
 
-    fn read_in(&self, dir: &Path, from: LogIndex, hint: Option<EntryPlace>, bytes_max: usize) -> Result<Read, StorageError> {
+    fn read_in(
+        &self,
+        dir: &Path,
+        from: LogIndex,
+        hint: Option<EntryPlace>,
+        bytes_max: usize,
+    ) -> Result<Read, StorageError> {
         let reader = LogReader::open_past_damage(Arc::clone(&self.disk), dir.to_owned(), self.keys.clone())?;
         Cursor { next: from, reader: reader.with_hint(hint).starting_near(from) }.read_on(bytes_max)
     }
@@ -141,7 +147,6 @@ Err(error) => failed = failed.or(Some(error)),
         let dirs = self.dirs.iter().filter(|dir| !dir.ends_with(BACKFILL_FOLDER)).cloned().collect();
         NodeHistory { dirs, ..self.again() }
     }
-
 
     /// The same history, for another reader.
     #[must_use]
@@ -217,7 +222,7 @@ impl Cursor {
                     self.next += 1;
                     bytes += held.entry.body.bytes().len();
                     let place = held.place();
-entries.push((held.entry, place));
+                    entries.push((held.entry, place));
                 }
                 Some(History::Gap { through, .. }) if through < self.next => {}
                 // A gap follows, so no more consecutive entries are here.

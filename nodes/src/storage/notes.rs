@@ -3,18 +3,15 @@
 
 use super::disk::Disk;
 use super::error::StorageError;
+use super::files::names_in;
 use super::json_file;
 use super::newest_segment;
 use events::log::keys::SegmentKeys;
-use std::io::ErrorKind;
 use std::path::Path;
 
 /// The damage of those in `dir`, if there is any. The log reader checks the one that names the newest segment.
 pub fn examine(disk: &dyn Disk, dir: &Path, keys: &SegmentKeys) -> Result<Vec<StorageError>, StorageError> {
-    let names = match disk.list(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        names => names.map_err(StorageError::io("listing", dir))?,
-    };
+    let names = names_in(disk, dir)?;
     let notes = names.iter().filter(|name| name.ends_with(".json") && *name != newest_segment::FILE);
     Ok(notes.filter_map(|name| json_file::examine(disk, &dir.join(name), keys).err()).collect())
 }

@@ -54,9 +54,8 @@ pub(super) fn check_begins(
 
 /// The first segment that an open must read: the newest one before which nothing above the purge floor was written.
 /// This is unknown for a segment with a damaged header.
-pub(super) fn first_needed(found: &[Result<Outline, Corruption>]) -> usize {
-    let standing = |outline: &Result<Outline, Corruption>| outline.as_ref().ok().map(|it| it.header.standing);
-    let floor = found.iter().rev().find_map(standing).and_then(|newest| newest.floor);
+pub(super) fn first_needed<T>(found: &[T], standing: impl Fn(&T) -> Option<Standing>) -> usize {
+    let floor = found.iter().rev().find_map(&standing).and_then(|newest| newest.floor);
     let begins_below = |standing: Standing| standing.last.map(|last| last.index) <= floor.map(|at| at.index);
     found.iter().rposition(|outline| standing(outline).is_some_and(begins_below)).unwrap_or(0)
 }

@@ -18,15 +18,17 @@
 //! has some old damage.
 
 use super::damage_note::DamageNote;
-use super::disk::{Disk, DiskFile};
+use super::disk::Disk;
 use super::error::{Corruption, CorruptionKind, StorageError};
+use super::files::length_of;
 use super::newest_segment::NewestSegment;
 use super::outline::{Outline, check_begins, check_follows, first_needed};
 use super::retention::RetiredSegments;
-use super::scan::{Scan, Scanned, Step};
 use super::segment_file::{Owner, Place, SegmentFile, numbers_of_segments, segment_path};
 use super::segment_writer::NextSegment;
+use super::stream::{SegmentStream, StreamItem};
 use super::view::LogView;
+use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::frame::FrameDamage;
 use events::log::record::Record;
@@ -74,7 +76,7 @@ pub(super) fn recover(
     if let (Some(retired), Some(Ok(_))) = (&recovery.retired, found.first()) {
         retired.remove_files(disk, dir)?;
     }
-    let start = first_needed(&found);
+    let start = first_needed(&found, |outline| outline.as_ref().ok().map(|it| it.header.standing));
     let needed: Vec<Outline> = found.drain(start..).collect::<Result<_, _>>()?;
     let standing = needed.first().map_or(Standing::default(), |outline| outline.header.standing);
     let mut view = LogView::new(standing, cache_bytes_max);
@@ -134,26 +136,13 @@ pub(super) fn recover_before(
             beginning: (standing, previous_length),
         });
     }
-    let path = segment_path(dir, number);
-    let file = disk.open_read(&path).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => StorageError::corrupt(&path, 0, CorruptionKind::Missing),
-        _ => StorageError::io("opening", &path)(error),
-    })?;
-    let (opened, header) = SegmentFile::open(path.clone(), file, number, owner)?
-        .map_err(|damage| StorageError::corrupt(&path, 0, damage))?;
-    let (bytes, mut standing) = (opened.read_all()?, header.standing);
-    let mut scan = Scan::new(&opened, &bytes);
-    loop {
-        match scan.step()? {
-            Step::Record(scanned) => {
-                standing.follow(&scanned.record).map_err(|error| opened.corrupt(scanned.offset, error))?
-            }
-            Step::TornTail(damage) => return Err(opened.corrupt(scan.offset, damage)),
-            Step::End => break,
-        }
+    let (opened, header) = SegmentFile::open_in(disk, dir, number, owner)?;
+    let (mut stream, mut standing) = (SegmentStream::open(opened)?, header.standing);
+    while let Some((record, offset)) = stream.next_record()? {
+        standing.follow(&record).map_err(|error| stream.file.corrupt(offset, error))?;
     }
     let SegmentHeader { identity, birth, .. } = header;
-    let (previous_length, generation) = (u64::from(scan.offset), identity.generation);
+    let (previous_length, generation) = (u64::from(stream.offset), identity.generation);
     let beginning = (header.standing, header.previous_length);
     Ok(SegmentEnd { standing, previous_length, generation, birth: Some(birth), beginning })
 }
@@ -226,7 +215,7 @@ impl Recovery<'_> {
         })?;
         match SegmentFile::open(path.clone(), Arc::clone(&file), segment, self.owner)? {
             Ok(opened) => Ok(Some(opened)),
-            Err(_) if may_be_cut && is_headers_at_most(&*file, &path)? => {
+            Err(_) if may_be_cut && length_of(&*file, &path)? <= HEADER_BYTES as u64 => {
                 tracing::warn!(file = %path.display(), "a segment whose creation was interrupted is removed");
                 self.remove(&path)?;
                 Ok(None)
@@ -288,29 +277,29 @@ impl Recovery<'_> {
         }
         segment.file.sync_data().map_err(StorageError::io("syncing", &path))?;
         let bytes = segment.read_all()?;
-        let segment = Arc::new(segment);
-        let mut scan = Scan::new(&segment, &bytes);
+        let mut stream = SegmentStream::over(segment, &bytes)?;
+        let segment = Arc::clone(&stream.file);
         loop {
-            match scan.step()? {
-                Step::Record(scanned) => {
-                    let offset = scanned.offset;
-                    take(view, &segment, scanned).map_err(|error| segment.corrupt(offset, error))?;
+            match stream.step()? {
+                StreamItem::Record(record, offset) => {
+                    let place =
+                        Place { segment: Arc::clone(&segment), offset, length: stream.offset - offset };
+                    take(view, &record, place).map_err(|error| segment.corrupt(offset, error))?;
                 }
-                Step::End if may_be_torn => {
-                    write_again(&segment, &bytes, scan.durable, scan.offset)?;
-                    return Ok(scan.offset);
-                }
-                Step::End => return Ok(scan.offset),
-                Step::TornTail(damage) if may_be_torn => {
+                StreamItem::End => break,
+                StreamItem::TornTail(damage) if may_be_torn => {
                     let last = view.standing().last.map(|last| last.index);
-                    cut(&segment, scan.offset, damage, bytes.len(), last)?;
-                    write_again(&segment, &bytes, scan.durable, scan.offset)?;
-                    return Ok(scan.offset);
+                    cut(&segment, stream.offset, damage, bytes.len(), last)?;
+                    break;
                 }
                 // The segment after it began only when this one was durable as a whole.
-                Step::TornTail(damage) => return Err(segment.corrupt(scan.offset, damage)),
+                StreamItem::TornTail(damage) => return Err(segment.corrupt(stream.offset, damage)),
             }
         }
+        if may_be_torn {
+            write_again(&segment, &bytes, stream.durable, stream.offset)?;
+        }
+        Ok(stream.offset)
     }
 
     /// The number and generation of the next segment. A last segment without frames is replaced: its number is used
@@ -347,16 +336,10 @@ fn may_be_missing(last: Option<LogIndex>) -> String {
     )
 }
 
-fn is_headers_at_most(file: &dyn DiskFile, path: &Path) -> Result<bool, StorageError> {
-    let length = file.length().map_err(StorageError::io("reading the length of", path))?;
-    Ok(length <= HEADER_BYTES as u64)
-}
-
-fn take(view: &mut LogView, segment: &Arc<SegmentFile>, scanned: Scanned) -> Result<(), StandingError> {
-    let Scanned { record, offset, length } = scanned;
-    match record {
+fn take(view: &mut LogView, record: &Record<Bytes>, place: Place) -> Result<(), StandingError> {
+    match *record {
         Record::Vote(vote) => view.save_vote(vote),
-        Record::Entry { at, .. } => view.recover(at, Place { segment: Arc::clone(segment), offset, length }),
+        Record::Entry { at, .. } => view.recover(at, place),
         Record::Truncation { keep } => view.recover_truncation(keep),
         Record::Committed(position) => view.commit(position).map(|_| ()),
         Record::PurgeFloor(purge) => view.recover_floor(purge),

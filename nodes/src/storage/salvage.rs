@@ -3,11 +3,11 @@
 use super::segment_file::SegmentFile;
 use events::log::frame::{FRAME_OVERHEAD_BYTES, Frame, next_intact};
 use events::log::record::Record;
-use events::log::segment::HEADER_BYTES;
+use events::log::segment::{HEADER_BYTES, SegmentIdentity};
 
 /// A piece of a damaged segment.
-pub(super) enum SalvagedPiece {
-    Record(Record),
+pub(super) enum SalvagedPiece<T = Record> {
+    Record(T),
     /// Nothing here is intact.
     Hole {
         /// The most frames that were here; the exact number if an intact one follows.
@@ -15,29 +15,37 @@ pub(super) enum SalvagedPiece {
     },
 }
 
-/// The pieces of one segment, in order.
+/// A place in the frames of one segment.
 pub(super) struct Salvage<'a> {
-    segment: &'a SegmentFile,
-    bytes: &'a [u8],
+    pub(super) identity: SegmentIdentity,
+    /// All of the segment's.
+    pub(super) bytes: &'a [u8],
     pub(super) offset: u32,
     pub(super) counter: u32,
 }
 
 impl<'a> Salvage<'a> {
-    /// `bytes` are all of the segment's.
-    pub(super) fn new(segment: &'a SegmentFile, bytes: &'a [u8]) -> Self {
-        Salvage { segment, bytes, offset: HEADER_BYTES as u32, counter: 0 }
+    pub(super) fn new(identity: SegmentIdentity, bytes: &'a [u8]) -> Self {
+        Salvage { identity, bytes, offset: HEADER_BYTES as u32, counter: 0 }
     }
 
-    /// Continues where another reader stopped.
-    pub(super) fn resume(segment: &'a SegmentFile, bytes: &'a [u8], offset: u32, counter: u32) -> Self {
-        Salvage { segment, bytes, offset, counter }
+    /// The next piece. A frame that `open` refuses is a hole.
+    pub(super) fn step<T>(&mut self, open: impl FnOnce(&Frame<'_>) -> Option<T>) -> Option<SalvagedPiece<T>> {
+        let rest = self.bytes.get(self.offset as usize..).filter(|rest| !rest.is_empty())?;
+        if let Ok(frame) = Frame::read(&self.identity, self.offset, rest)
+            && frame.in_order(self.counter).is_ok()
+            && let Some(record) = open(&frame)
+        {
+            (self.offset, self.counter) = (frame.end(), self.counter + 1);
+            return Some(SalvagedPiece::Record(record));
+        }
+        Some(SalvagedPiece::Hole { frames: self.hole() })
     }
 
     /// Steps to the next intact frame after the one at the offset, which is not; the number of frames passed over.
     pub(super) fn hole(&mut self) -> u64 {
         let (from, before) = (self.offset as usize, self.counter);
-        match next_intact(self.segment.cipher.identity(), self.bytes, self.offset) {
+        match next_intact(&self.identity, self.bytes, self.offset) {
             Some(frame) if frame.place.counter >= before => {
                 (self.offset, self.counter) = (frame.place.offset, frame.place.counter);
                 u64::from(frame.place.counter - before)
@@ -50,27 +58,15 @@ impl<'a> Salvage<'a> {
     }
 }
 
+impl SegmentFile {
+    /// The pieces of this segment, in order. `bytes` are all of it.
+    pub(super) fn salvage<'a>(&'a self, bytes: &'a [u8]) -> impl Iterator<Item = SalvagedPiece> + 'a {
+        let mut salvage = Salvage::new(*self.cipher.identity(), bytes);
+        std::iter::from_fn(move || salvage.step(|frame| self.cipher.open(frame).ok()))
+    }
+}
+
 /// The most frames that fit into this many bytes.
 pub(super) fn frames_at_most(bytes: usize) -> u64 {
     bytes.div_ceil(FRAME_OVERHEAD_BYTES) as u64
-}
-
-impl Iterator for Salvage<'_> {
-    type Item = SalvagedPiece;
-
-    fn next(&mut self) -> Option<SalvagedPiece> {
-        let rest = self.bytes.get(self.offset as usize..).filter(|rest| !rest.is_empty())?;
-        let cipher = &self.segment.cipher;
-        let record = Frame::read(cipher.identity(), self.offset, rest).ok().and_then(|frame| {
-            frame.in_order(self.counter).ok()?;
-            Some((cipher.open(&frame).ok()?, frame.end()))
-        });
-        match record {
-            Some((record, end)) => {
-                (self.offset, self.counter) = (end, self.counter + 1);
-                Some(SalvagedPiece::Record(record))
-            }
-            None => Some(SalvagedPiece::Hole { frames: self.hole() }),
-        }
-    }
 }

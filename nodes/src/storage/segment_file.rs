@@ -8,7 +8,7 @@ use bytes::Bytes;
 use events::ids::{ClusterId, NodeId};
 use events::log::frame::Frame;
 use events::log::keys::SegmentKeys;
-use events::log::record::{EntryBody, LogPosition, Record};
+use events::log::record::{LogPosition, Record};
 use events::log::segment::{
     HEADER_BYTES, HeaderError, SealedHeader, SegmentCipher, SegmentHeader, SegmentIdentity,
 };
@@ -98,6 +98,16 @@ impl SegmentFile {
         }
     }
 
+    /// As [`SegmentFile::open_path`], under the segment's own name in `dir`.
+    pub(super) fn open_in(
+        disk: &dyn Disk,
+        dir: &Path,
+        segment: u64,
+        owner: &Owner,
+    ) -> Result<(SegmentFile, SegmentHeader), StorageError> {
+        SegmentFile::open_path(disk, &segment_path(dir, segment), segment, owner)
+    }
+
     /// As [`SegmentFile::open`]; a missing file and a damaged header are corruption.
     pub(super) fn open_path(
         disk: &dyn Disk,
@@ -150,8 +160,8 @@ impl Place {
         let frame = Frame::read(segment.cipher.identity(), self.offset, &bytes)
             .map_err(|damage| segment.corrupt(self.offset, damage))?;
         let record = segment.cipher.open(&frame).map_err(|refusal| segment.corrupt(self.offset, refusal))?;
-        match record {
-            Record::Entry { at, body } if at == expected => Ok(LogEntry { at, body: shared(body) }),
+        match record.map_body(Bytes::from) {
+            Record::Entry { at, body } if at == expected => Ok(LogEntry { at, body }),
             _ => Err(segment.corrupt(self.offset, CorruptionKind::NotTheEntry { expected: expected.index })),
         }
     }
@@ -168,15 +178,6 @@ impl Owner {
             return Err(StorageError::OtherNode { path: path(), found: node, expected });
         }
         Ok(())
-    }
-}
-
-/// The body with its bytes shared instead of owned.
-pub(super) fn shared(body: EntryBody) -> EntryBody<Bytes> {
-    match body {
-        EntryBody::Blank => EntryBody::Blank,
-        EntryBody::Batch(bytes) => EntryBody::Batch(bytes.into()),
-        EntryBody::Membership(bytes) => EntryBody::Membership(bytes.into()),
     }
 }
 

@@ -19,7 +19,7 @@ mod pieces;
 
 use super::disk::Disk;
 use super::error::StorageError;
-use super::json_file::remove_if_there;
+use super::files::{open_if_there, remove_if_there, rename_durably, write_file};
 use super::node_history::NodeHistory;
 use super::recover::recover_before;
 use super::repair::keep_damaged;
@@ -34,7 +34,6 @@ use events::log::segment::{SegmentHeader, SegmentIdentity};
 use events::log::standing::Standing;
 use overlay_disk::OverlayDisk;
 use pieces::{Hole, Piece};
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -158,13 +157,8 @@ impl SegmentRepair {
             disk: self.disk,
             damaged: self.damaged,
         };
-        match mended.write(&bytes) {
-            Ok(()) => Ok(Some(mended)),
-            Err(error) => {
-                mended.discard();
-                Err(error)
-            }
-        }
+        write_file(&*mended.disk, &mended.temporary, &bytes).inspect_err(|_| mended.discard())?;
+        Ok(Some(mended))
     }
 
     fn written_anew(&self, entropy: &dyn Entropy) -> Option<Vec<u8>> {
@@ -185,14 +179,6 @@ impl SegmentRepair {
 }
 
 impl RepairedSegment {
-    fn write(&self, bytes: &[u8]) -> Result<(), StorageError> {
-        let temporary = &self.temporary;
-        remove_if_there(&*self.disk, temporary)?;
-        let file = self.disk.create_new(temporary).map_err(StorageError::io("creating", temporary))?;
-        file.write_at(0, bytes).map_err(StorageError::write(temporary, 0))?;
-        file.sync_data().map_err(StorageError::io("syncing", temporary))
-    }
-
     /// History as it would be with this segment in its place.
     #[must_use]
     pub fn history(&self, history: &NodeHistory) -> NodeHistory {
@@ -202,21 +188,9 @@ impl RepairedSegment {
 
     /// Puts it into its place.
     pub fn install(self) -> Result<(), StorageError> {
-        let installed = self.replace();
-        if installed.is_err() {
-            self.discard();
-        }
-        installed
-    }
-
-    fn replace(&self) -> Result<(), StorageError> {
         let (disk, path) = (&*self.disk, &self.path);
-        if let Some(damaged) = &self.damaged {
-            keep_damaged(disk, path, damaged)?;
-        }
-        disk.rename(&self.temporary, path).map_err(StorageError::io("renaming to", path))?;
-        let dir = path.parent().unwrap_or(Path::new("."));
-        disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+        let kept = self.damaged.as_ref().map_or(Ok(()), |damaged| keep_damaged(disk, path, damaged));
+        kept.and_then(|()| rename_durably(disk, &self.temporary, path)).inspect_err(|_| self.discard())
     }
 
     /// Removes it, since its entries are false or the disk is full.
@@ -234,11 +208,7 @@ fn look_at(
     owner: &Owner,
 ) -> Result<SegmentCondition, StorageError> {
     let path = segment_path(dir, segment);
-    let file = match disk.open_read(&path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(SegmentCondition::Headless(None)),
-        Err(error) => return Err(StorageError::io("opening", &path)(error)),
-    };
+    let Some(file) = open_if_there(disk, &path)? else { return Ok(SegmentCondition::Headless(None)) };
     match SegmentFile::open(path.clone(), Arc::clone(&file), segment, owner) {
         Ok(Ok(headed)) => return Ok(SegmentCondition::Headed(Box::new(headed))),
         Err(StorageError::Corrupt(damage)) if !damage.is_repairable() => return Ok(SegmentCondition::Newer),

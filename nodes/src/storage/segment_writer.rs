@@ -6,29 +6,24 @@
 
 use super::disk::Disk;
 use super::error::StorageError;
+use super::log::LogOptions;
 use super::newest_segment::NewestSegment;
-use super::segment_file::{Owner, Place, SegmentFile, segment_path};
+use super::segment_file::{Place, SegmentFile, segment_path};
 use crate::entropy::Entropy;
 use bytes::Bytes;
-use events::ids::{ClusterId, NodeId};
 use events::log::frame::FramePlace;
-use events::log::keys::{SALT_BYTES, SegmentKeys};
+use events::log::keys::SALT_BYTES;
 use events::log::record::Record;
 use events::log::segment::{HEADER_BYTES, SegmentHeader, SegmentIdentity};
 use events::log::standing::Standing;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// What every segment of this log shares.
 pub(super) struct WriterOptions {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) entropy: Arc<dyn Entropy>,
-    pub(super) dir: PathBuf,
-    pub(super) cluster: ClusterId,
-    pub(super) node: NodeId,
+    pub(super) log: LogOptions,
     pub(super) birth: u64,
-    pub(super) keys: SegmentKeys,
-    pub(super) segment_bytes_target: u64,
 }
 
 /// Which segment comes next.
@@ -76,7 +71,7 @@ impl SegmentWriter {
 
     /// Seals a record. [`Self::write`] passes it to the operating system, and [`Self::sync`] makes it durable.
     pub(super) fn push(&mut self, record: &Record<Bytes>) -> Result<Place, StorageError> {
-        let is_full = u64::from(self.end()) >= self.options.segment_bytes_target;
+        let is_full = u64::from(self.end()) >= self.options.log.segment_bytes_target;
         if matches!(record, Record::Truncation { .. }) {
             self.begin_next(self.current.cipher.identity().generation + 1)?;
         } else if is_full || self.jumped && !matches!(record, Record::Closed) {
@@ -128,11 +123,14 @@ impl SegmentWriter {
 
     /// Records the length, so that a file that was reset to an earlier state is noticed.
     fn note_length(&self) -> Result<(), StorageError> {
-        let WriterOptions { disk, dir, cluster, node, birth, keys, .. } = &self.options;
+        let WriterOptions { disk, log, birth, .. } = &self.options;
         let SegmentIdentity { segment, generation, .. } = *self.current.cipher.identity();
         let closed_at = Some(u64::from(self.durable));
-        let owner = Owner { cluster: Some(*cluster), node: Some(*node), keys: keys.clone() };
-        NewestSegment { segment, generation, birth: Some(*birth), closed_at }.persist(&**disk, dir, &owner)
+        NewestSegment { segment, generation, birth: Some(*birth), closed_at }.persist(
+            &**disk,
+            &log.dir,
+            &log.owner(),
+        )
     }
 
     /// The number of the present segment.
@@ -163,7 +161,8 @@ fn create(
     standing: Standing,
     next: NextSegment,
 ) -> Result<Arc<SegmentFile>, StorageError> {
-    let WriterOptions { disk, entropy, dir, cluster, node, birth, keys, .. } = options;
+    let WriterOptions { disk, entropy, log, birth } = options;
+    let LogOptions { dir, cluster, node, keys, .. } = log;
     let key = keys.newest();
     let mut salt = [0; SALT_BYTES];
     entropy.fill(&mut salt);
@@ -186,7 +185,6 @@ fn create(
     file.write_at(0, &bytes).map_err(StorageError::write(&path, 0))?;
     file.sync_data().map_err(StorageError::io("syncing", &path))?;
     disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
-    let owner = Owner { cluster: Some(*cluster), node: Some(*node), keys: keys.clone() };
-    NewestSegment::of(&header).persist(&**disk, dir, &owner)?;
+    NewestSegment::of(&header).persist(&**disk, &log.dir, &log.owner())?;
     Ok(Arc::new(SegmentFile { path, file, cipher }))
 }

@@ -8,8 +8,8 @@
 
 use super::disk::{Disk, DiskFile};
 use super::error::{CorruptionKind, StorageError};
-use super::json_file::remove_if_there;
-use super::snapshot_cores::on_all_cores;
+use super::files::{create_dir_durably, length_of, remove_if_there, rename_durably, sync_dir};
+use super::segment_file::Owner;
 use super::snapshot_on_disk::{DAMAGED, SnapshotOnDisk, set_aside};
 use super::snapshot_spill;
 use super::unreadable::read_whole;
@@ -23,7 +23,6 @@ use events::log::snapshot::{
     SnapshotHeader,
 };
 use parking_lot::Mutex;
-use projector::Work;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,9 +46,9 @@ pub struct SnapshotOptions {
 
 /// The snapshots of one node.
 pub struct SnapshotFiles {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     entropy: Arc<dyn Entropy>,
-    options: SnapshotOptions,
+    pub(super) options: SnapshotOptions,
     saving: Mutex<()>,
 }
 
@@ -80,10 +79,7 @@ impl SnapshotFiles {
         options: SnapshotOptions,
     ) -> Result<SnapshotFiles, StorageError> {
         let dir = &options.dir;
-        disk.create_dir(dir).map_err(StorageError::io("creating", dir))?;
-        if let Some(parent) = dir.parent() {
-            disk.sync_dir(parent).map_err(StorageError::io("syncing", parent))?;
-        }
+        create_dir_durably(&*disk, dir)?;
         let names = disk.list(dir).map_err(StorageError::io("listing", dir))?;
         for name in names.iter().filter(|name| name.ends_with(".tmp")) {
             let path = dir.join(name);
@@ -119,20 +115,14 @@ impl SnapshotFiles {
         let content = Content { meta, state_length, piece };
         let _saving = self.saving.lock();
         let (temporary, path) = (self.path(index, "tmp"), self.path(index, "snap"));
-        remove_if_there(&*self.disk, &temporary)?;
-        let file = self.disk.create_new(&temporary).map_err(StorageError::io("creating", &temporary))?;
-        let whole = self
-            .write(&*file, &temporary, index, &content)
-            .and_then(|()| file.sync_data().map_err(StorageError::io("syncing", &temporary)));
-        if let Err(error) = whole {
+        if let Err(error) = self.write(temporary.clone(), index, &content) {
             // The incomplete file is removed at once, since the log needs the space. If that fails, the next open
             // removes it.
-            drop(file);
+
             let _ = self.disk.remove(&temporary);
             return Err(error);
         }
-        self.disk.rename(&temporary, &path).map_err(StorageError::io("renaming to", &path))?;
-        self.sync_dir()?;
+        rename_durably(&*self.disk, &temporary, &path)?;
         self.remove_old()?;
         self.remove_outdated(index)
     }
@@ -158,9 +148,7 @@ impl SnapshotFiles {
 
     /// Renames an intact snapshot of another level. It stays until there is one with the same or a higher index.
     pub fn set_aside_other_level(&self, index: LogIndex) -> Result<(), StorageError> {
-        let (path, aside) = (self.path(index, "snap"), self.path(index, OTHER_LEVEL));
-        self.disk.rename(&path, &aside).map_err(StorageError::io("renaming", &path))?;
-        self.sync_dir()
+        rename_durably(&*self.disk, &self.path(index, "snap"), &self.path(index, OTHER_LEVEL))
     }
 
     /// An error if there is no space for `bytes` more besides the reserve of the log.
@@ -177,7 +165,7 @@ impl SnapshotFiles {
             Some(index) => {
                 let path = self.path(*index, "snap");
                 let file = self.disk.open_read(&path).map_err(StorageError::io("opening", &path))?;
-                file.length().map_err(StorageError::io("reading the length of", &path))?
+                length_of(&*file, &path)?
             }
             None => 0,
         };
@@ -242,50 +230,49 @@ impl SnapshotFiles {
         }
     }
 
-    pub(super) fn parts(&self) -> (&Arc<dyn Disk>, &dyn Entropy, &SnapshotOptions) {
-        (&self.disk, &*self.entropy, &self.options)
+    fn write(&self, path: PathBuf, index: LogIndex, content: &Content<'_>) -> Result<(), StorageError> {
+        let snapshot = self.create(path, index, content.meta.len() as u64, content.state_length)?;
+        for number in 0..content.length().div_ceil(PART_BYTES as u64) {
+            let part = content.part(number * PART_BYTES as u64);
+            let part =
+                part.map_err(StorageError::io("reading the state to be written to", &snapshot.path))?;
+            snapshot.write_part(number, part)?;
+        }
+        snapshot.file.sync_data().map_err(StorageError::io("syncing", &snapshot.path))
     }
 
-    fn write(
+    /// A new file with only its header, in place of one of that name.
+    pub(super) fn create(
         &self,
-        file: &dyn DiskFile,
-        path: &Path,
+        path: PathBuf,
         index: LogIndex,
-        content: &Content<'_>,
-    ) -> Result<(), StorageError> {
-        let SnapshotOptions { cluster, node, keys, .. } = &self.options;
+        meta_length: u64,
+        state_length: u64,
+    ) -> Result<SnapshotOnDisk, StorageError> {
+        remove_if_there(&*self.disk, &path)?;
+        let file = self.disk.create_new(&path).map_err(StorageError::io("creating", &path))?;
+        let SnapshotOptions { cluster, node, ref keys, .. } = self.options;
         let mut salt = [0; SALT_BYTES];
         self.entropy.fill(&mut salt);
         let header = SnapshotHeader {
-            cluster: *cluster,
-            node: *node,
+            cluster,
+            node,
             index,
             key_id: keys.newest().id(),
             salt,
-            meta_length: content.meta.len() as u64,
-            state_length: content.state_length,
+            meta_length,
+            state_length,
         };
         let (bytes, cipher) = header.seal(keys.newest());
-        let put =
-            |offset, bytes: &[u8]| file.write_at(offset, bytes).map_err(StorageError::write(path, offset));
-        put(0, &bytes)?;
-        let mut offset = SNAPSHOT_HEADER_BYTES as u64;
-        for number in 0..content.length().div_ceil(PART_BYTES as u64) {
-            let mut part = content
-                .part(number * PART_BYTES as u64)
-                .map_err(StorageError::io("reading the state to be written to", path))?;
-            cipher.seal_part(number, &mut part);
-            put(offset, &part)?;
-            offset += part.len() as u64;
-        }
-        Ok(())
+        file.write_at(0, &bytes).map_err(StorageError::write(&path, 0))?;
+        Ok(SnapshotOnDisk { path, file, header, cipher, shelf: None })
     }
 
     fn open_file(&self, index: LogIndex) -> Result<SnapshotOnDisk, StorageError> {
         let path = self.path(index, "snap");
         let file = self.disk.open_read(&path).map_err(StorageError::io("opening", &path))?;
         let (header, cipher) = self.open_header(&*file, &path, index)?;
-        let found = file.length().map_err(StorageError::io("reading the length of", &path))?;
+        let found = length_of(&*file, &path)?;
         if header.file_length() != Some(found) {
             return Err(StorageError::corrupt(&path, found, CorruptionKind::SnapshotPart));
         }
@@ -294,10 +281,10 @@ impl SnapshotFiles {
     }
 
     fn load(&self, index: LogIndex) -> Result<StoredSnapshot, StorageError> {
-        let SnapshotOnDisk { path, file, header, cipher, .. } = self.open_file(index)?;
-        let mut state = read_parts(&*file, &path, &header, &cipher)?;
+        let snapshot = self.open_file(index)?;
+        let mut state = snapshot.read_all()?;
         // Removed in place, since copying the state would take as long as reading it.
-        let meta = state.drain(..header.meta_length as usize).collect();
+        let meta = state.drain(..snapshot.header.meta_length as usize).collect();
         Ok(StoredSnapshot { index, meta, state })
     }
 
@@ -312,14 +299,11 @@ impl SnapshotFiles {
         let sealed =
             SealedSnapshotHeader::parse(&bytes).map_err(|error| StorageError::corrupt(path, 0, error))?;
         let claims = sealed.claims();
-        if claims.cluster != *cluster {
-            let (path, found) = (path.to_owned(), claims.cluster);
-            return Err(StorageError::OtherCluster { path, found, expected: *cluster });
-        }
-        if claims.node != *node {
-            let (path, found) = (path.to_owned(), claims.node);
-            return Err(StorageError::OtherNode { path, found, expected: *node });
-        }
+        Owner { cluster: Some(*cluster), node: Some(*node), keys: keys.clone() }.check(
+            path,
+            claims.cluster,
+            claims.node,
+        )?;
         if claims.index != index {
             return Err(StorageError::corrupt(path, 0, HeaderError::Malformed));
         }
@@ -342,7 +326,7 @@ impl SnapshotFiles {
             let path = self.path(*index, "snap");
             self.disk.remove(&path).map_err(StorageError::io("removing", &path))?;
         }
-        if old.is_empty() { Ok(()) } else { self.sync_dir() }
+        if old.is_empty() { Ok(()) } else { sync_dir(&*self.disk, &self.options.dir) }
     }
 
     /// Removes partly received, damaged and other-level snapshots that are not newer than an intact one.
@@ -359,11 +343,6 @@ impl SnapshotFiles {
 
     fn path(&self, index: LogIndex, extension: &str) -> PathBuf {
         self.options.dir.join(format!("snapshot-{index:020}.{extension}"))
-    }
-
-    fn sync_dir(&self) -> Result<(), StorageError> {
-        let dir = &self.options.dir;
-        self.disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
     }
 }
 
@@ -418,38 +397,4 @@ impl Content<'_> {
         }
         if part.len() as u64 == end - start { Ok(part) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
-}
-
-/// Meta ‖ state.
-pub(super) fn read_parts(
-    file: &dyn DiskFile,
-    path: &Path,
-    header: &SnapshotHeader,
-    cipher: &SnapshotCipher,
-) -> Result<Vec<u8>, StorageError> {
-    let mut content = vec![0; (header.meta_length + header.state_length) as usize];
-    let mut read: Vec<_> = content.chunks(PART_BYTES).map(|_| Ok(())).collect();
-    let parts = content.chunks_mut(PART_BYTES).zip(&mut read).enumerate();
-    let works = parts.map(|(number, (part, read))| -> Work<'_> {
-        Box::new(move || *read = read_part(file, path, cipher, number as u64, part))
-    });
-    on_all_cores(works.collect());
-    read.into_iter().collect::<Result<(), _>>()?;
-    Ok(content)
-}
-
-fn read_part(
-    file: &dyn DiskFile,
-    path: &Path,
-    cipher: &SnapshotCipher,
-    number: u64,
-    content: &mut [u8],
-) -> Result<(), StorageError> {
-    let offset = SNAPSHOT_HEADER_BYTES as u64 + number * (PART_BYTES + PART_OVERHEAD_BYTES) as u64;
-    let mut part = read_whole(file, path, offset, content.len() + PART_OVERHEAD_BYTES)?;
-    cipher
-        .open_part(number, &mut part)
-        .map_err(|_| StorageError::corrupt(path, offset, CorruptionKind::SnapshotPart))?;
-    content.copy_from_slice(&part);
-    Ok(())
 }

@@ -5,12 +5,14 @@
 
 use super::disk::{Disk, DiskFile};
 use super::error::{CorruptionKind, StorageError};
+use super::snapshot_cores::on_all_cores;
 use super::unreadable::read_whole;
 use events::ids::LogIndex;
 use events::log::snapshot::{
     PART_BYTES, PART_OVERHEAD_BYTES, SNAPSHOT_HEADER_BYTES, SealedSnapshotHeader, SnapshotCipher,
     SnapshotHeader,
 };
+use projector::Work;
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -114,9 +116,9 @@ impl SnapshotOnDisk {
         SealedSnapshotHeader::parse(&bytes).is_ok_and(|sealed| sealed.claims().salt == self.header.salt)
     }
 
-    fn read_part(&self, number: u64) -> Result<Vec<u8>, StorageError> {
+    pub(super) fn read_part(&self, number: u64) -> Result<Vec<u8>, StorageError> {
         let left = self.length() - number * PART_BYTES as u64;
-        let offset = SNAPSHOT_HEADER_BYTES as u64 + number * (PART_BYTES + PART_OVERHEAD_BYTES) as u64;
+        let offset = part_offset(number);
         let length = left.min(PART_BYTES as u64) as usize + PART_OVERHEAD_BYTES;
         let mut part = read_whole(&*self.file, &self.path, offset, length)?;
         self.cipher
@@ -124,6 +126,30 @@ impl SnapshotOnDisk {
             .map_err(|_| StorageError::corrupt(&self.path, offset, CorruptionKind::SnapshotPart))?;
         Ok(part)
     }
+
+    /// Seals and writes a part.
+    pub(super) fn write_part(&self, number: u64, mut part: Vec<u8>) -> Result<(), StorageError> {
+        self.cipher.seal_part(number, &mut part);
+        let offset = part_offset(number);
+        self.file.write_at(offset, &part).map_err(StorageError::write(&self.path, offset))
+    }
+
+    /// Meta ‖ state, read on all cores.
+    pub(super) fn read_all(&self) -> Result<Vec<u8>, StorageError> {
+        let mut content = vec![0; self.length() as usize];
+        let mut read: Vec<_> = content.chunks(PART_BYTES).map(|_| Ok(())).collect();
+        let parts = content.chunks_mut(PART_BYTES).zip(&mut read).zip(0..);
+        let works = parts.map(|((part, read), number)| -> Work<'_> {
+            Box::new(move || *read = self.read_part(number).map(|bytes| part.copy_from_slice(&bytes)))
+        });
+        on_all_cores(works.collect());
+        read.into_iter().collect::<Result<(), _>>()?;
+        Ok(content)
+    }
+}
+
+fn part_offset(number: u64) -> u64 {
+    SNAPSHOT_HEADER_BYTES as u64 + number * (PART_BYTES + PART_OVERHEAD_BYTES) as u64
 }
 
 /// The ending of a damaged snapshot's name.

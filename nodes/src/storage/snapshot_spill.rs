@@ -8,17 +8,13 @@
 //! synced: its seals are checked before it is used, and pieces that a power cut damaged are fetched again. It is
 //! removed once a snapshot with the same or a higher index is stored, or another transfer begins.
 
-use super::disk::{Disk, DiskFile};
+use super::disk::Disk;
 use super::error::{CorruptionKind, StorageError};
-use super::json_file::remove_if_there;
+use super::files::{remove_if_there, rename_durably};
 use super::snapshot_file::SnapshotFiles;
 use super::snapshot_on_disk::SnapshotOnDisk;
-use super::unreadable::read_whole;
 use events::ids::LogIndex;
-use events::log::keys::SALT_BYTES;
-use events::log::snapshot::{
-    PART_BYTES, PART_OVERHEAD_BYTES, SNAPSHOT_HEADER_BYTES, SnapshotCipher, SnapshotHeader,
-};
+use events::log::snapshot::{PART_BYTES, PART_OVERHEAD_BYTES, SNAPSHOT_HEADER_BYTES};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,10 +36,7 @@ pub struct TransferName {
 /// The pieces kept so far. Blocks on the disk, as everything here.
 pub struct Spill {
     disk: Arc<dyn Disk>,
-    path: PathBuf,
-    file: Arc<dyn DiskFile>,
-    header: SnapshotHeader,
-    cipher: SnapshotCipher,
+    snapshot: SnapshotOnDisk,
     kept: u64,
 }
 
@@ -51,7 +44,7 @@ impl SnapshotFiles {
     /// Opens a file for the pieces of `name`, with those that were received already. There is only one at a time: an
     /// earlier one must be dropped first, and files of other transfers are removed.
     pub fn spill(&self, name: TransferName) -> Result<Spill, StorageError> {
-        let (disk, _, options) = self.parts();
+        let (disk, options) = (&self.disk, &self.options);
         let path = options.dir.join(file_name(name));
         let names = disk.list(&options.dir).map_err(StorageError::io("listing", &options.dir))?;
         for other in names.iter().filter(|other| index_of(other).is_some()) {
@@ -74,30 +67,13 @@ impl SnapshotFiles {
     }
 
     fn fresh(&self, name: TransferName, path: PathBuf) -> Result<Spill, StorageError> {
-        let (disk, entropy, options) = self.parts();
-        remove_if_there(&**disk, &path)?;
-        let file = disk.create_new(&path).map_err(StorageError::io("creating", &path))?;
-        let mut salt = [0; SALT_BYTES];
-        entropy.fill(&mut salt);
-        let key = options.keys.newest();
-        let header = SnapshotHeader {
-            cluster: options.cluster,
-            node: options.node,
-            index: name.index,
-            key_id: key.id(),
-            salt,
-            meta_length: 0,
-            state_length: name.total,
-        };
-        let (bytes, cipher) = header.seal(key);
-        file.write_at(0, &bytes).map_err(StorageError::write(&path, 0))?;
-        Ok(Spill { disk: Arc::clone(disk), path, file, header, cipher, kept: 0 })
+        let snapshot = self.create(path, name.index, 0, name.total)?;
+        Ok(Spill { disk: Arc::clone(&self.disk), snapshot, kept: 0 })
     }
 
     /// The intact pieces of `name` that an earlier process received.
     fn adopt(&self, name: TransferName, path: &Path) -> Result<Option<Spill>, StorageError> {
-        let (disk, ..) = self.parts();
-        let file = match disk.open_write(path) {
+        let file = match self.disk.open_write(path) {
             Ok(file) => file,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(StorageError::io("opening", path)(error)),
@@ -106,7 +82,8 @@ impl SnapshotFiles {
         if (header.meta_length, header.state_length) != (0, name.total) {
             return Ok(None);
         }
-        let left = Spill { disk: Arc::clone(disk), path: path.to_owned(), file, header, cipher, kept: 0 };
+        let snapshot = SnapshotOnDisk { path: path.to_owned(), file, header, cipher, shelf: None };
+        let left = Spill { disk: Arc::clone(&self.disk), snapshot, kept: 0 };
         let (intact, is_torn) = left.intact()?;
         tracing::info!(file = %path.display(), bytes = intact, is_torn, "receiving a snapshot continues where it was interrupted");
         if is_torn {
@@ -118,16 +95,14 @@ impl SnapshotFiles {
 
     /// Copies the intact parts of `torn` to a new file, since no part may be sealed twice under the same key.
     fn copied(&self, name: TransferName, torn: &Spill, intact: u64) -> Result<Spill, StorageError> {
-        let (disk, _, options) = self.parts();
-        let temporary = torn.path.with_extension("tmp");
+        let temporary = torn.snapshot.path.with_extension("tmp");
         let mut copy = self.fresh(name, temporary.clone())?;
         while copy.kept < intact {
-            let piece = torn.part(copy.kept / PIECE_BYTES as u64)?;
+            let piece = torn.snapshot.read_part(copy.kept / PIECE_BYTES as u64)?;
             copy.add(&piece)?;
         }
-        disk.rename(&temporary, &torn.path).map_err(StorageError::io("renaming to", &torn.path))?;
-        disk.sync_dir(&options.dir).map_err(StorageError::io("syncing", &options.dir))?;
-        copy.path.clone_from(&torn.path);
+        rename_durably(&*self.disk, &temporary, &torn.snapshot.path)?;
+        copy.snapshot.path.clone_from(&torn.snapshot.path);
         Ok(copy)
     }
 }
@@ -142,24 +117,19 @@ impl Spill {
     /// Whether nothing is missing.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        self.kept == self.header.state_length
+        self.kept == self.snapshot.total()
     }
 
     /// Whether a piece of `length` bytes at `offset` is the next one.
     #[must_use]
     pub fn follows(&self, offset: u64, length: usize) -> bool {
-        let left = self.header.state_length - self.kept;
+        let left = self.snapshot.total() - self.kept;
         offset == self.kept && length as u64 == left.min(PIECE_BYTES as u64)
     }
 
     /// Keeps the next piece, for which [`Spill::follows`] holds.
     pub fn add(&mut self, piece: &[u8]) -> Result<(), StorageError> {
-        let number = self.kept / PIECE_BYTES as u64;
-        let offset = part_offset(number);
-        let mut part = Vec::with_capacity(piece.len() + PART_OVERHEAD_BYTES);
-        part.extend_from_slice(piece);
-        self.cipher.seal_part(number, &mut part);
-        self.file.write_at(offset, &part).map_err(StorageError::write(&self.path, offset))?;
+        self.snapshot.write_part(self.kept / PIECE_BYTES as u64, piece.to_vec())?;
         self.kept += piece.len() as u64;
         Ok(())
     }
@@ -168,10 +138,9 @@ impl Spill {
     /// continue if it turns out to be damaged later. A damaged one is removed and fetched again.
     pub fn finish(self) -> Result<SnapshotOnDisk, StorageError> {
         if !self.is_whole() {
-            return Err(StorageError::corrupt(&self.path, self.kept, CorruptionKind::SnapshotPart));
+            return Err(StorageError::corrupt(&self.snapshot.path, self.kept, CorruptionKind::SnapshotPart));
         }
-        let Spill { disk, path, file, header, cipher, .. } = self;
-        let snapshot = SnapshotOnDisk { path, file, header, cipher, shelf: None };
+        let Spill { disk, snapshot, .. } = self;
         if let Err(error) = snapshot.check() {
             remove_if_there(&*disk, &snapshot.path)?;
             return Err(error);
@@ -181,17 +150,21 @@ impl Spill {
 
     /// Removes the file, since its pieces will not be used.
     pub fn discard(self) {
-        if let Err(error) = self.disk.remove(&self.path) {
-            tracing::warn!(file = %self.path.display(), %error, "cannot remove a snapshot that was received");
+        if let Err(error) = self.disk.remove(&self.snapshot.path) {
+            tracing::warn!(file = %self.snapshot.path.display(), %error, "cannot remove a snapshot that was received");
         }
     }
 
     /// The number of intact bytes, and whether the file contains more.
     fn intact(&self) -> Result<(u64, bool), StorageError> {
-        let length = self.file.length().map_err(StorageError::io("reading the length of", &self.path))?;
+        let length = self
+            .snapshot
+            .file
+            .length()
+            .map_err(StorageError::io("reading the length of", &self.snapshot.path))?;
         let mut intact = 0;
-        while intact < self.header.state_length
-            && let Ok(part) = self.part(intact / PIECE_BYTES as u64)
+        while intact < self.snapshot.total()
+            && let Ok(part) = self.snapshot.read_part(intact / PIECE_BYTES as u64)
         {
             intact += part.len() as u64;
         }
@@ -199,20 +172,6 @@ impl Spill {
         let end = SNAPSHOT_HEADER_BYTES as u64 + intact + parts * PART_OVERHEAD_BYTES as u64;
         Ok((intact, length != end))
     }
-
-    fn part(&self, number: u64) -> Result<Vec<u8>, StorageError> {
-        let (offset, left) = (part_offset(number), self.header.state_length - number * PIECE_BYTES as u64);
-        let length = left.min(PIECE_BYTES as u64) as usize + PART_OVERHEAD_BYTES;
-        let mut part = read_whole(&*self.file, &self.path, offset, length)?;
-        self.cipher
-            .open_part(number, &mut part)
-            .map_err(|_| StorageError::corrupt(&self.path, offset, CorruptionKind::SnapshotPart))?;
-        Ok(part)
-    }
-}
-
-fn part_offset(number: u64) -> u64 {
-    SNAPSHOT_HEADER_BYTES as u64 + number * (PIECE_BYTES + PART_OVERHEAD_BYTES) as u64
 }
 
 fn file_name(name: TransferName) -> String {

@@ -16,7 +16,7 @@ const WINDOW_BYTES: usize = 256 * 1024;
 
 /// The segment that is being read.
 pub(super) struct SegmentStream {
-    pub(super) file: SegmentFile,
+    pub(super) file: Arc<SegmentFile>,
     pub(super) path: Arc<Path>,
     /// The file's length when it was last checked; a writer may have added more.
     length: u64,
@@ -26,6 +26,8 @@ pub(super) struct SegmentStream {
     pub(super) offset: u32,
     /// How many frames were read.
     counter: u32,
+    /// The highest offset that the frames read so far confirm as durable.
+    pub(super) durable: u32,
 }
 
 /// The result of a step.
@@ -42,7 +44,21 @@ impl SegmentStream {
     pub(super) fn open(file: SegmentFile) -> Result<Self, StorageError> {
         let (length, path) = (file.length()?, file.path.as_path().into());
         let (offset, counter) = (HEADER_BYTES as u32, 0);
-        Ok(SegmentStream { file, path, length, window: BytesMut::new(), offset, counter })
+        Ok(SegmentStream {
+            file: Arc::new(file),
+            path,
+            length,
+            window: BytesMut::new(),
+            offset,
+            counter,
+            durable: 0,
+        })
+    }
+
+    /// Reads `bytes`, which are all of the file's, instead of the file.
+    pub(super) fn over(file: SegmentFile, bytes: &[u8]) -> Result<Self, StorageError> {
+        let window = bytes.get(HEADER_BYTES..).unwrap_or_default().into();
+        Ok(SegmentStream { window, length: bytes.len() as u64, ..SegmentStream::open(file)? })
     }
 
     /// Begins with the frame at `offset`.
@@ -79,15 +95,29 @@ impl SegmentStream {
         let record = record.map_body(<[u8]>::len);
         let opened = sealed.freeze();
         let record = record.map_body(|length| opened.slice(FRAME_BODY_AT..FRAME_BODY_AT + length));
-        self.counter += 1;
+        (self.counter, self.durable) = (self.counter + 1, self.durable.max(frame.place.durable));
         Ok(StreamItem::Record(record, std::mem::replace(&mut self.offset, frame.end())))
+    }
+
+    /// The next record of a segment that must be whole, and the offset of its frame.
+    pub(super) fn next_record(&mut self) -> Result<Option<(Record<Bytes>, u32)>, StorageError> {
+        match self.step()? {
+            StreamItem::Record(record, offset) => Ok(Some((record, offset))),
+            StreamItem::TornTail(damage) => Err(self.file.corrupt(self.offset, damage)),
+            StreamItem::End => Ok(None),
+        }
     }
 
     /// Steps to the next intact frame after damage; false if there is none.
     pub(super) fn pass_hole(&mut self) -> Result<bool, StorageError> {
         let mut bytes = self.file.read_readable()?;
         bytes.truncate(self.length as usize);
-        let mut salvage = Salvage::resume(&self.file, &bytes, self.offset, self.counter);
+        let mut salvage = Salvage {
+            identity: *self.file.cipher.identity(),
+            bytes: &bytes,
+            offset: self.offset,
+            counter: self.counter,
+        };
         salvage.hole();
         (self.offset, self.counter) = (salvage.offset, salvage.counter);
         self.window.clear();

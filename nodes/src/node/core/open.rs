@@ -19,6 +19,7 @@ use crate::node::refold;
 use crate::node::retention::RetentionTask;
 use crate::node::scrubbing::ScrubTask;
 use crate::node::segment_repairer::SegmentRepairer;
+use crate::node::tree_indexer::TreeIndexer;
 use crate::peers::PeerTransport;
 use crate::peers::watch::PeerWatch;
 use crate::proposer::{Proposer, ProposerDeps};
@@ -35,12 +36,11 @@ use crate::shared_projector::SharedProjector;
 use crate::storage::LOG_FOLDER;
 use crate::storage::backfill::BackfillPlace;
 use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
-use crate::node::tree_indexer::TreeIndexer;
-use futures::FutureExt;
 use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::scrub::Scrub;
 use crate::webhooks::{CURSORS_FILE, Cursors, WebhookDeps, Webhooks};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use projector::Projector;
@@ -146,8 +146,8 @@ impl Core {
             ended: watch::Sender::new(None),
             gaps: recovered.gaps,
             maintenance: Mutex::new(maintenance),
-webhook_readings,
-})
+            webhook_readings,
+        })
     }
 }
 
@@ -238,15 +238,18 @@ fn scrubbing(
 
 fn verifier(deps: &CoreDeps, recovered: &RecoveredNode) -> HistoryVerifier {
     HistoryVerifier {
-index: recovered.history.tree_index(&deps.config, &deps.keyring),
-gaps: recovered.gaps.clone(),
+        index: recovered.history.tree_index(&deps.config, &deps.keyring),
+        gaps: recovered.gaps.clone(),
         history: recovered.history.clone(),
         projector: recovered.projector.clone(),
-        
     }
 }
 
-fn tree_indexer(deps: &CoreDeps, recovered: &RecoveredNode, disk_space: &watch::Sender<DiskSpace>) -> TreeIndexer {
+fn tree_indexer(
+    deps: &CoreDeps,
+    recovered: &RecoveredNode,
+    disk_space: &watch::Sender<DiskSpace>,
+) -> TreeIndexer {
     TreeIndexer {
         index: recovered.history.tree_index(&deps.config, &deps.keyring),
         history: recovered.history.clone(),

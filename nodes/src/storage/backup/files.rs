@@ -84,7 +84,7 @@ pub(super) fn sync_folders(top: &Path, files: &[PathBuf]) -> Result<(), StorageE
 fn make_way(path: &Path) -> Result<(), StorageError> {
     let dir = path.parent().unwrap_or(Path::new("."));
     OsDisk.create_dir(dir).map_err(StorageError::io("creating", dir))?;
-    crate::storage::json_file::remove_if_there(&OsDisk, path)
+    crate::storage::files::remove_if_there(&OsDisk, path)
 }
 
 fn pipe(from: &mut dyn Read, to: &mut dyn Write) -> io::Result<(String, u64)> {

@@ -1,7 +1,7 @@
 //! Finds the segment with an index or a time, by a binary search over headers and the archive's manifest.
 
 use super::{History, LogReader};
-use crate::storage::segment_file::{SegmentFile, segment_path};
+use crate::storage::segment_file::SegmentFile;
 use crate::storage::stream::{SegmentStream, StreamItem};
 use events::ids::LogIndex;
 use events::log::record::Record;
@@ -117,7 +117,7 @@ impl LogReader {
     }
 
     fn header(&self, segment: u64) -> Option<(SegmentFile, SegmentHeader)> {
-        SegmentFile::open_path(&*self.disk, &segment_path(&self.dir, segment), segment, &self.owner).ok()
+        SegmentFile::open_in(&*self.disk, &self.dir, segment, &self.owner).ok()
     }
 
     /// The segment's frames from the hinted one on, if that is the entry.

@@ -1,11 +1,11 @@
 //! Replaces damaged segments by rebuilt ones. After a power cut it continues from the mark in the need: files that
 //! are still in the workshop are new, and files with their names in the log are old.
 
+use super::REBUILD_FOLDER;
 use super::plan::RepairPlan;
-use super::{REBUILD_FOLDER, owner};
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::json_file::remove_if_there;
+use crate::storage::files::{remove_if_there, write_file};
 use crate::storage::log::LogOptions;
 use crate::storage::newest_segment::NewestSegment;
 use crate::storage::recover::recover;
@@ -22,7 +22,7 @@ pub(super) fn install(
     let dir = &options.dir;
     put_into_place(disk, dir, need.from_segment, through)?;
     name_newest(disk, options, through)?;
-    match recover(disk, dir, &owner(options), 0, options.needs_history) {
+    match recover(disk, dir, &options.owner(), 0, options.needs_history) {
         Ok(recovered) if reaches(&recovered, &need) => {
             RepairPlan::clear(disk, dir)?;
             Ok(None)
@@ -32,7 +32,7 @@ pub(super) fn install(
             tracing::warn!("the rebuilt log is damaged: it is rebuilt again");
             need.rebuilt_through = None;
             need.generation += 1;
-            need.persist(disk, dir, &owner(options))?;
+            need.persist(disk, dir, &options.owner())?;
             Ok(Some(need))
         }
         Err(other) => Err(other),
@@ -71,9 +71,8 @@ fn put_into_place(disk: &dyn Disk, dir: &Path, from: u64, through: u64) -> Resul
 
 /// Records the last rebuilt segment as the newest of the log. If it is unreadable, the next open reports it.
 fn name_newest(disk: &dyn Disk, options: &LogOptions, through: u64) -> Result<(), StorageError> {
-    let (path, owner) = (segment_path(&options.dir, through), owner(options));
-    let Ok(file) = disk.open_read(&path) else { return Ok(()) };
-    let Ok(Ok((_, header))) = SegmentFile::open(path, file, through, &owner) else { return Ok(()) };
+    let owner = options.owner();
+    let Ok((_, header)) = SegmentFile::open_in(disk, &options.dir, through, &owner) else { return Ok(()) };
     NewestSegment::of(&header).persist(disk, &options.dir, &owner)
 }
 
@@ -92,12 +91,7 @@ pub(in crate::storage) fn keep_damaged(
     let names = disk.list(dir).map_err(StorageError::io("listing", dir))?;
     let is_held = holds_it(disk, path, &names, bytes);
     let Some(aside) = free_name(path, &names).filter(|_| !is_held) else { return Ok(()) };
-    let write = || {
-        let file = disk.create_new(&aside).map_err(StorageError::io("creating", &aside))?;
-        file.write_at(0, bytes).map_err(StorageError::write(&aside, 0))?;
-        file.sync_data().map_err(StorageError::io("syncing", &aside))
-    };
-    if let Err(error) = write() {
+    if let Err(error) = write_file(disk, &aside, bytes) {
         // Removed, since the disk may be full.
         let _ = remove_if_there(disk, &aside);
         return Err(error);

@@ -16,7 +16,6 @@
 //!
 //! A torn tail is not damage: it is cut, and needs no repair.
 
-mod headless;
 mod install;
 mod plan;
 mod rebuild;
@@ -34,7 +33,6 @@ pub(super) use set_aside::{salvage_set_aside, set_all_aside};
 use super::disk::Disk;
 use super::error::{Corruption, StorageError};
 use super::log::{LogOptions, prepare};
-use super::segment_file::Owner;
 
 /// The folder, within the log's own, in which segments are rebuilt.
 const REBUILD_FOLDER: &str = "repair";
@@ -47,8 +45,8 @@ pub fn note_damage(
     damage: &Corruption,
 ) -> Result<RepairPlan, StorageError> {
     let _lock = prepare(disk, &options.dir)?;
-    let need = survey::survey(disk, &options.dir, &owner(options), damage)?;
-    need.persist(disk, &options.dir, &owner(options))?;
+    let need = survey::survey(disk, &options.dir, &options.owner(), damage)?;
+    need.persist(disk, &options.dir, &options.owner())?;
     Ok(need)
 }
 
@@ -56,11 +54,6 @@ pub fn note_damage(
 /// do.
 pub fn noted(disk: &dyn Disk, options: &LogOptions) -> Result<Option<RepairPlan>, StorageError> {
     let _lock = prepare(disk, &options.dir)?;
-    let Some(need) = RepairPlan::read(disk, &options.dir, &owner(options))? else { return Ok(None) };
+    let Some(need) = RepairPlan::read(disk, &options.dir, &options.owner())? else { return Ok(None) };
     install::install(disk, options, need)
-}
-
-fn owner(options: &LogOptions) -> Owner {
-    let LogOptions { cluster, node, keys, .. } = options;
-    Owner { cluster: Some(*cluster), node: Some(*node), keys: keys.clone() }
 }

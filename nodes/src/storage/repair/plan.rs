@@ -2,7 +2,8 @@
 
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::json_file::{self, remove_if_there};
+use crate::storage::files::remove_if_there;
+use crate::storage::json_file;
 use crate::storage::segment_file::Owner;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
@@ -64,6 +65,11 @@ impl RepairPlan {
         RepairPlan { acknowledged, ..self }
     }
 
+    /// Why the log in `dir` is not opened.
+    pub(super) fn refusal(self, dir: &Path) -> StorageError {
+        StorageError::NeedsRepair { path: dir.join(REPAIR_PLAN_FILE), file: self.file, offset: self.offset }
+    }
+
     /// Removes the record, since the log is repaired.
     pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
         remove_if_there(disk, &dir.join(REPAIR_PLAN_FILE))?;
@@ -77,12 +83,5 @@ pub(in crate::storage) fn refuse_if_needed(
     dir: &Path,
     owner: &Owner,
 ) -> Result<(), StorageError> {
-    match RepairPlan::read(disk, dir, owner)? {
-        Some(need) => Err(StorageError::NeedsRepair {
-            path: dir.join(REPAIR_PLAN_FILE),
-            file: need.file,
-            offset: need.offset,
-        }),
-        None => Ok(()),
-    }
+    RepairPlan::read(disk, dir, owner)?.map_or(Ok(()), |plan| Err(plan.refusal(dir)))
 }

@@ -2,15 +2,15 @@
 
 use super::plan::RepairPlan;
 use super::retired_floor::retired_floor;
-use super::{REBUILD_FOLDER, install, owner};
+use super::{REBUILD_FOLDER, install};
 use crate::entropy::Entropy;
 use crate::storage::disk::{Disk, DiskLock};
 use crate::storage::error::StorageError;
-use crate::storage::json_file::remove_if_there;
+use crate::storage::files::{create_dir_durably, remove_if_there};
 use crate::storage::log::{LogOptions, prepare};
 use crate::storage::recover::recover_before;
-use crate::storage::salvage::{Salvage, SalvagedPiece};
-use crate::storage::segment_file::{SegmentFile, last_segment, segment_path};
+use crate::storage::salvage::SalvagedPiece;
+use crate::storage::segment_file::{SegmentFile, last_segment};
 use crate::storage::segment_writer::{NextSegment, SegmentWriter, WriterOptions};
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
@@ -68,24 +68,15 @@ impl Rebuild {
         committed: impl FnOnce(&Standing) -> Option<LogPosition>,
     ) -> Result<Rebuild, StorageError> {
         let lock = prepare(&*disk, &options.dir)?;
-        let owner = owner(&options);
+        let owner = options.owner();
         let before = recover_before(&*disk, &options.dir, &owner, need.from_segment)?;
         let rebuild_dir = options.dir.join(REBUILD_FOLDER);
-        disk.create_dir(&rebuild_dir).map_err(StorageError::io("creating", &rebuild_dir))?;
-        disk.sync_dir(&options.dir).map_err(StorageError::io("syncing", &options.dir))?;
+        create_dir_durably(&*disk, &rebuild_dir)?;
         for name in disk.list(&rebuild_dir).map_err(StorageError::io("listing", &rebuild_dir))? {
             remove_if_there(&*disk, &rebuild_dir.join(name))?;
         }
-        let writer_options = WriterOptions {
-            disk: Arc::clone(&disk),
-            entropy,
-            dir: rebuild_dir,
-            cluster: options.cluster,
-            node: options.node,
-            birth: need.birth,
-            keys: options.keys.clone(),
-            segment_bytes_target: options.segment_bytes_target,
-        };
+        let log = LogOptions { dir: rebuild_dir, ..options.clone() };
+        let writer_options = WriterOptions { disk: Arc::clone(&disk), entropy, log, birth: need.birth };
         let next = NextSegment {
             segment: need.from_segment,
             generation: need.generation,
@@ -158,14 +149,10 @@ impl Rebuild {
         }
         self.segments.close()?;
         self.need.rebuilt_through = Some(self.segments.number());
-        self.need.persist(&*self.disk, &self.options.dir, &owner(&self.options))?;
+        self.need.persist(&*self.disk, &self.options.dir, &self.options.owner())?;
         match install::install(&*self.disk, &self.options, self.need)? {
             None => Ok(()),
-            Some(need) => Err(StorageError::NeedsRepair {
-                path: self.options.dir.join(super::REPAIR_PLAN_FILE),
-                file: need.file,
-                offset: need.offset,
-            }),
+            Some(need) => Err(need.refusal(&self.options.dir)),
         }
     }
 }
@@ -181,13 +168,11 @@ fn intact(
     options: &LogOptions,
     from: u64,
 ) -> Result<BTreeMap<LogPosition, [u8; 32]>, StorageError> {
-    let (owner, mut held) = (owner(options), BTreeMap::new());
+    let (owner, mut held) = (options.owner(), BTreeMap::new());
     for segment in from..=last_segment(disk, &options.dir)? {
-        let path = segment_path(&options.dir, segment);
-        let Ok(file) = disk.open_read(&path) else { continue };
-        let Ok(Ok((opened, _))) = SegmentFile::open(path, file, segment, &owner) else { continue };
+        let Ok((opened, _)) = SegmentFile::open_in(disk, &options.dir, segment, &owner) else { continue };
         let bytes = opened.read_readable()?;
-        for piece in Salvage::new(&opened, &bytes) {
+        for piece in opened.salvage(&bytes) {
             if let SalvagedPiece::Record(Record::Entry { at, body }) = piece {
                 held.insert(at, fingerprint(&body));
             }

@@ -3,8 +3,8 @@
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::retention::RetiredSegments;
-use crate::storage::scan::{Scan, Step};
-use crate::storage::segment_file::{Owner, SegmentFile, segment_path};
+use crate::storage::segment_file::{Owner, SegmentFile};
+use crate::storage::stream::{SegmentStream, StreamItem};
 use events::log::record::{LogPosition, Record};
 use std::path::Path;
 
@@ -19,18 +19,14 @@ pub(super) fn retired_floor(
     let Some(retired) = RetiredSegments::read(disk, dir, owner)? else { return Ok(None) };
     let mut last = retired.standing().last;
     for number in retired.through + 1..segment {
-        let path = segment_path(dir, number);
-        let file = disk.open_read(&path).map_err(StorageError::io("opening", &path))?;
-        let (opened, header) = SegmentFile::open(path.clone(), file, number, owner)?
-            .map_err(|damage| StorageError::corrupt(&path, 0, damage))?;
+        let (opened, header) = SegmentFile::open_in(disk, dir, number, owner)?;
         if header.standing.committed >= last {
             break;
         }
         // Entries that were not committed yet may have been written again, in a segment that is here.
-        let bytes = opened.read_all()?;
-        let mut scan = Scan::new(&opened, &bytes);
-        while let Step::Record(scanned) = scan.step()? {
-            if let Record::Truncation { keep } = scanned.record {
+        let mut stream = SegmentStream::open(opened)?;
+        while let StreamItem::Record(record, _) = stream.step()? {
+            if let Record::Truncation { keep } = record {
                 last = last.min(keep);
             }
         }

@@ -1,13 +1,12 @@
 //! Segments that were set aside because they or an earlier one were damaged. Their intact entries can still be used.
 
 use super::install::rename_damaged;
-use super::owner;
 use crate::storage::damage_note::DamageNote;
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::log::{LogOptions, prepare};
 use crate::storage::newest_segment::NewestSegment;
-use crate::storage::salvage::{Salvage, SalvagedPiece};
+use crate::storage::salvage::SalvagedPiece;
 use crate::storage::segment_file::{SegmentFile, numbers_of_segments, segment_number_of, segment_path};
 use crate::storage::view::LogEntry;
 use bytes::Bytes;
@@ -33,12 +32,11 @@ pub(in crate::storage) fn salvage_set_aside(
     options: &LogOptions,
     from: LogIndex,
 ) -> Result<Vec<LogEntry>, StorageError> {
-    let (dir, owner, mut found) = (&options.dir, owner(options), Vec::new());
+    let (dir, owner, mut found) = (&options.dir, options.owner(), Vec::new());
     for (number, path) in files_set_aside(disk, dir)? {
-        let Ok(file) = disk.open_read(&path) else { continue };
-        let Ok(Ok((opened, _))) = SegmentFile::open(path, file, number, &owner) else { continue };
+        let Ok((opened, _)) = SegmentFile::open_path(disk, &path, number, &owner) else { continue };
         let bytes = opened.read_readable()?;
-        for piece in Salvage::new(&opened, &bytes) {
+        for piece in opened.salvage(&bytes) {
             let SalvagedPiece::Record(record) = piece else { continue };
             let next = from + found.len() as u64;
             match record.map_body(Bytes::from) {

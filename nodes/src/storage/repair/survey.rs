@@ -5,16 +5,17 @@
 //!   counted as entries, one each. The last hole may have ended with a jump to a purge floor past the last entry. Its
 //!   target is unknown and not needed: the skipped entries came as a snapshot of committed state, so no
 //!   acknowledgement of this node counted for them, and raft sets the floor again from the snapshot.
-//! - For a segment without a header, the heads of its frames are read (headless.rs). If nothing is left of the
-//!   log's last segment, its contents are unknown.
+//! - For a segment without a header, the heads of its frames are read: they are not encrypted, and of the identity in
+//!   their checksums only the generation is unknown. If nothing is left of the log's last segment, its contents are
+//!   unknown.
 //! - The last vote is known if a later header or vote contains it, or if the hole had exactly as many frames as
 //!   entries are missing. A hole never has entries on both sides of a jump to a purge floor, since a segment ends
 //!   there; in segments of older versions it may.
 
-use super::headless::{Headless, Piece, recognize};
 use super::plan::RepairPlan;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, CorruptionKind, StorageError};
+use crate::storage::files::{length_of, open_if_there};
 use crate::storage::newest_segment::NewestSegment;
 use crate::storage::recover::{SegmentEnd, recover_before};
 use crate::storage::retention::RetiredSegments;
@@ -22,10 +23,10 @@ use crate::storage::salvage::{Salvage, SalvagedPiece, frames_at_most};
 use crate::storage::segment_file::{Owner, SegmentFile, last_segment, segment_number_of, segment_path};
 use crate::storage::unreadable::read_readable;
 use events::ids::LogIndex;
+use events::log::frame::next_intact;
 use events::log::record::{EntryBody, PurgeFloor, Record, RecordPreview, VoteRecord};
-use events::log::segment::{SegmentHeader, SegmentIdentity};
+use events::log::segment::{HEADER_BYTES, SegmentHeader, SegmentIdentity};
 use std::cmp::Ordering;
-use std::io::ErrorKind;
 use std::path::Path;
 
 /// How many generations after the last known one are tried for a segment without a header.
@@ -143,19 +144,15 @@ impl Findings {
         segment: u64,
     ) -> Result<(), StorageError> {
         let path = segment_path(dir, segment);
-        let file = match disk.open_read(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                self.lose();
-                return Ok(());
-            }
-            Err(error) => return Err(StorageError::io("opening", &path)(error)),
+        let Some(file) = open_if_there(disk, &path)? else {
+            self.lose();
+            return Ok(());
         };
         match SegmentFile::open(path.clone(), file.clone(), segment, owner) {
             Ok(Ok((opened, header))) => {
                 self.believe(&header);
                 let bytes = opened.read_readable()?;
-                Salvage::new(&opened, &bytes).for_each(|piece| self.take(piece));
+                opened.salvage(&bytes).for_each(|piece| self.take(piece));
                 let length = opened.length()?;
                 match self.newest.map_or(0, |newest| newest.lacks(segment, length)) {
                     0 => {}
@@ -171,7 +168,7 @@ impl Findings {
             }
             Ok(Err(_)) | Err(StorageError::Corrupt(_)) => {
                 let reading = StorageError::io("reading", &path);
-                let length = file.length().map_err(StorageError::io("reading the length of", &path))?;
+                let length = length_of(&*file, &path)?;
                 let readable = read_readable(&*file, 0, length as usize).map_err(reading)?;
                 self.take_headless(owner, segment, &readable.bytes);
             }
@@ -191,31 +188,37 @@ impl Findings {
         let (Some(cluster), Some(node)) = (owner.cluster, owner.node) else { return self.lose() };
         let named = self.newest.filter(|newest| newest.segment == segment).map(|newest| newest.generation);
         let tried = self.generation..=self.generation + GENERATIONS_TRIED;
-        let identities = named.into_iter().chain(tried).map(|generation| SegmentIdentity {
+        let mut identities = named.into_iter().chain(tried).map(|generation| SegmentIdentity {
             cluster,
             node,
             segment,
             generation,
         });
-        let Some(identity) = recognize(identities, bytes) else { return self.lose() };
+        let has_frames = |identity: &_| next_intact(identity, bytes, HEADER_BYTES as u32 - 1).is_some();
+        let Some(identity) = identities.find(has_frames) else { return self.lose() };
         self.generation = self.generation.max(identity.generation);
-        for piece in Headless::new(identity, bytes) {
-            match piece {
-                Piece::Hole { frames } => self.take(SalvagedPiece::Hole { frames }),
-                Piece::Told(RecordPreview::Entry(at)) => {
-                    self.take(SalvagedPiece::Record(Record::Entry { at, body: EntryBody::Blank }))
+        let mut salvage = Salvage::new(identity, bytes);
+        while let Some(piece) = salvage.step(|frame| Some(frame.preview())) {
+            let record = match piece {
+                SalvagedPiece::Hole { frames } => {
+                    self.take(SalvagedPiece::Hole { frames });
+                    continue;
                 }
-                Piece::Told(RecordPreview::Committed(at)) => {
-                    self.take(SalvagedPiece::Record(Record::Committed(at)))
+                SalvagedPiece::Record(RecordPreview::Entry(at)) => {
+                    Record::Entry { at, body: EntryBody::Blank }
                 }
-                Piece::Told(RecordPreview::PurgeFloor(floor)) => {
-                    let purge = PurgeFloor { floor, history_through: None };
-                    self.take(SalvagedPiece::Record(Record::PurgeFloor(purge)));
+                SalvagedPiece::Record(RecordPreview::Committed(at)) => Record::Committed(at),
+                SalvagedPiece::Record(RecordPreview::PurgeFloor(floor)) => {
+                    Record::PurgeFloor(PurgeFloor { floor, history_through: None })
                 }
-                // The candidate of the vote is unknown.
-                Piece::Told(RecordPreview::Vote { .. }) => self.vote_is_known = VoteCertainty::Unknown,
-                Piece::Told(RecordPreview::Other) => {}
-            }
+                SalvagedPiece::Record(RecordPreview::Vote { .. }) => {
+                    // The candidate of the vote is unknown.
+                    self.vote_is_known = VoteCertainty::Unknown;
+                    continue;
+                }
+                SalvagedPiece::Record(RecordPreview::Other) => continue,
+            };
+            self.take(SalvagedPiece::Record(record));
         }
     }
 

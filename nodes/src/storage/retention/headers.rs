@@ -3,10 +3,11 @@
 use super::retired::RetiredSegments;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, CorruptionKind, StorageError};
+use crate::storage::files::{length_of, open_if_there};
+use crate::storage::outline::first_needed;
 use crate::storage::segment_file::{Owner, SegmentFile, numbers_of_segments, read_range, segment_path};
 use events::ids::LogIndex;
 use events::log::segment::{HEADER_BYTES, SealedHeader, SegmentHeader, SegmentIdentity};
-use std::io::ErrorKind;
 use std::path::Path;
 
 /// The segments with a valid header, oldest first, with their lengths.
@@ -46,7 +47,7 @@ impl Headers {
         }
         // The end of the last one before damage is unknown.
         let sure = if damage.is_some() { whole.saturating_sub(1) } else { whole };
-        let history = first_needed(&segments).min(sure);
+        let history = first_needed(&segments, |(header, _)| Some(header.standing)).min(sure);
         Ok(Headers { retired: first - 1, newest: last, segments, history, damage })
     }
 
@@ -90,13 +91,10 @@ pub(super) fn header_and_length(
     disk: &dyn Disk,
     path: &Path,
 ) -> Result<Option<(Option<SegmentHeader>, u64)>, StorageError> {
-    let file = match disk.open_read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(StorageError::io("opening", path))?,
-    };
+    let Some(file) = open_if_there(disk, path)? else { return Ok(None) };
     let bytes = read_range(&*file, 0, HEADER_BYTES).map_err(StorageError::io("reading", path))?;
     let header = SealedHeader::parse(&bytes).ok().map(|sealed| sealed.claims().clone());
-    Ok(Some((header, file.length().map_err(StorageError::io("reading the length of", path))?)))
+    Ok(Some((header, length_of(&*file, path)?)))
 }
 
 /// `None` for a last segment that is being created, or that an open removed since.
@@ -108,25 +106,16 @@ fn header(
     may_be_begun: bool,
 ) -> Result<Option<(SegmentHeader, u64)>, StorageError> {
     let path = segment_path(dir, segment);
-    let file = match disk.open_read(&path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound && may_be_begun => return Ok(None),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            return Err(StorageError::corrupt(&path, 0, CorruptionKind::Missing));
-        }
-        Err(error) => return Err(StorageError::io("opening", &path)(error)),
+    let Some(file) = open_if_there(disk, &path)? else {
+        return if may_be_begun {
+            Ok(None)
+        } else {
+            Err(StorageError::corrupt(&path, 0, CorruptionKind::Missing))
+        };
     };
     match SegmentFile::open(path.clone(), file, segment, owner)? {
         Ok((file, header)) => Ok(Some((header, file.length()?))),
         Err(_) if may_be_begun => Ok(None),
         Err(damage) => Err(StorageError::corrupt(&path, 0, damage)),
     }
-}
-
-/// The first segment that an open must read: the newest one before which nothing above the purge floor was written.
-fn first_needed(segments: &[(SegmentHeader, u64)]) -> usize {
-    let floor = segments.last().and_then(|(last, _)| last.standing.floor).map(|floor| floor.index);
-    let begins_below =
-        |(header, _): &(SegmentHeader, u64)| header.standing.last.map(|last| last.index) <= floor;
-    segments.iter().rposition(begins_below).unwrap_or(0)
 }

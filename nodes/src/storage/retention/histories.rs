@@ -14,12 +14,11 @@ use super::compare::Survey;
 use super::headers::Headers;
 use super::manifest::{ArchivedSegment, MANIFEST_FILE, Manifest, PREPARED_FILE, digest_of};
 use crate::storage::error::{CorruptionKind, StorageError};
+use crate::storage::files::{names_in, remove_if_there};
 use crate::storage::gaps::BACKFILL_FOLDER;
-use crate::storage::json_file::remove_if_there;
 use crate::storage::log_reader::{History, LogReader};
 use crate::storage::segment_file::{segment_number_of, segment_path};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -58,7 +57,7 @@ impl Retention {
         let folder = |number: u32| self.archive.join(format!("before-restore-{number}"));
         let (mut complete, mut next, mut number) = (Vec::new(), 1, 1);
         while number <= EARLIER_SOUGHT.max(next) {
-            let names = self.names_in(&folder(number))?;
+            let names = names_in(&*self.disk, &folder(number))?;
             let has = |file: &str| names.iter().any(|name| name == file);
             if has(MANIFEST_FILE) {
                 complete.push(folder(number));
@@ -69,14 +68,6 @@ impl Retention {
             number += 1;
         }
         Ok((complete, folder(next)))
-    }
-
-    /// The files in a folder that may be missing.
-    pub(super) fn names_in(&self, dir: &Path) -> Result<Vec<String>, StorageError> {
-        match self.disk.list(dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            names => names.map_err(StorageError::io("listing", dir)),
-        }
     }
 
     /// The earlier history that has what the log removed, if the archive has not: the log was restored from a backup of
@@ -155,10 +146,11 @@ impl Retention {
 
     /// The same for the archive of fetched entries, without which an earlier history has gaps.
     fn move_beside(&self, folder: &Path) -> Result<(), StorageError> {
-        if self.names_in(&self.archive)?.is_empty() || Manifest::read(&*self.disk, folder)?.is_some() {
+        if names_in(&*self.disk, &self.archive)?.is_empty() || Manifest::read(&*self.disk, folder)?.is_some()
+        {
             return Ok(());
         }
-        let headers = match self.names_in(&self.log)?.is_empty() {
+        let headers = match names_in(&*self.disk, &self.log)?.is_empty() {
             true => Headers::default(),
             false => Headers::read(&*self.disk, &self.log, &self.owner)?,
         };

@@ -6,7 +6,7 @@
 
 use crate::storage::disk::Disk;
 use crate::storage::error::{CorruptionKind, StorageError};
-use crate::storage::json_file::remove_if_there;
+use crate::storage::files::{create_dir_durably, length_of, open_if_there, rename_durably, write_file};
 use crate::storage::segment_file::{Owner, read_range};
 use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, LogIndex, NodeId};
@@ -15,7 +15,6 @@ use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -93,24 +92,16 @@ impl Manifest {
         dir: &Path,
         lines: impl Iterator<Item = &'a ArchivedSegment>,
     ) -> Result<(), StorageError> {
-        disk.create_dir(dir).map_err(StorageError::io("creating", dir))?;
-        if let Some(parent) = dir.parent() {
-            disk.sync_dir(parent).map_err(StorageError::io("syncing", parent))?;
-        }
+        create_dir_durably(disk, dir)?;
         let path = dir.join(PREPARED_FILE);
         let text = lines.map(|line| text_of(line, &path)).collect::<Result<Vec<_>, _>>()?.concat();
-        remove_if_there(disk, &path)?;
-        let file = disk.create_new(&path).map_err(StorageError::io("creating", &path))?;
-        file.write_at(0, &text).map_err(StorageError::write(&path, 0))?;
-        file.sync_data().map_err(StorageError::io("syncing", &path))?;
+        write_file(disk, &path, &text)?;
         disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
     }
 
     /// Puts the prepared manifest in force.
     pub(super) fn install(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
-        let path = dir.join(MANIFEST_FILE);
-        disk.rename(&dir.join(PREPARED_FILE), &path).map_err(StorageError::io("renaming to", &path))?;
-        disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))
+        rename_durably(disk, &dir.join(PREPARED_FILE), &dir.join(MANIFEST_FILE))
     }
 
     /// The manifest in `dir`; `None` if there is none, so `dir` is no archive.
@@ -162,12 +153,8 @@ impl Manifest {
         is_read: bool,
     ) -> Result<bool, StorageError> {
         let path = self.path.with_file_name(&line.file);
-        let file = match disk.open_read(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-            Err(error) => return Err(StorageError::io("opening", &path)(error)),
-        };
-        let length = file.length().map_err(StorageError::io("reading the length of", &path))?;
+        let Some(file) = open_if_there(disk, &path)? else { return Ok(false) };
+        let length = length_of(&*file, &path)?;
         Ok(length == line.bytes && (!is_read || digest_of(disk, &path)? == line.sha256))
     }
 
@@ -190,12 +177,8 @@ impl Manifest {
     /// The manifest, and the length of its file.
     fn parse(disk: &dyn Disk, dir: &Path) -> Result<Option<(Manifest, u64)>, StorageError> {
         let path = dir.join(MANIFEST_FILE);
-        let file = match disk.open_read(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StorageError::io("opening", &path)(error)),
-        };
-        let found = file.length().map_err(StorageError::io("reading the length of", &path))?;
+        let Some(file) = open_if_there(disk, &path)? else { return Ok(None) };
+        let found = length_of(&*file, &path)?;
         let bytes = read_range(&*file, 0, found as usize).map_err(StorageError::io("reading", &path))?;
         let (mut lines, mut length) = (Vec::new(), 0);
         for text in bytes.split_inclusive(|byte| *byte == b'\n').filter(|text| text.ends_with(b"\n")) {

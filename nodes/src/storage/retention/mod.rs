@@ -35,10 +35,10 @@ pub(super) use retired::RetiredSegments;
 
 use super::disk::Disk;
 use super::error::{Corruption, StorageError};
-use super::json_file::remove_if_there;
 use super::log_reader::{History, HistoryEntry, LogReader};
 use super::segment_file::{Owner, SegmentFile, read_range, segment_number_of, segment_path};
-use super::stream::{SegmentStream, StreamItem};
+use super::stream::SegmentStream;
+use crate::storage::files::{length_of, names_in, open_if_there, remove_if_there};
 use compare::{CopyStatus, Survey};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::keys::SegmentKeys;
@@ -149,7 +149,7 @@ impl Retention {
         }
         let headers = Headers::read(&*self.disk, &self.log, &self.owner)?;
         let mut unfinished = headers.damage.as_ref().map(ToString::to_string);
-        if headers.history().next().is_none() && self.names_in(&self.archive)?.is_empty() {
+        if headers.history().next().is_none() && names_in(&*self.disk, &self.archive)?.is_empty() {
             return Ok(Holdings { log_bytes: headers.bytes(), unfinished, ..Holdings::default() });
         }
         let survey = self.keep_apart(self.survey(headers)?)?;
@@ -228,10 +228,7 @@ impl Retention {
     }
 
     fn exists(&self, path: &Path) -> Result<bool, StorageError> {
-        match self.disk.open_read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            opened => opened.map(|_| true).map_err(StorageError::io("opening", path)),
-        }
+        Ok(open_if_there(&*self.disk, path)?.is_some())
     }
 
     /// Keeps a copy, if there is one, under a name that no reader opens and no other file has.
@@ -276,17 +273,10 @@ impl Retention {
 
     /// Checks a copy: all its frames must be intact.
     fn check_frames(&self, copy: &Path, segment: u64) -> Result<(), StorageError> {
-        let file = self.disk.open_read(copy).map_err(StorageError::io("opening", copy))?;
-        let opened = SegmentFile::open(copy.to_owned(), file, segment, &self.owner)?;
-        let (opened, _) = opened.map_err(|damage| StorageError::corrupt(copy, 0, damage))?;
-        let mut stream = SegmentStream::open(opened)?;
-        loop {
-            match stream.step()? {
-                StreamItem::Record(..) => {}
-                StreamItem::TornTail(damage) => return Err(stream.file.corrupt(stream.offset, damage)),
-                StreamItem::End => return Ok(()),
-            }
-        }
+        let mut stream =
+            SegmentStream::open(SegmentFile::open_path(&*self.disk, copy, segment, &self.owner)?.0)?;
+        while stream.next_record()?.is_some() {}
+        Ok(())
     }
 
     /// Refuses a copy that would use the log's reserved space.
@@ -326,7 +316,7 @@ impl Retention {
         let disk = &*self.disk;
         remove_if_there(disk, temporary)?;
         let from = disk.open_read(path).map_err(StorageError::io("opening", path))?;
-        self.check_room(from.length().map_err(StorageError::io("reading the length of", path))?)?;
+        self.check_room(length_of(&*from, path)?)?;
         let to = disk.create_new(temporary).map_err(StorageError::io("creating", temporary))?;
         let mut offset = 0;
         loop {

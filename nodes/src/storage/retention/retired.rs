@@ -7,7 +7,8 @@
 use super::manifest::Manifest;
 use crate::storage::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::json_file::{self, remove_if_there};
+use crate::storage::files::remove_if_there;
+use crate::storage::json_file;
 use crate::storage::segment_file::{Owner, SegmentFile, numbers_of_segments, segment_path};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::record::{LogPosition, VoteRecord};
@@ -111,10 +112,8 @@ impl RetiredSegments {
         let Some(first) = numbers_of_segments(disk, dir)?.first().copied().filter(|first| *first > 1) else {
             return Ok(None);
         };
-        let path = segment_path(dir, first);
-        let file = disk.open_read(&path).map_err(StorageError::io("opening", &path))?;
-        let header = match SegmentFile::open(path, file, first, owner) {
-            Ok(opened) => opened.ok().map(|(_, header)| header),
+        let header = match SegmentFile::open_in(disk, dir, first, owner) {
+            Ok((_, header)) => Some(header),
             Err(StorageError::Corrupt(_)) => None,
             Err(other) => return Err(other),
         };

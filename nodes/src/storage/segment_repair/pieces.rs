@@ -64,10 +64,10 @@ pub(super) fn take_apart(
         Some(Piece::Hole(Hole { bytes: to - from, first, count, entries: Vec::new(), after: None }))
     };
     let mut waiting: Vec<Record<Bytes>> = Vec::new();
-    let mut salvage = Salvage::new(file, bytes);
+    let mut salvage = Salvage::new(*file.cipher.identity(), bytes);
     loop {
         let from = u64::from(salvage.offset);
-        match salvage.next() {
+        match salvage.step(|frame| file.cipher.open(frame).ok()) {
             // Two holes without an entry between them: it is unknown which missing entry belongs to which.
             Some(SalvagedPiece::Hole { .. }) if hole.is_some() => return None,
             Some(SalvagedPiece::Hole { .. }) => hole = Some((from, u64::from(salvage.offset))),

@@ -120,7 +120,10 @@ impl Chunk {
                 Ok(Event::CheckpointSigned(CheckpointSigned { generation, size, root, signature })) => {
                     let head = SignedHead { generation, size, root, signature };
                     if self.signed.as_ref().is_none_or(|known| known.size <= size)
-                        && head.checkpoint(index.cluster).verify(&head.signature, &index.checkpoint_key).is_ok()
+                        && head
+                            .checkpoint(index.cluster)
+                            .verify(&head.signature, &index.checkpoint_key)
+                            .is_ok()
                     {
                         self.signed = Some(head);
                     }

@@ -9,8 +9,8 @@ use super::{HistorySource, TreeIndex};
 use crate::storage::LOG_FOLDER;
 use crate::storage::gaps::BACKFILL_FOLDER;
 use crate::storage::log_reader::EntryPlace;
-use crate::storage::segment_file::{Owner, SegmentFile, segment_path};
-use crate::storage::stream::{SegmentStream, StreamItem};
+use crate::storage::segment_file::{Owner, SegmentFile};
+use crate::storage::stream::SegmentStream;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::checkpoint::Checkpoint;
@@ -57,7 +57,11 @@ type Result<T, S> = std::result::Result<T, TreeError<<S as HistorySource>::Error
 impl<'a, S: HistorySource> LogTree<'a, S> {
     /// Uses what the index says of the first `size_max` entries, as far as that is this history.
     pub fn open(index: &'a TreeIndex, source: S, size_max: u64) -> Self {
-        let loaded = |folder: IndexFolder<'a>| LoadedFolder { starts: folder.starts(), folder, files: BTreeMap::new() };
+        let loaded = |folder: IndexFolder<'a>| LoadedFolder {
+            starts: folder.starts(),
+            folder,
+            files: BTreeMap::new(),
+        };
         let mut tree = LogTree {
             index,
             source,
@@ -239,12 +243,11 @@ impl<'a, S: HistorySource> LogTree<'a, S> {
     fn read_at(&self, folder: &Path, first: EntryPlace, wanted: Range<LogIndex>) -> Option<Vec<LogEntry>> {
         let TreeIndex { disk, cluster, keys, .. } = self.index;
         let owner = Owner { cluster: Some(*cluster), node: None, keys: keys.clone() };
-        let path = segment_path(folder, first.segment);
-        let (file, _) = SegmentFile::open_path(&**disk, &path, first.segment, &owner).ok()?;
+
+        let (file, _) = SegmentFile::open_in(&**disk, folder, first.segment, &owner).ok()?;
         let (mut stream, mut entries) = (SegmentStream::open_at(file, first.offset).ok()?, Vec::new());
         loop {
-            let StreamItem::Record(record, _) = stream.step().ok()? else { return None };
-            let Record::Entry { at, body } = record else { continue };
+            let (Record::Entry { at, body }, _) = stream.next_record().ok()?? else { continue };
             if at.index >= wanted.start {
                 entries.push(LogEntry { at, body });
             }

@@ -66,7 +66,6 @@ impl TreeIndex {
         Ok(TreeIndex { disk, dirs, cluster, keys: keyring.segment_keys()?, checkpoint_key })
     }
 
-
     fn folders(&self) -> impl Iterator<Item = IndexFolder<'_>> {
         self.dirs.iter().map(|dir| IndexFolder { index: self, dir: dir.join(TREE_FOLDER) })
     }

@@ -96,7 +96,8 @@ impl IndexWriter {
     pub fn follow(&mut self, applied: Frontier, generation: Generation) {
         let applied = CompactRange::from(applied);
         if self.end.size() >= applied.leaves().end {
-            self.is_contradictory |= self.end.size() == applied.leaves().end && self.end.open.tree() != applied;
+            self.is_contradictory |=
+                self.end.size() == applied.leaves().end && self.end.open.tree() != applied;
             return;
         }
         let next = Edge { file: Vec::new(), open: Chunk::after(applied.clone(), Some(generation)) };
@@ -131,7 +132,8 @@ impl IndexWriter {
     fn adopt(&mut self, start: LogIndex, valid_before: LogIndex) -> Result<(), StorageError> {
         let found: Vec<_> = self.index.folders().map(|folder| folder.load(start)).collect();
         let (size, tree) = (self.end.size(), self.end.open.tree());
-        let follows = |chunks: &&Vec<Chunk>| start > size || chunks.first().is_some_and(|it| it.before == tree);
+        let follows =
+            |chunks: &&Vec<Chunk>| start > size || chunks.first().is_some_and(|it| it.before == tree);
         let mut file = found.iter().flatten().find(follows).cloned().unwrap_or_default();
         file.retain(|chunk| chunk.entries().end <= valid_before);
         for (number, (folder, found)) in self.index.folders().zip(found).enumerate() {

@@ -24,14 +24,26 @@ pub(super) struct FolderHistory<'a> {
 }
 
 impl<'a> FolderHistory<'a> {
-    pub fn new(global: &'a Global, shows_progress: bool, data: &[PathBuf], keyring: &'a Keyring) -> Result<Self> {
-        Ok(FolderHistory { global, shows_progress, keyring, index: TreeIndex::new(Arc::new(OsDisk), data.to_vec(), keyring)? })
+    pub fn new(
+        global: &'a Global,
+        shows_progress: bool,
+        data: &[PathBuf],
+        keyring: &'a Keyring,
+    ) -> Result<Self> {
+        Ok(FolderHistory {
+            global,
+            shows_progress,
+            keyring,
+            index: TreeIndex::new(Arc::new(OsDisk), data.to_vec(), keyring)?,
+        })
     }
 
     pub fn tree(&self) -> Result<LogTree<'_, &Self>> {
         // The index in an archive covers more than its segments.
         let size_max = match self.index.dirs.iter().all(|dir| dir.join(MANIFEST_FILE).exists()) {
-            true => self.readers()?.iter().filter_map(LogReader::last_committed).max().map_or(0, |last| last + 1),
+            true => {
+                self.readers()?.iter().filter_map(LogReader::last_committed).max().map_or(0, |last| last + 1)
+            }
             false => u64::MAX,
         };
         Ok(LogTree::open(&self.index, self, size_max))
@@ -46,11 +58,18 @@ impl<'a> FolderHistory<'a> {
 impl HistorySource for &FolderHistory<'_> {
     type Error = anyhow::Error;
 
-    fn read_span(&mut self, span: RangeInclusive<LogIndex>, hint: Option<EntryPlace>, take: EntrySink<'_>) -> Result<()> {
+    fn read_span(
+        &mut self,
+        span: RangeInclusive<LogIndex>,
+        hint: Option<EntryPlace>,
+        take: EntrySink<'_>,
+    ) -> Result<()> {
         let readers = self.readers()?;
         let folders: Vec<_> = readers.iter().map(|reader| reader.dir().to_owned()).collect();
         let name_files = |error| match MissingSegments::find(&OsDisk, &folders, &span) {
-            Some(missing) => coded(CHECK_FAILED, format!("{missing}; put back what was moved to cold storage")),
+            Some(missing) => {
+                coded(CHECK_FAILED, format!("{missing}; put back what was moved to cold storage"))
+            }
             None => error,
         };
         let readers = readers.into_iter().map(|reader| reader.with_hint(hint));
@@ -68,7 +87,7 @@ impl HistorySource for &FolderHistory<'_> {
                 break;
             }
         }
-        if let Some(mut progress) = progress {
+        if let Some(progress) = progress {
             progress.end();
         }
         Ok(())

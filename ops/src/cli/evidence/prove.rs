@@ -1,12 +1,12 @@
 //! `muster log prove`: proves that an entry or one item of it is in the log, or that the log only grew.
 
+use super::history::{FolderHistory, not_proven};
 use super::{open_note, put, read_document};
 use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, coded};
-use super::history::{FolderHistory, not_proven};
 use control::offline::{Fold, Moment, items_about, open_logs, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
@@ -85,8 +85,8 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
         (Some(index), Some(item), ..) => ProofRequest::Item(index, item),
         (Some(index), None, Some(device), _) => {
             ProofRequest::Item(index, the_item(global, arguments, &keyring, index, device)?)
-}
-(Some(index), None, None, _) => ProofRequest::Entry(index),
+        }
+        (Some(index), None, None, _) => ProofRequest::Entry(index),
         (None, _, _, Some(since)) => {
             let path = arguments.since.as_deref().unwrap_or(Path::new("--since"));
             ProofRequest::Growth(open_note(path, since, &key)?.size)
@@ -104,16 +104,16 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
 }
 
 /// The number of the only item that concerns the device.
-fn the_item(global: &Global,
+fn the_item(
+    global: &Global,
     arguments: &ProveArguments,
     keyring: &Keyring,
     index: LogIndex,
     device: DeviceId,
-    
 ) -> Result<u32> {
     let logs = open_logs(&arguments.data, keyring)?;
-let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
-let mut fold = Fold::new(logs);
+    let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
+    let mut fold = Fold::new(logs);
     while let Some(entry) = fold.read_up_to(Moment::Index(index))? {
         if entry.entry.at.index < index {
             fold.apply(&entry)?;
@@ -121,7 +121,7 @@ let mut fold = Fold::new(logs);
             continue;
         }
         progress.end();
-let items = items_about(&entry, device, fold.state())?;
+        let items = items_about(&entry, device, fold.state())?;
         return match items[..] {
             [item] => Ok(item),
             [] => Err(coded(CHECK_FAILED, format!("entry {index} has nothing about {device}"))),
