@@ -104,6 +104,9 @@ impl TreeIndexer {
         let is_resting = progress.stuck.is_some_and(|(_, tried)| tried.elapsed() < HOLES_AGAIN_AFTER);
         if let Some(hole) = writer.first_hole().filter(|_| !is_resting) {
             writer.fill_holes(&mut source(), &mut goes_on)?;
+            if writer.first_hole().is_none() {
+                tracing::info!("the hashes in tree/ cover the whole log");
+            }
             let stuck = writer.first_hole().filter(|left| *left == hole);
             let told = std::mem::replace(&mut progress.stuck, stuck.map(|hole| (hole, Instant::now())));
             if let Some((from, through)) = stuck.filter(|_| told.is_none())

@@ -84,8 +84,8 @@ impl SegmentStream {
             return Ok(StreamItem::End);
         }
         self.fill(Frame::claimed_length(&self.window))?;
-        let frame = match Frame::read(self.file.cipher.identity(), self.offset, &self.window) {
-            Ok(frame) => frame.detach(),
+        let (frame, durable) = match Frame::read(self.file.cipher.identity(), self.offset, &self.window) {
+            Ok(frame) => (frame.detach(), frame.place.durable),
             Err(damage) => return self.judge(damage),
         };
         let refused = |refusal| self.file.corrupt(self.offset, refusal);
@@ -95,7 +95,7 @@ impl SegmentStream {
         let record = record.map_body(<[u8]>::len);
         let opened = sealed.freeze();
         let record = record.map_body(|length| opened.slice(FRAME_BODY_AT..FRAME_BODY_AT + length));
-        (self.counter, self.durable) = (self.counter + 1, self.durable.max(frame.place.durable));
+        (self.counter, self.durable) = (self.counter + 1, self.durable.max(durable));
         Ok(StreamItem::Record(record, std::mem::replace(&mut self.offset, frame.end())))
     }
 

@@ -19,3 +19,4 @@ mod snapshot_refused;
 mod snapshots;
 mod suite;
 mod support;
+mod tree_index;

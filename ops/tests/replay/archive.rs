@@ -5,8 +5,11 @@ use crate::author::Author;
 use crate::evidence::signed;
 use crate::story::provisioned;
 use crate::{muster, muster_json, path};
+use nodes::entropy::OsEntropy;
 use nodes::storage::disk::OsDisk;
+use nodes::storage::node_history::NodeHistory;
 use nodes::storage::retention::{MANIFEST_FILE, Retention};
+use nodes::storage::tree_index::{IndexWriter, TreeIndex};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -56,6 +59,25 @@ fn log_and_archive_together_are_replayed_explained_proved_and_verified_as_the_wh
     let before = ask(None);
     let archive = retire(&author);
     assert_eq!(before, ask(Some(&archive)));
+}
+
+#[test]
+fn with_the_index_of_the_tree_a_proof_needs_no_other_old_segment_and_names_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let author = history(dir.path());
+    let index = TreeIndex::new(Arc::new(OsDisk), vec![author.data()], &author.keyring).unwrap();
+    let mut log = NodeHistory::new(Arc::new(OsDisk), vec![author.data().join("log")], index.keys.clone());
+    let late = (author.index() * 3 / 4).to_string();
+    let commands = [&["log", "prove", &late][..], &["log", "prove", &late, "--sign"], &["log", "checkpoint"]];
+    let ask = |archive| commands.map(|command| muster_json(&with(&author, archive, command)));
+    let from_entry_0 = ask(None);
+    let mut writer = IndexWriter::empty(index, Arc::new(OsEntropy));
+    writer.extend(&mut log, author.index() + 1, &mut || true).unwrap();
+    let archive = retire(&author);
+    std::fs::remove_file(archive.join("segment-0000000000000001.log")).unwrap();
+    assert_eq!(ask(Some(&archive)), from_entry_0);
+    let ran = muster(&with(&author, Some(&archive), &["log", "prove", "1"]));
+    assert!(ran.code == 5 && ran.stderr.contains("lacks segment-0000000000000001.log;"), "{}", ran.stderr);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod copies;
 mod restores;
+mod seeking;
 
 use crate::support::life::{lefts, small};
 use crate::support::mem_disk::{Faults, MemDisk};
