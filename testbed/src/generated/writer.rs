@@ -16,10 +16,10 @@ use nodes::storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
 use nodes::storage::disk::OsDisk;
 use nodes::storage::error::PoisonError;
 use nodes::storage::log::{DurableLog, LogOptions};
-use nodes::storage::view::LogEntry;
-use std::collections::{BTreeMap, BTreeSet};
 use nodes::storage::node_history::NodeHistory;
 use nodes::storage::tree_index::{IndexWriter, TreeIndex};
+use nodes::storage::view::LogEntry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -37,8 +37,8 @@ const ENTRIES_KEPT: u64 = 10_000;
 
 pub(super) struct LogWriter {
     log: DurableLog,
-dir: PathBuf,
-index: TreeIndex,
+    dir: PathBuf,
+    index: TreeIndex,
     term: u64,
     next: LogIndex,
     /// The position up to which raft deletes entries at the next snapshot.
@@ -79,11 +79,23 @@ impl LogWriter {
         let options = LogOptions::new(data.join(LOG_FOLDER), cluster, NODE, keys, birth);
         let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
         let index = TreeIndex::new(Arc::new(OsDisk), vec![data.to_owned()], keyring)?;
-let (done, durable) = channel();
+        let (done, durable) = channel();
         let (term, next, batches, events, under_way_bytes) = (0, 0, 0, 0, 0);
         let forgotten = LogPosition { term, index: next };
-        let mut writer =
-            LogWriter { log, dir: data.join(LOG_FOLDER), index, term, next, forgotten, now, batches, events, done, durable, under_way_bytes };
+        let mut writer = LogWriter {
+            log,
+            dir: data.join(LOG_FOLDER),
+            index,
+            term,
+            next,
+            forgotten,
+            now,
+            batches,
+            events,
+            done,
+            durable,
+            under_way_bytes,
+        };
         writer.append(EntryBody::Membership(alone()?))?;
         writer.lead()?;
         Ok(writer)
@@ -163,7 +175,11 @@ let (done, durable) = channel();
         self.log.close()?;
         // As a node does in the background.
         let mut history = NodeHistory::new(Arc::new(OsDisk), vec![self.dir.clone()], self.index.keys.clone());
-        IndexWriter::empty(self.index.clone(), Arc::new(OsEntropy)).extend(&mut history, self.next, &mut || true)?;
+        IndexWriter::empty(self.index.clone(), Arc::new(OsEntropy)).extend(
+            &mut history,
+            self.next,
+            &mut || true,
+        )?;
         let until = self.now();
         Ok(LogSummary { last: self.next - 1, until, events: self.events })
     }

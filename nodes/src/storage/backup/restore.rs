@@ -10,6 +10,7 @@ use super::{ARCHIVE, Backup, BackupError, DATA, ReportProgress, sources};
 use crate::config::NodeConfig;
 use crate::storage::disk::OsDisk;
 use crate::storage::error::StorageError;
+use crate::storage::files::remove_if_there;
 use crate::storage::retention::MANIFEST_FILE;
 use crate::storage::{LOG_FOLDER, json_file, log};
 use events::ids::{Generation, NodeId};
@@ -73,7 +74,7 @@ pub fn restore(
         let files = files_below(data)?.into_iter().map(|(file, _)| file);
         Ok(files.filter(|file| *file != marker && !is_in_archive(file)).collect())
     };
-    let remove_all = || present()?.iter().try_for_each(|file| json_file::remove_if_there(&OsDisk, file));
+    let remove_all = || present()?.iter().try_for_each(|file| remove_if_there(&OsDisk, file));
     if let Some(file) = present()?.pop().filter(|_| !marker.exists()) {
         return Err(BackupError::NotEmpty { file });
     }
@@ -98,7 +99,7 @@ pub fn restore(
         hand_over(&top, owner, &written);
         files::sync_folders(&top, &written)?;
     }
-    json_file::remove_if_there(&OsDisk, &marker)?;
+    remove_if_there(&OsDisk, &marker)?;
     files::sync_folders(data, &[marker])?;
     Ok(if kept_archive { RestoreOutcome::KeptArchive } else { RestoreOutcome::Restored })
 }
@@ -127,7 +128,7 @@ fn copy_folder(
         let (metadata, source) = opened.map_err(StorageError::io("opening", &file))?;
         let temporary = target.with_extension("tmp");
         if files::copy(&source, &metadata, &temporary)? != *digest {
-            json_file::remove_if_there(&OsDisk, &temporary)?;
+            remove_if_there(&OsDisk, &temporary)?;
             return Err(BackupError::Damaged { file });
         }
         std::fs::rename(&temporary, &target).map_err(StorageError::io("renaming to", &target))?;

@@ -13,6 +13,7 @@ use crate::config::NodeConfig;
 use crate::entropy::OsEntropy;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::storage::error::{CorruptionKind, StorageError};
+use crate::storage::files::remove_if_there;
 use crate::storage::gaps::BACKFILL_FOLDER;
 use crate::storage::log_reader::LogReader;
 use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
@@ -246,7 +247,7 @@ impl Copier {
         for (path, metadata) in files_below(&self.dir)? {
             match path.strip_prefix(&self.dir).is_ok_and(|name| self.digests.contains_key(name)) {
                 true => bytes += metadata.len(),
-                false => json_file::remove_if_there(&OsDisk, &path)?,
+                false => remove_if_there(&OsDisk, &path)?,
             }
         }
         Ok(bytes)
