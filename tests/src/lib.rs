@@ -3,9 +3,9 @@
 //!
 //! The tests do not build the programs. `./ops/test` does so before it runs them.
 
-pub mod attacked;
 pub mod bench;
 pub mod gate;
+pub mod generated;
 pub mod regions;
 
 use std::path::{Path, PathBuf};

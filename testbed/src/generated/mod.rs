@@ -24,7 +24,7 @@ use events::time::Timestamp;
 use fleet::Fleet;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use pending_folder::PendingFolder;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use simulation::Chance;
 use std::path::{Path, PathBuf};
 use writer::LogWriter;
@@ -54,10 +54,12 @@ pub struct LogPlan {
     /// Log time of its first entry.
     pub begin: Timestamp,
     pub seed: u64,
+    /// The size at which a segment is sealed.
+    pub segment_bytes: u64,
 }
 
 /// What was made.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GeneratedLog {
     /// The data folder, for `--data`.
     pub data: PathBuf,
@@ -128,7 +130,7 @@ pub fn make(
     let keyring = Keyring::generate(&mut EntropyRng(&OsEntropy), ClusterId::from_bytes(chance.bytes()));
     folder.write_keyring(&keyring)?;
 
-    let mut writer = LogWriter::begin(&folder.data(), &keyring, plan.begin.as_millis())?;
+    let mut writer = LogWriter::begin(&folder.data(), &keyring, plan)?;
     factory::found(&mut writer, plan, &mut || go_on(LogProgress { heartbeats: 0, devices: 0 }))?;
     factory::import(&mut writer, plan, &mut |devices| go_on(LogProgress { heartbeats: 0, devices }))?;
     let mut fleet = Fleet::new(plan, chance);

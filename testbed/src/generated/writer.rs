@@ -1,5 +1,6 @@
 //! Writes entries like the node of a leader: with the real log, synced, and a commit mark after each.
 
+use super::LogPlan;
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use events::batch::{Batch, BatchId, stamped};
@@ -71,12 +72,13 @@ fn alone() -> Result<Bytes> {
 
 impl LogWriter {
     /// Begins the log of a new node in `data`, with a first leader.
-    pub(super) fn begin(data: &Path, keyring: &Keyring, now: u64) -> Result<Self> {
-        let cluster = keyring.cluster;
+    pub(super) fn begin(data: &Path, keyring: &Keyring, plan: &LogPlan) -> Result<Self> {
+        let (cluster, now) = (keyring.cluster, plan.begin.as_millis());
         BirthFile::fresh(cluster, NODE, 1, &OsEntropy).write_to(&OsDisk, data)?;
         let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
         let birth = EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE));
         let options = LogOptions::new(data.join(LOG_FOLDER), cluster, NODE, keys, birth);
+        let options = LogOptions { segment_bytes_target: plan.segment_bytes, ..options };
         let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
         let index = TreeIndex::new(Arc::new(OsDisk), vec![data.to_owned()], keyring)?;
         let (done, durable) = channel();

@@ -4,7 +4,8 @@
 //! heartbeat a minute have in that time: a reboot in five days for each.
 
 use super::goals::{Goal, at_most};
-use anyhow::{Context as _, Result, bail};
+use crate::generated::{answer, make_log};
+use anyhow::{Result, bail};
 use serde::Serialize;
 use serde_json::Value;
 use std::path::Path;
@@ -37,23 +38,15 @@ pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFi
     let (data, keyring) = (dir.path().join("data"), dir.path().join("data.keyring.json"));
     let heartbeats = u64::from(devices) * DAYS * 86_400 / INTERVAL_SECONDS;
     say(&format!("making a log of {devices} devices and {DAYS} days"));
-    let numbers = [
-        ("--devices", devices.into()),
-        ("--heartbeats", heartbeats),
-        ("--interval", INTERVAL_SECONDS),
-        ("--incidents", INCIDENTS),
-    ];
-    let mut make = Command::new(muster);
-    make.args(["log", "make", "--json", "--out"]).arg(&data);
-    for (flag, number) in numbers {
-        make.arg(flag).arg(u64::to_string(&number));
-    }
-    let made = answer(&mut make)?;
+    let flags = format!(
+        "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --incidents {INCIDENTS}"
+    );
+    let made = make_log(muster, &data, &flags)?;
 
     let signals = dir.path().join("signals");
     let what_if = |rules: [&str; 2]| -> Result<(f64, Value)> {
         let mut command = Command::new(muster);
-        command.args(["replay", "what-if", "--json"]).args(rules);
+        command.args(["replay", "what-if"]).args(rules);
         for (flag, path) in [("--data", &data), ("--keyring", &keyring), ("--signals", &signals)] {
             command.arg(flag).arg(path);
         }
@@ -72,7 +65,7 @@ pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFi
     let slowest = scenarios_seconds.max(policies_seconds);
     Ok(BackTestFigures {
         devices,
-        log_bytes: made["bytes"].as_u64().unwrap_or(0),
+        log_bytes: made.bytes,
         signals_bytes: super::log_bytes::of(&signals)?,
         signals: first["signals"].as_u64().unwrap_or(0),
         first_seconds,
@@ -80,14 +73,6 @@ pub fn run(muster: &Path, devices: u32, say: &dyn Fn(&str)) -> Result<BackTestFi
         policies_seconds,
         goal: at_most("seconds for a month:", SECONDS_MAX, slowest),
     })
-}
-
-fn answer(command: &mut Command) -> Result<Value> {
-    let output = command.output().context("starting muster")?;
-    if !output.status.success() {
-        bail!("{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    serde_json::from_slice(&output.stdout).context("the output of muster")
 }
 
 impl BackTestFigures {

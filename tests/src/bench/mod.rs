@@ -16,6 +16,8 @@
 //!   alone.rs       (c) without the others, for whoever profiles it: `muster-bench alone`
 //!   detection.rs   (c) with all rules beside (c) without any: `muster-bench detection`
 //!   back_test.rs   a month of a million terminals judged by other rules: `muster-bench back-test`
+//!   age/           the same jobs on a short and on a long history: `muster-bench age`
+//!   restart.rs     a node with a large fleet comes back: `muster-bench restart`
 //!   logins.rs      all terminals of a region log in at the gate at once: `muster-bench logins`
 //!   replay/        history read again, beside a JetStream consumer: `muster-bench replay`
 //! ```
@@ -25,6 +27,7 @@
 //! the same for all of them. Everything listens only on loopback.
 
 mod activations;
+pub mod age;
 pub mod alone;
 pub mod back_test;
 pub mod detection;

@@ -10,7 +10,7 @@
 //! cache, as after a crash of the process. Sockets, TLS and NATS are left out.
 
 use super::machine::Machine;
-use super::replay;
+use crate::generated::make_log;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use control::cluster::regions::Regions;
@@ -79,7 +79,11 @@ pub async fn run(plan: &RestartPlan, say: &dyn Fn(&str)) -> Result<RestartReport
     let dir = super::own_folder()?;
     let data = dir.path().join("data");
     say(&format!("making a log of {} devices and {} heartbeats", plan.devices, plan.heartbeats));
-    let log = replay::make_log(&plan.muster, plan.devices, plan.heartbeats, 256, &data)?;
+    let log = make_log(
+        &plan.muster,
+        &data,
+        &format!("--devices {} --heartbeats {}", plan.devices, plan.heartbeats),
+    )?;
     let keyring = Arc::new(read_keyring(&log.keyring)?);
     say("folding it up to its last snapshot");
     let stands_at = log.last.saturating_sub(plan.behind);

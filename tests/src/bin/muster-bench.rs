@@ -3,9 +3,11 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand};
+use control::output::line;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::programs::find_nats_server;
+use tests::bench::age::{self, AgePlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
@@ -93,8 +95,30 @@ enum Command {
         #[arg(long, value_name = "N", default_value_t = 19_500)]
         terminals: usize,
     },
+    /// Measure restart, upgrade, proofs, replay, verification and backup on one fleet with 1, 10 and 100 times the history;
+    /// needs 5 GB of disk
+    Age(Age),
     /// Measure muster alone, at one window: rate, latency, and CPU time per heartbeat; for profiling
     Alone,
+}
+
+#[derive(Args)]
+struct Age {
+    /// Devices of the fleet
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    devices: u32,
+    /// Heartbeats of the shortest history
+    #[arg(long, value_name = "N", default_value_t = 1_000_000)]
+    heartbeats: u64,
+    /// The length of each history, as a multiple of --heartbeats
+    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "1,10,100")]
+    factors: Vec<u64>,
+    /// The size of segments; the shortest history should have whole ones. Nodes write 64
+    #[arg(long, value_name = "MIB", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=64))]
+    segment_mib: u64,
+    /// Folder with the `muster` of the last release, from whose snapshot the upgrade begins
+    #[arg(long, value_name = "DIR", env = "MUSTER_RELEASED")]
+    released: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -140,59 +164,63 @@ async fn main() -> Result<()> {
     }
     let (say, json) = (|text: &str| eprintln!("bench: {text}"), arguments.common.json);
     if let Some(task) = &arguments.fold {
-        return print(&serde_json::to_string(&fold::fold(task)?).context("writing the figures")?);
+        return line(&serde_json::to_string(&fold::fold(task)?).context("writing the figures")?);
     }
-    if let Some(Command::Replay(flags)) = &arguments.command {
-        let report = replay::run(&replay_plan_of(&arguments.common, flags)?, &say).await?;
-        print(&if json { pretty(&report)? } else { report.table() })?;
-        if !report.is_consistent() {
-            bail!("two folds of one log gave different states");
+    let (smoke, (muster, nats_server)) = (arguments.common.smoke, programs(&arguments.common)?);
+    match &arguments.command {
+        None => show(json, &run(&plan_of(&arguments)?, &say).await?, |report| report.table()),
+        Some(Command::Replay(flags)) => {
+            let report = replay::run(&replay_plan_of(&arguments.common, flags)?, &say).await?;
+            show(json, &report, |report| report.table())?;
+            if report.is_consistent() { Ok(()) } else { bail!("two folds of one log gave different states") }
         }
-        return Ok(());
+        Some(Command::Age(flags)) => {
+            let report = age::run(&age_plan_of(muster, smoke, flags), &say).await?;
+            show(json, &report, |report| report.table())?;
+            if report.is_complete() { Ok(()) } else { bail!("some jobs failed") }
+        }
+        &Some(Command::Restart(Restart { devices, heartbeats, behind })) => {
+            let (devices, heartbeats) = if smoke { (50, 20_000) } else { (devices, heartbeats) };
+            let report = restart::run(&RestartPlan { muster, devices, heartbeats, behind }, &say).await?;
+            show(json, &report, |report| report.text())
+        }
+        &Some(Command::BackTest { devices }) => {
+            show(json, &back_test::run(&muster, if smoke { 500 } else { devices }, &say)?, |report| {
+                report.text()
+            })
+        }
+        &Some(Command::Detection { rounds }) => {
+            let plan = Plan { rounds: if smoke { 1 } else { rounds.max(1) }, ..plan_of(&arguments)? };
+            show(json, &detection::run(&plan, &say).await?, |report| report.text())
+        }
+        &Some(Command::Logins { terminals }) => {
+            let (logins, staying, calm) = if smoke { (200, 10, 2) } else { (terminals, 100, 10) };
+            let plan = LoginsPlan {
+                muster,
+                nats_server,
+                nodes: 3,
+                logins,
+                staying,
+                calm: Duration::from_secs(calm),
+            };
+            show(json, &logins::run(&plan, &say).await?, |report| report.text())
+        }
+        Some(Command::Alone) => alone::run(&plan_of(&arguments)?, &say).await,
     }
-    if let Some(Command::Restart(flags)) = &arguments.command {
-        let &Restart { devices, heartbeats, behind } = flags;
-        let (devices, heartbeats) = if arguments.common.smoke { (50, 20_000) } else { (devices, heartbeats) };
-        let (muster, _) = programs(&arguments.common)?;
-        let report = restart::run(&RestartPlan { muster, devices, heartbeats, behind }, &say).await?;
-        return print(&if json { pretty(&report)? } else { report.text() });
-    }
-    if let Some(Command::BackTest { devices }) = &arguments.command {
-        let (muster, _) = programs(&arguments.common)?;
-        let devices = if arguments.common.smoke { 500 } else { *devices };
-        let figures = back_test::run(&muster, devices, &say)?;
-        return print(&if json { pretty(&figures)? } else { figures.text() });
-    }
-    if let Some(Command::Detection { rounds }) = &arguments.command {
-        let plan = plan_of(&arguments)?;
-        let rounds = if plan.smoke { 1 } else { (*rounds).max(1) };
-        let report = detection::run(&Plan { rounds, ..plan }, &say).await?;
-        return print(&if json { pretty(&report)? } else { report.text() });
-    }
-    if let Some(Command::Logins { terminals }) = &arguments.command {
-        let (muster, nats_server) = programs(&arguments.common)?;
-        let (logins, staying, calm) =
-            if arguments.common.smoke { (200, 10, 2) } else { (*terminals, 100, 10) };
-        let calm = Duration::from_secs(calm);
-        let plan = LoginsPlan { muster, nats_server, nodes: 3, logins, staying, calm };
-        let report = logins::run(&plan, &say).await?;
-        return print(&if json { pretty(&report)? } else { report.text() });
-    }
-    if let Some(Command::Alone) = &arguments.command {
-        return alone::run(&plan_of(&arguments)?, &say).await;
-    }
-    let report = run(&plan_of(&arguments)?, &say).await?;
-    print(&if json { pretty(&report)? } else { report.table() })
 }
 
-fn pretty(report: &impl serde::Serialize) -> Result<String> {
-    serde_json::to_string_pretty(report).context("writing the report")
+fn show<T: serde::Serialize>(json: bool, report: &T, text: impl FnOnce(&T) -> String) -> Result<()> {
+    line(&if json { serde_json::to_string_pretty(report)? } else { text(report) })
 }
 
-#[allow(clippy::print_stdout, clippy::unnecessary_wraps, reason = "the report is this program's output")]
-fn print(text: &str) -> Result<()> {
-    println!("{text}");
-    Ok(())
+fn age_plan_of(muster: PathBuf, smoke: bool, flags: &Age) -> AgePlan {
+    let released = flags.released.as_ref().map(|folder| folder.join("muster"));
+    let (devices, heartbeats, mut factors, segment_bytes) = match smoke {
+        true => (200, 10_000, vec![1, 3], 128 << 10),
+        false => (flags.devices, flags.heartbeats, flags.factors.clone(), flags.segment_mib << 20),
+    };
+    factors.sort_unstable();
+    AgePlan { muster, released, devices, heartbeats, factors, segment_bytes }
 }
 
 fn replay_plan_of(common: &Common, flags: &Replay) -> Result<ReplayPlan> {
@@ -213,7 +241,7 @@ fn replay_plan_of(common: &Common, flags: &Replay) -> Result<ReplayPlan> {
 
 fn programs(common: &Common) -> Result<(PathBuf, PathBuf)> {
     let beside = std::env::current_exe().context("finding this program")?.with_file_name("muster");
-    let muster = common.muster.clone().unwrap_or(beside);
+    let muster = std::path::absolute(common.muster.as_ref().unwrap_or(&beside))?;
     if !muster.is_file() {
         bail!("there is no {}; build it (`./ops/bench` does so) or name it with --muster", muster.display());
     }

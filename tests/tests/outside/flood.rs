@@ -2,7 +2,7 @@
 
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
-use tests::attacked::AttackedCluster;
+use tests::generated::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]

@@ -2,7 +2,7 @@
 
 use crate::support::{CommandOutput, muster};
 use serde_json::Value;
-use tests::attacked::AttackedCluster;
+use tests::generated::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_is_ordered_at_once() {

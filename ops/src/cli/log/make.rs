@@ -6,6 +6,7 @@ use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::times::{self, TimeError, TimeRole};
+use events::limits::SEGMENT_BYTES_TARGET;
 use events::time::Timestamp;
 use std::path::PathBuf;
 use testbed::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, make};
@@ -58,6 +59,9 @@ pub(crate) struct MakeArguments {
     /// Determines what happens to which device
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
+    /// Seal segments at this size, so that a small log has several; for benchmarks
+    #[arg(long, hide = true, value_name = "BYTES", default_value_t = SEGMENT_BYTES_TARGET, value_parser = clap::value_parser!(u64).range(4_096..=SEGMENT_BYTES_TARGET))]
+    segment_bytes: u64,
     /// Show the progress, also with --json and without a terminal
     #[arg(long)]
     progress: bool,
@@ -75,6 +79,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
         copied,
         begin,
         seed,
+        segment_bytes,
         progress,
     } = arguments;
     let plan = LogPlan {
@@ -86,6 +91,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
         copied,
         begin: begin.unwrap_or(BEGIN),
         seed,
+        segment_bytes,
     };
 
     let keyring = keyring.unwrap_or_else(|| {

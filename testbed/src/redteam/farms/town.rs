@@ -78,6 +78,7 @@ impl Town {
             copied: 0,
             begin: BEGIN,
             seed: 1,
+            segment_bytes: events::limits::SEGMENT_BYTES_TARGET,
         };
         let mut log = Log::begin(plan.begin);
         let mut all = burn(&mut log, &plan)?;

@@ -6,7 +6,7 @@
 
 use super::super::load::{Pace, Request, WORKERS, open, send};
 use super::super::servers::{ask_jetstream, connect, is_stored, plain_server};
-use super::{Log, ReplayPlan};
+use super::ReplayPlan;
 use anyhow::{Context as _, Result, ensure};
 use async_nats::{Client, Subject};
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use testbed::generated::GeneratedLog;
 
 const STREAM: &str = "HISTORY";
 const SUBJECT: &str = "history";
@@ -38,7 +39,7 @@ struct Device {
 }
 
 /// Measures how many heartbeats per second a consumer folds.
-pub(super) async fn measure(plan: &ReplayPlan, log: &Log, dir: &Path) -> Result<f64> {
+pub(super) async fn measure(plan: &ReplayPlan, log: &GeneratedLog, dir: &Path) -> Result<f64> {
     let settings = format!("jetstream {{ store_dir: \"{}\" }}", std::path::absolute(dir)?.display());
     let (url, _server) = plain_server(&plan.nats_server, dir, &settings)?;
     let client = connect(&url).await?;
@@ -56,7 +57,7 @@ pub(super) async fn measure(plan: &ReplayPlan, log: &Log, dir: &Path) -> Result<
 }
 
 /// The first heartbeats of the log, each as one message.
-fn messages(log: &Log, count: usize) -> Result<Vec<Bytes>> {
+fn messages(log: &GeneratedLog, count: usize) -> Result<Vec<Bytes>> {
     let (keyring, mut messages) = (read_keyring(&log.keyring)?, Vec::with_capacity(count));
     for history in open_log(&log.data, &keyring)? {
         let History::Entry(held) = history? else { continue };

@@ -1,12 +1,12 @@
 //! Measures everything: read, checksum, decrypt, fold. It runs in a separate process, so that its memory can be
 //! measured.
 
-use super::Log;
 use anyhow::{Context as _, Result, bail};
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use ops::spent::{Spent, memory_bytes};
 use serde::{Deserialize, Serialize};
 use std::process::Command;
+use testbed::generated::GeneratedLog;
 
 /// The measurements of one fold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct FoldFigures {
     pub digest: String,
 }
 
-pub(super) fn measure(log: &Log, threads: usize) -> Result<FoldFigures> {
+pub(super) fn measure(log: &GeneratedLog, threads: usize) -> Result<FoldFigures> {
     let mut command = Command::new(std::env::current_exe().context("finding this program")?);
     command.arg("--fold").arg(serde_json::to_string(&(log, threads)).context("the fold's task")?);
     let output = command.output().context("starting a fold")?;
@@ -36,7 +36,7 @@ pub(super) fn measure(log: &Log, threads: usize) -> Result<FoldFigures> {
 
 /// The fold's process: `task` as [`measure`] gives it.
 pub fn fold(task: &str) -> Result<FoldFigures> {
-    let (Log { data, keyring, beats_from, devices, .. }, threads): (Log, usize) =
+    let (GeneratedLog { data, keyring, beats_from, devices, .. }, threads): (GeneratedLog, usize) =
         serde_json::from_str(task).context("the fold's task")?;
     let keyring = read_keyring(&keyring)?;
     let resident = resident()?;

@@ -19,12 +19,11 @@ mod report;
 
 pub use report::ReplayReport;
 
-use anyhow::{Context as _, Result, bail};
+use crate::generated::make_log;
+use anyhow::{Context as _, Result};
 use control::offline::read_keyring;
 use report::SizeFigures;
-use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 /// The size of the measurement.
 #[derive(Clone, Debug)]
@@ -40,20 +39,6 @@ pub struct ReplayPlan {
     /// Heartbeats in the JetStream.
     pub messages: usize,
     pub smoke: bool,
-}
-
-/// A generated log, from the output of `muster log make --json`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Log {
-    data: PathBuf,
-    pub(super) keyring: PathBuf,
-    devices: u32,
-    heartbeats: u64,
-    /// The entry with the first heartbeats.
-    beats_from: u64,
-    pub(super) last: u64,
-    pub(super) bytes: u64,
-    seconds: f64,
 }
 
 impl ReplayPlan {
@@ -92,7 +77,8 @@ pub async fn run(plan: &ReplayPlan, say: &dyn Fn(&str)) -> Result<ReplayReport> 
         say(&format!("making a log of {devices} devices and {} heartbeats", plan.heartbeats));
         let folder = dir.path().join(devices.to_string());
         std::fs::create_dir_all(&folder).context("a folder for the log")?;
-        let log = make_log(&plan.muster, devices, plan.heartbeats, plan.batch, &folder.join("data"))?;
+        let flags = format!("--devices {devices} --heartbeats {} --batch {}", plan.heartbeats, plan.batch);
+        let log = make_log(&plan.muster, &folder.join("data"), &flags)?;
         let mut figures = SizeFigures::of(devices, log.seconds);
         for round in 1..=plan.rounds {
             say(&format!("{devices} devices, round {round} of {}", plan.rounds));
@@ -109,18 +95,4 @@ pub async fn run(plan: &ReplayPlan, say: &dyn Fn(&str)) -> Result<ReplayReport> 
     }
     report.conclude();
     Ok(report)
-}
-
-pub(super) fn make_log(muster: &Path, devices: u32, heartbeats: u64, batch: u32, data: &Path) -> Result<Log> {
-    let mut command = Command::new(muster);
-    command.args(["log", "make", "--json", "--out"]).arg(data);
-    let numbers = [u64::from(devices), heartbeats, u64::from(batch)];
-    for (flag, value) in ["--devices", "--heartbeats", "--batch"].into_iter().zip(numbers) {
-        command.arg(flag).arg(value.to_string());
-    }
-    let output = command.output().context("starting `muster log make`")?;
-    if !output.status.success() {
-        bail!("`muster log make` failed: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    serde_json::from_slice(&output.stdout).context("the output of `muster log make`")
 }

@@ -1,14 +1,14 @@
 //! Measures only reading the files, which is the upper limit.
 
-use super::Log;
 use anyhow::{Context as _, Result};
 use ops::spent::Spent;
 use std::io::Read as _;
+use testbed::generated::GeneratedLog;
 
 const AT_ONCE: usize = 256 * 1024;
 
 /// Bytes per second of CPU time.
-pub(super) fn measure(log: &Log) -> Result<f64> {
+pub(super) fn measure(log: &GeneratedLog) -> Result<f64> {
     // Reads the files once, to fill the page cache.
     read_all(log)?;
     let started = Spent::mark();
@@ -16,7 +16,7 @@ pub(super) fn measure(log: &Log) -> Result<f64> {
     Ok(bytes as f64 / started.since().cpu_seconds)
 }
 
-fn read_all(log: &Log) -> Result<u64> {
+fn read_all(log: &GeneratedLog) -> Result<u64> {
     let (mut buffer, mut sum) = (vec![0; AT_ONCE], 0);
     let folder = log.data.join("log");
     for entry in std::fs::read_dir(&folder).with_context(|| format!("listing {}", folder.display()))? {

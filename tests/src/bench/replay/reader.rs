@@ -1,6 +1,5 @@
 //! Measures reading, checking and decrypting, without the fold.
 
-use super::Log;
 use anyhow::{Result, ensure};
 use control::offline::open_log;
 use events::batch::{access, split_stamp};
@@ -10,6 +9,7 @@ use events::log::record::EntryBody;
 use nodes::storage::log_reader::History;
 use ops::spent::Spent;
 use serde::Serialize;
+use testbed::generated::GeneratedLog;
 
 /// Measurements of the part with heartbeats, per second of CPU time.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -19,7 +19,7 @@ pub struct ReaderFigures {
     pub bytes_per_heartbeat: f64,
 }
 
-pub(super) fn measure(log: &Log, keyring: &Keyring) -> Result<ReaderFigures> {
+pub(super) fn measure(log: &GeneratedLog, keyring: &Keyring) -> Result<ReaderFigures> {
     let (mut began, mut bytes, mut sample) = (None, 0, 0);
     for history in open_log(&log.data, keyring)? {
         let History::Entry(held) = history? else { continue };

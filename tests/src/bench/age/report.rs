@@ -1,0 +1,126 @@
+//! The costs of each job by the length of the history, and whether they stay within the goals.
+
+use super::cost::Cost;
+use crate::bench::goals::{self, Goal, at_most};
+use crate::bench::machine::Machine;
+use serde::Serialize;
+use std::fmt::Write as _;
+
+/// The most that a job may cost on the longest history, as a multiple of its cost on the shortest.
+const RATIO_MAX: f64 = 2.0;
+/// The most that derived data may take of the longest log, in percent.
+const DERIVED_PERCENT_MAX: f64 = 3.0;
+
+#[derive(Serialize)]
+pub struct AgeReport {
+    #[serde(flatten)]
+    machine: Machine,
+    devices: u32,
+    /// The shortest first.
+    histories: Vec<History>,
+    goals: Vec<Goal>,
+}
+
+/// The measurements on one log.
+#[derive(Serialize)]
+pub struct History {
+    pub heartbeats: u64,
+    pub log_bytes: u64,
+    pub derived_bytes: u64,
+    pub jobs: Vec<JobResult>,
+}
+
+#[derive(Serialize)]
+pub struct JobResult {
+    pub job: &'static str,
+    /// None if it failed.
+    pub cost: Option<Cost>,
+}
+
+impl History {
+    fn cost(&self, job: &str) -> Option<Cost> {
+        self.jobs.iter().find(|result| result.job == job)?.cost
+    }
+
+    #[must_use]
+    pub fn derived_percent(&self) -> f64 {
+        100.0 * self.derived_bytes as f64 / self.log_bytes as f64
+    }
+}
+
+impl AgeReport {
+    pub(super) fn of(machine: Machine, devices: u32, histories: Vec<History>) -> Self {
+        let mut report = AgeReport { machine, devices, histories, goals: Vec::new() };
+        let worst =
+            |job| report.ratios(job).map_or(f64::NAN, |ratios| ratios.into_iter().fold(0.0, f64::max));
+        let mut goals: Vec<_> = report
+            .jobs()
+            .map(|job| at_most(&format!("{job}: the highest ratio"), RATIO_MAX, worst(job)))
+            .collect();
+        let derived = report.histories.last().map_or(f64::NAN, History::derived_percent);
+        goals.push(at_most("derived data in percent of the longest log", DERIVED_PERCENT_MAX, derived));
+        report.goals = goals;
+        report
+    }
+
+    /// Whether every job ran to its end on every history.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.histories.iter().flat_map(|history| &history.jobs).all(|result| result.cost.is_some())
+    }
+
+    #[must_use]
+    pub fn table(&self) -> String {
+        let head = |history: &History| {
+            format!(" {} heartbeats, {} MB |", history.heartbeats, history.log_bytes / 1_000_000)
+        };
+        let mut text = format!(
+            "{}; {} devices\n\n| job |{} longest to shortest: time, memory, read |\n|---|---|{}\n",
+            self.machine,
+            self.devices,
+            self.histories.iter().map(head).collect::<String>(),
+            "---|".repeat(self.histories.len()),
+        );
+        for job in self.jobs() {
+            let cell =
+                |history: &History| history.cost(job).map_or("failed".to_owned(), |cost| cost.to_string());
+            let cells: Vec<_> = self.histories.iter().map(cell).collect();
+            let ratios = self.ratios(job).map(|ratios| ratios.map(|ratio| format!("{ratio:.1}")).join(", "));
+            let _ = writeln!(text, "| {job} | {} | {} |", cells.join(" | "), ratios.unwrap_or_default());
+        }
+        let derived = self.histories.iter().map(|history| format!(" {:.1} % |", history.derived_percent()));
+        format!("{text}| derived data |{} |\n{}", derived.collect::<String>(), goals::table(&self.goals))
+    }
+
+    fn jobs(&self) -> impl Iterator<Item = &'static str> {
+        self.histories.first().into_iter().flat_map(|history| &history.jobs).map(|result| result.job)
+    }
+
+    fn ratios(&self, job: &str) -> Option<[f64; 3]> {
+        Some(self.histories.last()?.cost(job)?.ratios_to(self.histories.first()?.cost(job)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_misses_its_goal_if_it_fails_or_one_cost_more_than_doubles() {
+        let history = |read_bytes: [Option<u64>; 3]| {
+            let cost = |read_bytes| Cost { seconds: 1.0, memory_bytes: 1, read_bytes };
+            let jobs = ["a", "b", "c"]
+                .into_iter()
+                .zip(read_bytes)
+                .map(|(job, read)| JobResult { job, cost: read.map(cost) });
+            History { heartbeats: 1, log_bytes: 100, derived_bytes: 3, jobs: jobs.collect() }
+        };
+        let report = AgeReport::of(
+            Machine::this(),
+            1,
+            vec![history([Some(10); 3]), history([Some(20), Some(21), None])],
+        );
+        assert_eq!(report.goals.iter().map(|goal| goal.met).collect::<Vec<_>>(), [true, false, false, true]);
+        assert!(!report.is_complete());
+    }
+}
