@@ -2,37 +2,37 @@
 //!
 //! ```text
 //!   directories ──▶ logs.rs ──▶ fold.rs ──┬─▶ its state at a moment.rs ──▶ differences.rs, story.rs
-//!       (ahead.rs)  one history           └─▶ export/: events and projections as tables
+//!       (read_ahead.rs)  one history           └─▶ export/: events and projections as tables
 //!   audit.rs: compares the history with signed heads
-//!   passed.rs: the progress in the files
-//!   trouble.rs: errors in files, and what can still be read
+//!   bytes_read.rs: the progress in the files
+//!   errors.rs: errors in files, and what can still be read
 //! ```
 
 mod affected;
-mod ahead;
 pub mod audit;
 pub mod back_test;
+mod bytes_read;
 pub mod differences;
+mod errors;
 pub mod export;
 mod fold;
 mod logs;
 mod mended;
 pub mod moment;
-mod passed;
+mod read_ahead;
 mod signals;
 pub mod story;
-mod trouble;
-mod unknown;
+mod unknown_events;
 pub mod what_if;
 
 pub use affected::items_about;
-pub use fold::{Fold, Folded};
+pub use bytes_read::BytesRead;
+pub use errors::refusal;
+pub use fold::{Fold, FoldedEntry};
 pub use logs::Logs;
 pub use mended::Mended;
 pub use moment::Moment;
-pub use passed::Passed;
-pub use signals::Shelf;
-pub use trouble::refusal;
+pub use signals::SignalStore;
 
 use crate::exit::{USAGE, coded};
 use crate::files::read_text;

@@ -21,7 +21,7 @@ const DETECTION_FINDING: u32 = 2004;
 const ROLE_TARGET: (u32, &str) = (1, "Target");
 const ROLE_RELATED: (u32, &str) = (4, "Related");
 /// Kinds of subjects whose names tell what they are.
-const TOLD_BY_NAME: [&str; 7] = ["device", "lot", "station", "address", "record", "batch", "code"];
+const KINDS_IN_NAMES: [&str; 7] = ["device", "lot", "station", "address", "record", "batch", "code"];
 
 /// One thing that became of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ enum Activity {
 }
 
 /// A Detection Finding, and when it happened.
-pub struct Told {
+pub struct FindingEvent {
     pub index: LogIndex,
     pub at: Timestamp,
     pub finding: Value,
@@ -41,16 +41,16 @@ pub struct Told {
 
 /// All that became of a flag, in the order of the log. `right` is whether people found it right, if anybody judged it.
 #[must_use]
-pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<bool>) -> Vec<Told> {
-    let tell = |activity, judged: Option<&FlagDecision>| {
+pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<bool>) -> Vec<FindingEvent> {
+    let event_of = |activity, judged: Option<&FlagDecision>| {
         let (index, at) = judged.map_or((flag.raised, flag.raised_at), |judged| (judged.index, judged.stamp));
-        Told { index, at, finding: finding((cluster, flag, right), activity, (index, at), judged) }
+        FindingEvent { index, at, finding: finding((cluster, flag, right), activity, (index, at), judged) }
     };
-    let mut told = vec![tell(Activity::Create, None)];
-    told.extend(flag.confirmed.as_deref().map(|judged| tell(Activity::Confirm, Some(judged))));
-    told.extend(flag.cleared.as_ref().map(|judged| tell(Activity::Close, Some(judged))));
-    told.sort_by_key(|told| told.index);
-    told
+    let mut event = vec![event_of(Activity::Create, None)];
+    event.extend(flag.confirmed.as_deref().map(|judged| event_of(Activity::Confirm, Some(judged))));
+    event.extend(flag.cleared.as_ref().map(|judged| event_of(Activity::Close, Some(judged))));
+    event.sort_by_key(|event| event.index);
+    event
 }
 
 /// As [`detection_findings`], for a flag of a kind that this version does not know, whatever `flag.kind` is.
@@ -60,9 +60,9 @@ pub fn findings_of_unknown_kind(
     flag: &FlagView,
     right: Option<bool>,
     kind: &str,
-) -> Vec<Told> {
+) -> Vec<FindingEvent> {
     let mut all = detection_findings(cluster, flag, right);
-    for Told { finding, .. } in &mut all {
+    for FindingEvent { finding, .. } in &mut all {
         let title = json!(format!("{kind} on {}", flag.subject));
         if !flag.reports_only() {
             (finding["severity_id"], finding["severity"]) = (json!(0), json!("Unknown"));
@@ -180,13 +180,13 @@ fn resources(flag: &FlagView) -> Vec<Value> {
     let subject = flag.subject.name();
     let members = flag.found.iter().flat_map(|found| &found.members).map(|member| member.who.as_str());
     let others =
-        members.filter(|who| *who != subject).map(|who| resource(told_by_name(who), who, ROLE_RELATED));
+        members.filter(|who| *who != subject).map(|who| resource(kind_in_name(who), who, ROLE_RELATED));
     std::iter::once(resource(Some(flag.subject.what()), &subject, ROLE_TARGET)).chain(others).collect()
 }
 
 /// What a member of a finding is, if its name says it.
-fn told_by_name(who: &str) -> Option<&'static str> {
-    TOLD_BY_NAME.into_iter().find(|what| format!("{what} {who}").parse::<FlagSubject>().is_ok())
+fn kind_in_name(who: &str) -> Option<&'static str> {
+    KINDS_IN_NAMES.into_iter().find(|what| format!("{what} {who}").parse::<FlagSubject>().is_ok())
 }
 
 /// The severity's number and name.
@@ -250,8 +250,8 @@ mod tests {
     }
 
     fn only(flag: &FlagView) -> Value {
-        let [told] = &detection_findings(CLUSTER, flag, None)[..] else { panic!("it is open") };
-        told.finding.clone()
+        let [event] = &detection_findings(CLUSTER, flag, None)[..] else { panic!("it is open") };
+        event.finding.clone()
     }
 
     /// The required fields of a Detection Finding, and the relations between their values.
@@ -275,12 +275,12 @@ mod tests {
 
     #[test]
     fn a_finding_names_the_scenario_what_it_says_and_everybody_who_took_part() {
-        let told = only(&of_scenario(false));
-        let analytic = &told["finding_info"]["analytic"];
+        let event = only(&of_scenario(false));
+        let analytic = &event["finding_info"]["analytic"];
         assert_eq!((&analytic["name"], &analytic["version"]), (&json!("card-farm"), &json!("3")));
-        assert_eq!(told["message"], "2 terminals behind eu.shop-7");
-        assert_eq!(told["finding_info"]["desc"], "2 terminals behind eu.shop-7. This may also be: a hotel");
-        let resources = told["resources"].as_array().unwrap();
+        assert_eq!(event["message"], "2 terminals behind eu.shop-7");
+        assert_eq!(event["finding_info"]["desc"], "2 terminals behind eu.shop-7. This may also be: a hotel");
+        let resources = event["resources"].as_array().unwrap();
         let who: Vec<_> = resources.iter().map(|one| (&one["type"], &one["role"])).collect();
         assert_eq!(who, [(&json!("source"), &json!("Target")), (&json!("device"), &json!("Related"))]);
     }
@@ -288,9 +288,9 @@ mod tests {
     #[test]
     fn a_rule_on_trial_raises_no_alert() {
         let (trial, stable) = (only(&of_scenario(true)), only(&of_scenario(false)));
-        let seen = |told: &Value| {
-            let state = told["finding_info"]["analytic"]["state"].clone();
-            (told["severity"].clone(), told["is_alert"].clone(), state)
+        let seen = |event: &Value| {
+            let state = event["finding_info"]["analytic"]["state"].clone();
+            (event["severity"].clone(), event["is_alert"].clone(), state)
         };
         assert_eq!(seen(&trial), (json!("Informational"), json!(false), json!("Experimental")));
         assert_eq!(seen(&stable), (json!("High"), json!(true), json!("Active")));
@@ -299,13 +299,13 @@ mod tests {
     #[test]
     fn each_thing_that_became_of_a_finding_is_told_once_in_the_order_of_the_log() {
         let flag = FlagView { confirmed: Some(Box::new(judged(20))), cleared: Some(judged(30)), ..flag() };
-        let told = detection_findings(CLUSTER, &flag, Some(true));
-        let seen: Vec<_> = told
+        let event = detection_findings(CLUSTER, &flag, Some(true));
+        let seen: Vec<_> = event
             .iter()
-            .map(|told| {
-                assert_eq!(told.finding["finding_info"]["uid"], flag.id.to_string());
-                assert_eq!(told.finding["metadata"]["sequence"], told.index);
-                (told.index, told.finding["type_uid"].clone(), told.finding["status"].clone())
+            .map(|event| {
+                assert_eq!(event.finding["finding_info"]["uid"], flag.id.to_string());
+                assert_eq!(event.finding["metadata"]["sequence"], event.index);
+                (event.index, event.finding["type_uid"].clone(), event.finding["status"].clone())
             })
             .collect();
         assert_eq!(

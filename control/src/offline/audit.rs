@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 /// An expected head of the log, and where it comes from.
 #[derive(Clone, Debug)]
-pub struct Expected {
+pub struct ExpectedHead {
     pub from: String,
     pub size: u64,
     pub root: TreeHash,
@@ -28,7 +28,7 @@ pub struct Expected {
 
 /// The result of comparing a head with the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Judged {
+pub struct HeadCheck {
     /// The entry or the file that contains it.
     pub from: String,
     /// The number of entries that it covers.
@@ -48,7 +48,7 @@ pub struct Judged {
 
 /// A checkpoint in the history that the cluster's key signed.
 #[derive(Clone, Debug)]
-pub struct Carried {
+pub struct LoggedCheckpoint {
     pub index: LogIndex,
     pub checkpoint: Checkpoint,
     pub signature: Vec<u8>,
@@ -63,16 +63,16 @@ pub struct Audit {
     sizes: BTreeMap<u64, Option<TreeHash>>,
     generation: Option<Generation>,
     /// Ascending by size.
-    expected: Vec<Expected>,
-    judged: Vec<Judged>,
-    carried: Vec<Carried>,
+    expected: Vec<ExpectedHead>,
+    checks: Vec<HeadCheck>,
+    logged: Vec<LoggedCheckpoint>,
     /// The largest size with a matching root.
     good: u64,
 }
 
 impl Audit {
     #[must_use]
-    pub fn new(cluster: ClusterId, key: PublicKey, mut expected: Vec<Expected>) -> Audit {
+    pub fn new(cluster: ClusterId, key: PublicKey, mut expected: Vec<ExpectedHead>) -> Audit {
         expected.sort_by_key(|head| std::cmp::Reverse(head.size));
         Audit {
             cluster,
@@ -81,8 +81,8 @@ impl Audit {
             sizes: BTreeMap::new(),
             generation: None,
             expected,
-            judged: Vec::new(),
-            carried: Vec::new(),
+            checks: Vec::new(),
+            logged: Vec::new(),
             good: 0,
         }
     }
@@ -108,7 +108,7 @@ impl Audit {
                     Event::ClusterCreated(ClusterCreated { generation, .. }) => {
                         self.generation = Some(generation);
                     }
-                    Event::CheckpointSigned(signed) => self.judge_carried(at.index, signed),
+                    Event::CheckpointSigned(signed) => self.check_logged(at.index, signed),
                     _ => {}
                 }
             }
@@ -118,23 +118,23 @@ impl Audit {
             *root = self.tree.root_at(self.tree.size());
         }
         while let Some(head) = self.expected.pop_if(|head| head.size <= self.tree.size()) {
-            self.judge(head);
+            self.check_head(head);
         }
         Ok(())
     }
 
-    fn judge_carried(&mut self, index: LogIndex, signed: CheckpointSigned) {
+    fn check_logged(&mut self, index: LogIndex, signed: CheckpointSigned) {
         let CheckpointSigned { generation, size, root, signature } = signed;
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
         let from = format!("log index {index}");
         match checkpoint.verify(&signature, &self.key) {
             Ok(()) => {
-                self.carried.push(Carried { index, checkpoint, signature });
-                self.judge(Expected { from, size, root });
+                self.logged.push(LoggedCheckpoint { index, checkpoint, signature });
+                self.check_head(ExpectedHead { from, size, root });
             }
             Err(error) => {
                 let why = Some(error.to_string());
-                self.judged.push(Judged {
+                self.checks.push(HeadCheck {
                     from,
                     size,
                     holds: false,
@@ -146,7 +146,7 @@ impl Audit {
         }
     }
 
-    fn judge(&mut self, Expected { from, size, root }: Expected) {
+    fn check_head(&mut self, ExpectedHead { from, size, root }: ExpectedHead) {
         let own = self.tree.root_at(size).or_else(|| self.sizes.get(&size).copied().flatten());
         let holds = own == Some(root);
         let altered = (own.is_some() && !holds).then(|| (self.good.min(size), size.saturating_sub(1)));
@@ -167,19 +167,26 @@ impl Audit {
         if holds {
             self.good = self.good.max(size);
         }
-        self.judged.push(Judged { from, size, holds, unknown, why, altered_among: altered });
+        self.checks.push(HeadCheck { from, size, holds, unknown, why, altered_among: altered });
     }
 
     /// The results. Heads beyond the end of the history count as wrong.
     #[must_use]
-    pub fn judged(mut self) -> Vec<Judged> {
+    pub fn checks(mut self) -> Vec<HeadCheck> {
         let size = self.tree.size();
         while let Some(head) = self.expected.pop() {
             let why = Some(format!("the log has only {size} entries"));
-            let Expected { from, size, .. } = head;
-            self.judged.push(Judged { from, size, holds: false, unknown: false, why, altered_among: None });
+            let ExpectedHead { from, size, .. } = head;
+            self.checks.push(HeadCheck {
+                from,
+                size,
+                holds: false,
+                unknown: false,
+                why,
+                altered_among: None,
+            });
         }
-        self.judged
+        self.checks
     }
 
     /// The head of the history so far.
@@ -192,8 +199,8 @@ impl Audit {
 
     /// The checkpoints in the history that the cluster's key signed, right or wrong.
     #[must_use]
-    pub fn carried(&self) -> &[Carried] {
-        &self.carried
+    pub fn logged(&self) -> &[LoggedCheckpoint] {
+        &self.logged
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::fold::{Fold, check_reached};
 use super::moment::Moment;
-use super::signals::{Counted, Keeper, Reached, Shelf};
+use super::signals::{Coverage, NeededSignals, SignalStore, SignalWriter};
 use anyhow::Result;
 use events::ids::LogIndex;
 use projector::Projector;
@@ -11,11 +11,11 @@ use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, Tri
 use std::path::PathBuf;
 
 /// A running back-test.
-pub struct Trial {
+pub struct LogBackTest {
     test: BackTest,
     scenarios: Option<ScenarioSet>,
     until: Moment,
-    known: Option<Reached>,
+    known: Option<Coverage>,
 }
 
 /// Applies the other rules from this moment on.
@@ -27,18 +27,18 @@ pub fn since(moment: Moment) -> TrialStart {
     }
 }
 
-impl Trial {
+impl LogBackTest {
     #[must_use]
-    pub fn new(instead: TrialRules, until: Moment) -> Trial {
+    pub fn new(instead: TrialRules, until: Moment) -> LogBackTest {
         let scenarios = instead.scenarios.clone();
-        Trial { test: BackTest::new(instead), scenarios, until, known: None }
+        LogBackTest { test: BackTest::new(instead), scenarios, until, known: None }
     }
 
     /// Evaluates the stored signals. True if they cover the whole log.
-    pub fn read(&mut self, shelf: &Shelf, adopted_judge: bool) -> Result<bool> {
-        let Trial { test, scenarios, until, .. } = self;
-        let counted = Counted { tried: scenarios.as_ref(), adopted: adopted_judge };
-        let reached = shelf.read(counted, |index, stamp, notes| {
+    pub fn read(&mut self, store: &SignalStore, adopted_judge: bool) -> Result<bool> {
+        let LogBackTest { test, scenarios, until, .. } = self;
+        let counted = NeededSignals { tried: scenarios.as_ref(), adopted: adopted_judge };
+        let reached = store.read(counted, |index, stamp, notes| {
             let is_within = match *until {
                 Moment::Index(until) => index <= until,
                 Moment::Time(until) => stamp <= until,
@@ -56,7 +56,7 @@ impl Trial {
         Ok(true)
     }
 
-    fn is_reached(&self, reached: &Reached) -> bool {
+    fn is_reached(&self, reached: &Coverage) -> bool {
         match self.until {
             Moment::Index(until) => reached.index >= until,
             Moment::Time(until) => reached.stamp > until,
@@ -65,8 +65,8 @@ impl Trial {
 
     /// A stored state from which the rest can be folded, if there is one.
     #[must_use]
-    pub fn state(&self, shelf: &Shelf) -> Option<Projector> {
-        shelf.state(self.known?.index)
+    pub fn state(&self, store: &SignalStore) -> Option<Projector> {
+        store.state(self.known?.index)
     }
 
     /// Folds the remaining entries and stores their signals. Returns the reason if they could not be stored. `newest`
@@ -74,16 +74,16 @@ impl Trial {
     pub fn fold(
         &mut self,
         fold: &mut Fold,
-        shelf: Option<&Shelf>,
+        store: Option<&SignalStore>,
         newest: Option<PathBuf>,
         mut on_entry: impl FnMut(&Fold),
     ) -> Result<Option<String>> {
         let next = self.known.map_or(0, |known| known.index + 1);
-        let mut keeper = shelf.map(|shelf| Keeper::from(shelf, next, newest));
+        let mut writer = store.map(|store| SignalWriter::from(store, next, newest));
         let mut fleet = FleetWatch::default();
         while let Some(entry) = fold.read_up_to(self.until)? {
-            if let Some(keeper) = &mut keeper {
-                keeper.come_to(fold, &entry.file);
+            if let Some(writer) = &mut writer {
+                writer.before_entry(fold, &entry.file);
             }
             let mut folded = fold.apply(&entry)?;
             on_entry(fold);
@@ -92,8 +92,8 @@ impl Trial {
             }
             let mut notes = std::mem::take(&mut folded.noted);
             fleet.add_to(&mut notes, fold.state());
-            if let Some(keeper) = &mut keeper {
-                keeper.take(fold, &folded, &notes);
+            if let Some(writer) = &mut writer {
+                writer.take(fold, &folded, &notes);
             }
             if !notes.is_empty() {
                 self.test.take(folded.index, fold.stamp(), notes);
@@ -101,14 +101,14 @@ impl Trial {
         }
         fold.check_reached(self.until)?;
         let (index, stamp) = (fold.state().applied(), fold.stamp());
-        self.known = Some(Reached { index, stamp, is_all: fold.ended() });
-        Ok(keeper.and_then(|keeper| keeper.end(fold.ended())))
+        self.known = Some(Coverage { index, stamp, is_all: fold.ended() });
+        Ok(writer.and_then(|writer| writer.end(fold.ended())))
     }
 
     /// The result.
     #[must_use]
     pub fn report(self) -> BackTestReport {
-        let Trial { test, until, known, .. } = self;
+        let LogBackTest { test, until, known, .. } = self;
         let (index, stamp) = known.map_or((LogIndex::default(), Default::default()), |k| (k.index, k.stamp));
         match until {
             Moment::Time(until) if until < stamp => test.report(index, until),

@@ -4,7 +4,7 @@
 //! Routine heartbeats change only a count and a time, and appear as numbers, not as differences.
 
 use super::affected::{devices_of, in_words};
-use super::fold::{Fold, Folded};
+use super::fold::{Fold, FoldedEntry};
 use super::moment::Moment;
 use crate::exit::{USAGE, coded};
 use anyhow::{Context as _, Result};
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One state, with its place in the log.
 #[derive(Clone, Serialize)]
-pub struct Standpoint {
+pub struct StateSummary {
     pub index: LogIndex,
     pub stamp: Timestamp,
     pub digest: String,
@@ -35,8 +35,8 @@ pub struct Standpoint {
 /// The differences between two states.
 #[derive(Serialize)]
 pub struct Differences {
-    pub from: Standpoint,
-    pub to: Standpoint,
+    pub from: StateSummary,
+    pub to: StateSummary,
     /// For two logs: the first entry that differs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_other_entry: Option<OtherEntry>,
@@ -129,7 +129,7 @@ pub fn of_logs(
     until: Moment,
     mut on_entry: impl FnMut(&Fold),
 ) -> Result<Differences> {
-    let (mut causes, mut other) = (Sides::default(), None);
+    let (mut causes, mut other) = (CausePair::default(), None);
     loop {
         let (one, two) = (left.read_up_to(until)?, right.read_up_to(until)?);
         let (Some(one), Some(two)) = (one, two) else { break };
@@ -170,7 +170,7 @@ pub(super) fn compare(
     cause: impl Fn(Slot, &'static str) -> Option<(LogIndex, String)>,
 ) -> Differences {
     // Computing a digest needs `&mut` only for its cache.
-    let (from, to) = (standpoint(before), standpoint(after));
+    let (from, to) = (summary_of(before), summary_of(after));
     let (before, after) = (&*before, &*after);
     let slots: BTreeSet<Slot> = before.devices().chain(after.devices()).map(|device| device.slot()).collect();
     let mut devices = Vec::new();
@@ -208,9 +208,9 @@ pub(super) fn flags_only(from: &Projector, to: &Projector) -> FlagsOnly {
     }
 }
 
-fn standpoint(projector: &mut Projector) -> Standpoint {
+fn summary_of(projector: &mut Projector) -> StateSummary {
     let counts = projector.counts();
-    Standpoint {
+    StateSummary {
         index: projector.applied(),
         stamp: projector.stamp(),
         digest: projector.digest().to_string(),
@@ -253,12 +253,12 @@ fn facts(projector: &Projector, slot: Slot) -> Facts {
 
 /// The causes of changes in each of two folds.
 #[derive(Default)]
-pub(super) struct Sides {
+pub(super) struct CausePair {
     pub(super) left: Causes,
     pub(super) right: Causes,
 }
 
-impl Sides {
+impl CausePair {
     /// The later of the two causes, after which both folds differ.
     pub(super) fn of(&self, slot: Slot, fact: &'static str) -> Option<(LogIndex, String)> {
         let both = [self.left.of(slot, fact), self.right.of(slot, fact)];
@@ -280,7 +280,7 @@ impl Causes {
         Some((index, self.words.get(&(index, slot)).cloned().unwrap_or_else(|| "time passed".to_owned())))
     }
 
-    fn fold_next(&mut self, fold: &mut Fold, until: Moment) -> Result<Option<Folded>> {
+    fn fold_next(&mut self, fold: &mut Fold, until: Moment) -> Result<Option<FoldedEntry>> {
         match fold.read_up_to(until)? {
             Some(entry) => self.fold(fold, &entry).map(Some),
             None => Ok(None),
@@ -299,14 +299,14 @@ impl Causes {
             self.last.insert((slot, FACTS[at]), index);
         }
         if before != after {
-            let said = self.words.entry((index, slot)).or_default();
+            let description = self.words.entry((index, slot)).or_default();
             let what = format!("{kind} would have been ordered");
-            *said = if said.is_empty() { what } else { format!("{said}; {what}") };
+            *description = if description.is_empty() { what } else { format!("{description}; {what}") };
         }
         self.known.insert(slot, after);
     }
 
-    pub(super) fn fold(&mut self, fold: &mut Fold, entry: &HistoryEntry) -> Result<Folded> {
+    pub(super) fn fold(&mut self, fold: &mut Fold, entry: &HistoryEntry) -> Result<FoldedEntry> {
         // Which devices an entry changes is known only after folding it. The facts before it must be stored for all
         // devices that it may change, so its events are read first.
         let about = about(fold.state(), entry)?;
@@ -318,9 +318,9 @@ impl Causes {
         let folded = fold.apply(entry)?;
         let state = fold.state();
         let mut words = about;
-        for (device, what) in folded.changes.iter().filter_map(|change| told(change, state)) {
-            let said = words.entry(device).or_default();
-            *said = [said.as_str(), &what]
+        for (device, what) in folded.changes.iter().filter_map(|change| describe_change(change, state)) {
+            let description = words.entry(device).or_default();
+            *description = [description.as_str(), &what]
                 .into_iter()
                 .filter(|part| !part.is_empty())
                 .collect::<Vec<_>>()
@@ -363,7 +363,7 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
         for device in devices_of(&event, state) {
             about
                 .entry(device)
-                .and_modify(|said| said.push_str("; "))
+                .and_modify(|description| description.push_str("; "))
                 .or_default()
                 .push_str(&in_words(&event));
         }
@@ -382,7 +382,7 @@ fn about(state: &Projector, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, S
 }
 
 /// Describes a change of a device.
-fn told(change: &Change, state: &Projector) -> Option<(DeviceId, String)> {
+fn describe_change(change: &Change, state: &Projector) -> Option<(DeviceId, String)> {
     let (device, _) = fact_of(change)?;
     let what = match change {
         Change::FlagRaised { flag, kind, .. } => {

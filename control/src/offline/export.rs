@@ -1,20 +1,20 @@
 //! Exports events and state as tables, for other programs.
 //!
 //! ```text
-//!   fold ──▶ rows.rs (which rows a table has) ──▶ sheet.rs ──┬─ lines.rs     JSON Lines
-//!                                                            ├─ commas.rs    CSV
-//!                                                            └─ columns.rs   Parquet
+//!   fold ──▶ rows.rs (which rows a table has) ──▶ sheet.rs ──┬─ jsonl_sheet.rs: JSON Lines
+//!                                                            ├─ csv_sheet.rs: CSV
+//!                                                            └─ parquet_sheet.rs: Parquet
 //! ```
 //!
 //! A file appears under its name only when it is complete: it is written to a temporary file, which is renamed at the
 //! end.
 
-mod columns;
-mod commas;
+mod csv_sheet;
 mod data;
-mod lines;
+mod jsonl_sheet;
 #[cfg(test)]
 mod one_type;
+mod parquet_sheet;
 mod rows;
 mod sheet;
 mod whole_file;
@@ -55,9 +55,9 @@ impl Export<'_> {
     pub fn to_writer(self, fold: &mut Fold, out: Box<dyn Write + Send>) -> Result<u64> {
         let Export { table, format, for_spreadsheet, filter, until, go_on } = self;
         let mut sheet: Box<dyn Sheet> = match format {
-            FileFormat::Jsonl => Box::new(lines::Lines::new(table.columns(), out)),
-            FileFormat::Csv => Box::new(commas::Commas::new(table.columns(), out, for_spreadsheet)?),
-            FileFormat::Parquet => Box::new(columns::Columns::new(table.columns(), out)?),
+            FileFormat::Jsonl => Box::new(jsonl_sheet::JsonlSheet::new(table.columns(), out)),
+            FileFormat::Csv => Box::new(csv_sheet::CsvSheet::new(table.columns(), out, for_spreadsheet)?),
+            FileFormat::Parquet => Box::new(parquet_sheet::ParquetSheet::new(table.columns(), out)?),
         };
         let mut count = 0;
         let mut put = |row| {

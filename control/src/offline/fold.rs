@@ -2,7 +2,7 @@
 
 use super::logs::Logs;
 use super::moment::Moment;
-use super::unknown::without_unknown;
+use super::unknown_events::without_unknown;
 use crate::exit::{CHECK_FAILED, coded};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -23,12 +23,12 @@ use std::sync::Arc;
 pub struct Fold {
     logs: Logs,
     /// An entry that was read, but is after the requested moment.
-    held: Option<HistoryEntry>,
+    lookahead: Option<HistoryEntry>,
     projector: Projector,
     skip_unknown: bool,
     skipped: BTreeMap<u16, u64>,
     /// Whether an entry was folded.
-    begun: bool,
+    has_entry: bool,
     /// Whether the logs were read to their end.
     ended: bool,
     entries: u64,
@@ -36,7 +36,7 @@ pub struct Fold {
 }
 
 /// One entry that was folded.
-pub struct Folded {
+pub struct FoldedEntry {
     pub index: LogIndex,
     pub term: u64,
     /// The batch's bytes and its outcomes; none for an entry without a batch.
@@ -55,11 +55,11 @@ impl Fold {
     pub fn new(logs: impl Into<Logs>) -> Self {
         Fold {
             logs: logs.into(),
-            held: None,
+            lookahead: None,
             projector: Projector::new(),
             skip_unknown: false,
             skipped: BTreeMap::new(),
-            begun: false,
+            has_entry: false,
             ended: false,
             entries: 0,
             events: 0,
@@ -69,7 +69,7 @@ impl Fold {
     /// Continues from a stored state of the same log; see [`Logs::starting_at`].
     #[must_use]
     pub fn behind(self, state: Projector) -> Self {
-        Fold { projector: state, begun: true, ..self }
+        Fold { projector: state, has_entry: true, ..self }
     }
 
     /// Uses other settings than running nodes do.
@@ -95,12 +95,12 @@ impl Fold {
     }
 
     /// Folds the next entry; none at the end of the history, or if the next entry's index is above `until`.
-    pub fn next_within(&mut self, until: LogIndex) -> Result<Option<Folded>> {
+    pub fn next_within(&mut self, until: LogIndex) -> Result<Option<FoldedEntry>> {
         self.next_up_to(Moment::Index(until))
     }
 
     /// Folds the next entry; none at the end of the history, or if the next entry is after `until`.
-    pub fn next_up_to(&mut self, until: Moment) -> Result<Option<Folded>> {
+    pub fn next_up_to(&mut self, until: Moment) -> Result<Option<FoldedEntry>> {
         match self.read_up_to(until)? {
             Some(entry) => self.apply(&entry).map(Some),
             None => Ok(None),
@@ -111,12 +111,12 @@ impl Fold {
     pub fn read_up_to(&mut self, until: Moment) -> Result<Option<HistoryEntry>> {
         // Entries after the requested index are not read, because they may be damaged.
         if let Moment::Index(until) = until
-            && self.begun
+            && self.has_entry
             && self.projector.applied() >= until
         {
             return Ok(None);
         }
-        let entry = match self.held.take() {
+        let entry = match self.lookahead.take() {
             Some(entry) => entry,
             None => match self.logs.next_entry()? {
                 Some(entry) => entry,
@@ -127,7 +127,7 @@ impl Fold {
             },
         };
         if !until.includes(&entry, self.projector.stamp()) {
-            self.held = Some(entry);
+            self.lookahead = Some(entry);
             return Ok(None);
         }
         Ok(Some(entry))
@@ -217,16 +217,16 @@ impl Fold {
 
     /// Errors in logs that other logs compensated.
     #[must_use]
-    pub fn troubles(&self) -> Vec<String> {
-        self.logs.troubles()
+    pub fn compensated_damage(&self) -> Vec<String> {
+        self.logs.compensated_damage()
     }
 
     /// Folds the entry from [`Fold::read_up_to`].
-    pub fn apply(&mut self, entry: &HistoryEntry) -> Result<Folded> {
+    pub fn apply(&mut self, entry: &HistoryEntry) -> Result<FoldedEntry> {
         let LogPosition { term, index } = entry.entry.at;
         let at = || format!("{} at offset {}", entry.file.display(), entry.offset);
-        self.begun = true;
-        let folded = |batch, changes, effects, noted| Folded {
+        self.has_entry = true;
+        let folded = |batch, changes, effects, noted| FoldedEntry {
             index,
             term,
             batch,

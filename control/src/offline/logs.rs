@@ -1,9 +1,9 @@
 //! Makes one history from the logs of one or several nodes. Entries that are missing in one log come from another,
 //! and entries with the same index must be equal.
 
-use super::ahead::Ahead;
-use super::passed::Passed;
-use super::trouble::{advice, refusal};
+use super::bytes_read::BytesRead;
+use super::errors::{advice, refusal};
+use super::read_ahead::ReadAhead;
 use crate::exit::{CHECK_FAILED, coded};
 use anyhow::Result;
 use events::ids::LogIndex;
@@ -24,14 +24,14 @@ struct Source {
     head: Head,
     /// The last entry that it gave.
     last: Option<LogIndex>,
-    passed: Passed,
+    passed: BytesRead,
 }
 
 /// The reader of a log.
 enum Reader {
     Here(Box<LogReader>),
     /// A separate thread, with the bytes of all segments.
-    Ahead(Box<Ahead>, u64),
+    ReadAhead(Box<ReadAhead>, u64),
 }
 
 /// The next item of a log.
@@ -56,7 +56,7 @@ impl Logs {
             reader: Reader::Here(Box::new(reader)),
             head: Head::Unread,
             last: None,
-            passed: Passed::default(),
+            passed: BytesRead::default(),
         };
         Logs { sources: readers.into_iter().map(source).collect(), next: None }
     }
@@ -69,7 +69,7 @@ impl Logs {
                 let reader = Reader::Here(Box::new(reader.starting_near(index)));
                 Source { reader, ..source }
             }
-            ahead @ Reader::Ahead(..) => Source { reader: ahead, ..source },
+            ahead @ Reader::ReadAhead(..) => Source { reader: ahead, ..source },
         };
         Logs { sources: self.sources.into_iter().map(near).collect(), next: Some(index) }
     }
@@ -81,9 +81,9 @@ impl Logs {
             let reader = match source.reader {
                 Reader::Here(reader) => {
                     let bytes = reader.bytes_total()?;
-                    Reader::Ahead(Box::new(Ahead::of(*reader)?), bytes)
+                    Reader::ReadAhead(Box::new(ReadAhead::of(*reader)?), bytes)
                 }
-                ahead @ Reader::Ahead(..) => ahead,
+                ahead @ Reader::ReadAhead(..) => ahead,
             };
             sources.push(Source { reader, ..source });
         }
@@ -132,7 +132,7 @@ impl Logs {
 
     /// Errors in logs that other logs compensated.
     #[must_use]
-    pub fn troubles(&self) -> Vec<String> {
+    pub fn compensated_damage(&self) -> Vec<String> {
         let failed = |source: &Source| match &source.head {
             Head::Failed(_, why) => Some(why.clone()),
             Head::Unread | Head::Entry(_) | Head::Gap { .. } | Head::End => None,
@@ -186,14 +186,14 @@ impl Reader {
     fn next(&mut self) -> Option<Result<History, StorageError>> {
         match self {
             Reader::Here(reader) => reader.next(),
-            Reader::Ahead(ahead, _) => ahead.next(),
+            Reader::ReadAhead(ahead, _) => ahead.next(),
         }
     }
 
     fn report(&self) -> LogReport {
         match self {
             Reader::Here(reader) => reader.report(),
-            Reader::Ahead(ahead, _) => ahead.report(),
+            Reader::ReadAhead(ahead, _) => ahead.report(),
         }
     }
 
@@ -201,14 +201,14 @@ impl Reader {
     fn goes_on_to(&self) -> Option<LogIndex> {
         match self {
             Reader::Here(reader) => reader.goes_on_to(),
-            Reader::Ahead(ahead, _) => ahead.goes_on_to(),
+            Reader::ReadAhead(ahead, _) => ahead.goes_on_to(),
         }
     }
 
     fn bytes_total(&self) -> Result<u64> {
         match self {
             Reader::Here(reader) => Ok(reader.bytes_total()?),
-            Reader::Ahead(_, bytes) => Ok(*bytes),
+            Reader::ReadAhead(_, bytes) => Ok(*bytes),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Reads a node's log together with the entries that it fetched to fill its gaps. It is for commands that show a log
 //! and do not fold it, so it continues after missing entries.
 
-use super::{Passed, open_folders};
+use super::{BytesRead, open_folders};
 use anyhow::Result;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
@@ -15,7 +15,7 @@ pub struct Mended {
     /// The rest of a gap in the node's own log, with both ends included.
     gap: Option<(LogIndex, LogIndex)>,
     /// The progress in the own log and in the fetched entries.
-    passed: [Passed; 2],
+    passed: [BytesRead; 2],
     bytes_total: u64,
     /// Entries given.
     entries: u64,
@@ -71,7 +71,7 @@ impl Mended {
 
     /// Bytes that were read so far.
     pub fn bytes_passed(&self) -> u64 {
-        self.passed.iter().map(Passed::bytes).sum()
+        self.passed.iter().map(BytesRead::bytes).sum()
     }
 
     /// Returns the next fetched entries for a gap, or the part that is still missing.

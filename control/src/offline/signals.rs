@@ -11,13 +11,13 @@
 
 mod file;
 
-use super::fold::{Fold, Folded};
+use super::fold::{Fold, FoldedEntry};
 use crate::files::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
-use file::{Covered, NotedEntry, NotesFile, Origin, Owner};
+use file::{EntryRange, NotedEntry, NotesFile, Origin, Owner};
 use nodes::entropy::OsEntropy;
 use nodes::storage::disk::OsDisk;
 use nodes::storage::snapshot_cores::on_all_cores;
@@ -48,7 +48,7 @@ const END_BYTES: u64 = 4096;
 const AHEAD: usize = 4;
 
 /// The stored signals of one node's log.
-pub struct Shelf {
+pub struct SignalStore {
     data: PathBuf,
     dir: PathBuf,
     owner: Owner,
@@ -56,28 +56,28 @@ pub struct Shelf {
 
 /// How much of a log the stored signals cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reached {
+pub struct Coverage {
     pub index: LogIndex,
     pub stamp: Timestamp,
     /// No more entries need to be folded, because the log ends there or the caller has enough.
     pub is_all: bool,
 }
 
-impl Shelf {
+impl SignalStore {
     /// Uses `folder`, or the data directory if the log is large enough.
     pub fn of(
         data: &Path,
         folder: Option<&Path>,
         log_bytes: u64,
         keyring: &Keyring,
-    ) -> Result<Option<Shelf>> {
+    ) -> Result<Option<SignalStore>> {
         let dir = match folder {
             Some(folder) => folder.to_owned(),
             None if log_bytes < LOG_BYTES_MIN => return Ok(None),
             None => data.join(FOLDER),
         };
         let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
-        Ok(Some(Shelf { data: data.to_owned(), dir, owner: Owner { cluster: keyring.cluster, keys } }))
+        Ok(Some(SignalStore { data: data.to_owned(), dir, owner: Owner { cluster: keyring.cluster, keys } }))
     }
 
     /// Deletes everything.
@@ -90,14 +90,14 @@ impl Shelf {
     /// whether it needs more.
     pub fn read(
         &self,
-        counted: Counted<'_>,
+        counted: NeededSignals<'_>,
         mut take: impl FnMut(LogIndex, Timestamp, Vec<Note>) -> bool,
-    ) -> Option<Reached> {
+    ) -> Option<Coverage> {
         let (chain, ends) = self.chain();
         let mut reached = None;
         std::thread::scope(|scope| {
             // One core reads and decrypts, and the other evaluates.
-            let (sender, stretches) = sync_channel::<(Covered, Vec<NotedEntry>)>(AHEAD);
+            let (sender, stretches) = sync_channel::<(EntryRange, Vec<NotedEntry>)>(AHEAD);
             scope.spawn(move || {
                 let mut kinds = counted.begin();
                 for file in chain {
@@ -115,12 +115,12 @@ impl Shelf {
                         all.push(noted);
                     }
                     if !take(index, stamp, all) {
-                        reached = Some(Reached { index, stamp, is_all: true });
+                        reached = Some(Coverage { index, stamp, is_all: true });
                         return;
                     }
                 }
                 let is_all = ends && covered.ends;
-                reached = Some(Reached { index: covered.last, stamp: covered.until, is_all });
+                reached = Some(Coverage { index: covered.last, stamp: covered.until, is_all });
             }
         });
         reached
@@ -223,13 +223,13 @@ impl Shelf {
 /// Decides which kinds of signals are needed: those of the tested scenarios and, while they apply, those of the
 /// scenarios that the log adopted.
 #[derive(Clone, Copy)]
-pub struct Counted<'a> {
+pub struct NeededSignals<'a> {
     pub tried: Option<&'a ScenarioSet>,
     /// Also the scenarios that the log adopted, at least up to a moment.
     pub adopted: bool,
 }
 
-impl Counted<'_> {
+impl NeededSignals<'_> {
     fn begin(self) -> Vec<SignalKind> {
         self.tried.into_iter().flat_map(ScenarioSet::iter).map(|scenario| scenario.on).collect()
     }
@@ -250,48 +250,48 @@ impl Counted<'_> {
 }
 
 /// Stores the signals of a fold, from one entry on.
-pub struct Keeper<'a> {
-    shelf: &'a Shelf,
+pub struct SignalWriter<'a> {
+    store: &'a SignalStore,
     from: LogIndex,
-    open: Option<Open>,
+    open: Option<PendingFile>,
     /// The last file of the log. The state before it is stored.
     newest: Option<PathBuf>,
     /// Why nothing is stored any more.
     failed: Option<String>,
 }
 
-struct Open {
+struct PendingFile {
     file: Arc<Path>,
     origin: Option<Origin>,
-    covered: Covered,
+    covered: EntryRange,
     notes: Vec<NotedEntry>,
 }
 
-impl<'a> Keeper<'a> {
+impl<'a> SignalWriter<'a> {
     /// Earlier entries than `from` are stored already.
     #[must_use]
-    pub fn from(shelf: &'a Shelf, from: LogIndex, newest: Option<PathBuf>) -> Self {
-        let failed = create_dir(&shelf.dir).err().map(|error| format!("{error:#}"));
+    pub fn from(store: &'a SignalStore, from: LogIndex, newest: Option<PathBuf>) -> Self {
+        let failed = create_dir(&store.dir).err().map(|error| format!("{error:#}"));
         if failed.is_none() {
-            shelf.remove_from(from);
+            store.remove_from(from);
         }
-        Keeper { shelf, from, open: None, newest, failed }
+        SignalWriter { store, from, open: None, newest, failed }
     }
 
     /// Must be called for every entry, also without signals.
-    pub fn take(&mut self, fold: &Fold, folded: &Folded, notes: &[Note]) {
+    pub fn take(&mut self, fold: &Fold, folded: &FoldedEntry, notes: &[Note]) {
         if folded.index < self.from || self.failed.is_some() {
             return;
         }
         let (index, stamp) = (folded.index, fold.stamp());
-        let is_over = |open: &Open| open.file != folded.file || open.notes.len() >= NOTES_MAX;
+        let is_over = |open: &PendingFile| open.file != folded.file || open.notes.len() >= NOTES_MAX;
         if self.open.as_ref().is_some_and(is_over) {
             self.close(false);
         }
-        let open = self.open.get_or_insert_with(|| Open {
+        let open = self.open.get_or_insert_with(|| PendingFile {
             file: Arc::clone(&folded.file),
-            origin: self.shelf.origin(&folded.file),
-            covered: Covered { first: index, last: index, until: stamp, ends: false },
+            origin: self.store.origin(&folded.file),
+            covered: EntryRange { first: index, last: index, until: stamp, ends: false },
             notes: Vec::new(),
         });
         (open.covered.last, open.covered.until) = (index, stamp);
@@ -299,12 +299,12 @@ impl<'a> Keeper<'a> {
     }
 
     /// Must be called before the entry in `file` is folded.
-    pub fn come_to(&mut self, fold: &Fold, file: &Path) {
+    pub fn before_entry(&mut self, fold: &Fold, file: &Path) {
         let is_newest = self.newest.as_deref() == Some(file);
         if is_newest && self.failed.is_none() {
             self.newest = None;
             if fold.bytes_passed() >= FOLDED_BYTES_MIN
-                && let Err(error) = self.shelf.save_state(fold.state())
+                && let Err(error) = self.store.save_state(fold.state())
             {
                 self.failed = Some(format!("{error:#}"));
             }
@@ -312,14 +312,14 @@ impl<'a> Keeper<'a> {
     }
 
     fn close(&mut self, ends: bool) {
-        let Some(Open { origin, covered, notes, .. }) = self.open.take() else { return };
+        let Some(PendingFile { origin, covered, notes, .. }) = self.open.take() else { return };
         // A file that was removed or moved meanwhile is folded again next time.
         let Some(origin) = origin else {
             self.failed = Some("the log's files are not in one data directory".to_owned());
             return;
         };
-        let path = self.shelf.path(covered.first);
-        if let Err(error) = self.shelf.owner.write(&path, Covered { ends, ..covered }, origin, notes) {
+        let path = self.store.path(covered.first);
+        if let Err(error) = self.store.owner.write(&path, EntryRange { ends, ..covered }, origin, notes) {
             self.failed = Some(format!("writing {}: {error}", path.display()));
         }
     }

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 /// The history of one device up to a moment.
 #[derive(Serialize)]
-pub struct Told {
+pub struct DeviceStory {
     /// The last folded entry.
     pub applied: LogIndex,
     pub summary: DeviceSummary,
@@ -19,13 +19,13 @@ pub struct Told {
 }
 
 /// Folds the log up to `until`, and returns what happened to `device` from `since` on.
-pub fn tell(
+pub fn device_story(
     fold: &mut Fold,
     device: DeviceId,
     since: Moment,
     until: Moment,
     mut on_entry: impl FnMut(&Fold),
-) -> Result<Told> {
+) -> Result<DeviceStory> {
     let mut story = WholeStory::of(device);
     while let Some(folded) = fold.next_up_to(until)? {
         on_entry(fold);
@@ -35,7 +35,7 @@ pub fn tell(
     let state = fold.state();
     let view = state.slot_of(&device).and_then(|slot| state.device(slot));
     let summary = view.map(|view| view.summary()).ok_or_else(|| unknown(device, state.applied()))?;
-    Ok(Told { applied: state.applied(), summary, lines: story.end(state) })
+    Ok(DeviceStory { applied: state.applied(), summary, lines: story.end(state) })
 }
 
 /// The device is not in the log.

@@ -5,7 +5,7 @@
 //! requests are given there at once, as a leader would do. The devices' behaviour does not change: a device that
 //! would have been restricted continues in the log as it really did.
 
-use super::differences::{Differences, Sides, compare};
+use super::differences::{CausePair, Differences, compare};
 use super::fold::Fold;
 use super::moment::Moment;
 use anyhow::{Context as _, Result};
@@ -32,11 +32,11 @@ pub fn of_settings(
     until: Moment,
     mut on_entry: impl FnMut(&Fold),
 ) -> Result<Differences> {
-    let mut causes = Sides::default();
+    let mut causes = CausePair::default();
     while let Some(entry) = left.read_up_to(until)? {
-        let told = translated(&entry, left.state(), right.state())?;
+        let renumbered = translated(&entry, left.state(), right.state())?;
         let as_it_was = causes.left.fold(left, &entry)?;
-        let otherwise = causes.right.fold(right, &told)?;
+        let otherwise = causes.right.fold(right, &renumbered)?;
         let known: Vec<_> = wants(&as_it_was.effects).collect();
         let own = wants(&otherwise.effects).filter(|want| !known.iter().any(|known| same(known, want)));
         for (ordinal, want) in (UNLOGGED_FROM..u16::MAX).zip(own) {
@@ -88,9 +88,10 @@ fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Res
     let mut heartbeats = HeartbeatColumns::default();
     archived.heartbeats.rows().for_each(|row| heartbeats.push(row));
     batch.heartbeats = heartbeats;
-    let mut told = entry.clone();
-    told.entry.body = EntryBody::Batch(Bytes::from(stamped(stamp, &batch.encode().with_context(place)?)));
-    Ok(told)
+    let mut renumbered = entry.clone();
+    renumbered.entry.body =
+        EntryBody::Batch(Bytes::from(stamped(stamp, &batch.encode().with_context(place)?)));
+    Ok(renumbered)
 }
 
 fn named_flag(event: &Event) -> Option<FlagId> {

@@ -5,12 +5,12 @@ mod orders;
 use super::Global;
 use super::naming::LabelArguments;
 use super::progress::Progress;
-use super::replay::warn_of;
+use super::replay::warn_of_damage;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
 use control::listing::Listing;
-use control::offline::story::tell;
+use control::offline::story::device_story;
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use control::output::{Column, Table, counted, joined, or_dash};
 use control::views::holders::proof_of;
@@ -138,9 +138,9 @@ fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()
     let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
     let mut fold = Fold::new(logs);
     let (from, until) = (Moment::Index(0), Moment::END);
-    let story = tell(&mut fold, arguments.device, from, until, |fold| progress.show(fold))?;
+    let story = device_story(&mut fold, arguments.device, from, until, |fold| progress.show(fold))?;
     progress.end();
-    warn_of(&fold.troubles());
+    warn_of_damage(&fold.compensated_damage());
     global.print(&story, super::replay::human_story)
 }
 

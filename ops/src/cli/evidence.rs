@@ -67,7 +67,7 @@ fn open_note(path: &Path, note: &str, key: &PublicKey) -> Result<Checkpoint> {
 }
 
 #[derive(Serialize)]
-struct Written<'a> {
+struct WrittenDocument<'a> {
     /// The document; none if it was written to a file.
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<&'a str>,
@@ -81,13 +81,13 @@ struct Written<'a> {
 fn put(global: &Global, out: Option<&Path>, text: &str, size: u64) -> Result<()> {
     if let Some(path) = out {
         write_public(path, text.as_bytes())?;
-        let said = Written { text: None, file: Some(path.to_owned()), size };
-        return global.format().print(&said, |_| format!("{}: of {size} entries", path.display()));
+        let report = WrittenDocument { text: None, file: Some(path.to_owned()), size };
+        return global.format().print(&report, |_| format!("{}: of {size} entries", path.display()));
     }
     match global.format() {
         Format::Human => line(text.trim_end_matches('\n')),
         Format::Json => {
-            global.format().print(&Written { text: Some(text), file: None, size }, |_| String::new())
+            global.format().print(&WrittenDocument { text: Some(text), file: None, size }, |_| String::new())
         }
     }
 }

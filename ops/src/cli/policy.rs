@@ -8,7 +8,7 @@ use super::Global;
 use super::answer::fields;
 use super::back_test::human_report;
 use super::replay::Files;
-use super::replay::what_if::{Kept, back_test};
+use super::replay::what_if::{SignalOptions, back_test};
 use adopt::AdoptArguments;
 use anyhow::Result;
 use clap::Subcommand;
@@ -102,7 +102,7 @@ pub(super) fn read(file: &Path) -> Result<(String, Vec<Policy>)> {
 fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
     let (text, policies) = read(file)?;
     let instead = TrialRules { policies: Some(text.clone()), ..TrialRules::default() };
-    let back_test = back_test(global, files, &Kept::default(), instead, Moment::END)?;
+    let back_test = back_test(global, files, &SignalOptions::default(), instead, Moment::END)?;
     refuse_idle_in(&back_test, file, &text)?;
     let held = back_test.reactions.held_most > 0;
     let text = format!("{}\n\n{}", human_policies(&policies), human_report(&back_test));

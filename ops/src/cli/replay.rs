@@ -12,7 +12,7 @@ use crate::spent::{Spent, memory_peak_bytes};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::exit::{USAGE, coded};
-use control::offline::story::{Told, tell};
+use control::offline::story::{DeviceStory, device_story};
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use control::output::say;
 use control::times::TimeRole;
@@ -154,7 +154,7 @@ impl Files {
 }
 
 #[derive(Serialize)]
-struct Replayed {
+struct ReplayReport {
     cluster: Option<events::ids::ClusterId>,
     node: Option<u64>,
     applied: LogIndex,
@@ -188,14 +188,14 @@ struct Replayed {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     damaged: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<Since>,
+    since: Option<EventCounts>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    story: Option<Told>,
+    story: Option<DeviceStory>,
 }
 
 /// Events from a moment on, by name.
 #[derive(Default, Serialize)]
-struct Since {
+struct EventCounts {
     first: Option<LogIndex>,
     events: BTreeMap<&'static str, u64>,
     heartbeats: u64,
@@ -228,11 +228,11 @@ fn fold(global: &Global, files: &Files, window: &Window) -> Result<()> {
     let (mut fold, mut progress) = files.open(global)?;
     let until = window.until.unwrap_or(Moment::END);
     let started = Spent::mark();
-    let (mut since, mut story) = (window.since.map(|_| Since::default()), None);
+    let (mut since, mut story) = (window.since.map(|_| EventCounts::default()), None);
     match window.device {
         Some(device) => {
             let from = window.since.unwrap_or(Moment::Index(0));
-            story = Some(tell(&mut fold, device, from, until, |fold| progress.show(fold))?);
+            story = Some(device_story(&mut fold, device, from, until, |fold| progress.show(fold))?);
             since = None;
         }
         None => {
@@ -248,25 +248,26 @@ fn fold(global: &Global, files: &Files, window: &Window) -> Result<()> {
         }
     }
     progress.end();
-    let said = replayed(&mut fold, files.threads(), started.since(), since, story);
-    warn_of(&said.damaged);
-    global.format().print(&said, human)
+    let report = replayed(&mut fold, files.threads(), started.since(), since, story);
+    warn_of_damage(&report.damaged);
+    global.format().print(&report, human)
 }
 
 fn replayed(
     fold: &mut Fold,
     threads: usize,
     spent: Spent,
-    since: Option<Since>,
-    story: Option<Told>,
-) -> Replayed {
+    since: Option<EventCounts>,
+    story: Option<DeviceStory>,
+) -> ReplayReport {
     let report = fold.report();
     let (entries, events) = (fold.entries(), fold.events());
-    let (skipped, damaged, uncommitted) = (fold.skipped().clone(), fold.troubles(), fold.uncommitted());
+    let (skipped, damaged, uncommitted) =
+        (fold.skipped().clone(), fold.compensated_damage(), fold.uncommitted());
     let projector = fold.projector();
     let counts = projector.counts();
     let (digesting, digest) = (Spent::mark(), projector.digest().to_string());
-    Replayed {
+    ReplayReport {
         cluster: report.cluster,
         node: report.node,
         applied: projector.applied(),
@@ -297,7 +298,7 @@ fn rate(events: u64, seconds: f64) -> f64 {
 }
 
 /// Warns on stderr about damaged folders that others compensated: the answer is right, but the folder is not.
-pub(super) fn warn_of(damaged: &[String]) {
+pub(super) fn warn_of_damage(damaged: &[String]) {
     for why in damaged {
         say(&format!("muster: warning: {why}. Used the other folders instead."));
     }
@@ -315,8 +316,8 @@ pub(super) fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
     Some(format!("{kinds}: this version does not know them, so the state differs from the cluster's"))
 }
 
-impl Since {
-    fn add(&mut self, folded: &control::offline::Folded) -> Result<()> {
+impl EventCounts {
+    fn add(&mut self, folded: &control::offline::FoldedEntry) -> Result<()> {
         self.first = self.first.or(Some(folded.index));
         let Some((bytes, _)) = &folded.batch else { return Ok(()) };
         let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
@@ -329,27 +330,27 @@ impl Since {
     }
 }
 
-fn human(said: &Replayed) -> String {
+fn human(report: &ReplayReport) -> String {
     let mut text = format!(
         "applied     {} (log time {})\n\
          digest      {}\n\
          {}\n\
          read        {} entries, {} events, {} bytes in {:.2} s: {:.0} events/s, {:.0} on one core",
-        said.applied,
-        when(said.stamp),
-        said.digest,
-        human_counts(&said.counts),
-        said.entries,
-        said.events,
-        said.bytes,
-        said.seconds,
-        said.events_per_second,
-        said.events_per_second_one_core,
+        report.applied,
+        when(report.stamp),
+        report.digest,
+        human_counts(&report.counts),
+        report.entries,
+        report.events,
+        report.bytes,
+        report.seconds,
+        report.events_per_second,
+        report.events_per_second_one_core,
     );
-    if let Some(uncommitted) = said.uncommitted.filter(|uncommitted| *uncommitted > 0) {
+    if let Some(uncommitted) = report.uncommitted.filter(|uncommitted| *uncommitted > 0) {
         text.push_str(&format!("; whether {uncommitted} more entries are committed is unknown"));
     }
-    if let Some(Since { first, events, heartbeats }) = &said.since {
+    if let Some(EventCounts { first, events, heartbeats }) = &report.since {
         let named: Vec<_> = events.iter().map(|(name, count)| format!("{count} {name}")).collect();
         let first = first.map_or_else(|| "nothing".to_owned(), |first| format!("log index {first} on"));
         text.push_str(&format!(
@@ -357,14 +358,14 @@ fn human(said: &Replayed) -> String {
             named.join(", ")
         ));
     }
-    text.push_str(&human_skipped(&said.skipped));
-    if let Some(story) = &said.story {
+    text.push_str(&human_skipped(&report.skipped));
+    if let Some(story) = &report.story {
         text.push_str(&format!("\n\n{}", human_story(story)));
     }
     text
 }
 
-pub(super) fn human_story(story: &Told) -> String {
+pub(super) fn human_story(story: &DeviceStory) -> String {
     let (summary, lines) = (&story.summary, human_lines(&story.lines));
     format!(
         "{} is {}, as of log index {}\n{lines}{} heartbeats, the last {}",

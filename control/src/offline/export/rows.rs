@@ -3,7 +3,7 @@
 use super::data::data_of;
 use super::sheet::{Cell, Column, json, number, text, time};
 use crate::offline::affected::devices_of;
-use crate::offline::fold::{Fold, Folded};
+use crate::offline::fold::{Fold, FoldedEntry};
 use crate::offline::moment::Moment;
 use anyhow::{Context as _, Result};
 use events::batch::access;
@@ -186,7 +186,7 @@ pub(super) fn write(
     }
 }
 
-fn events(fold: &Fold, folded: &Folded, filter: &Filter, put: Put<'_>) -> Result<()> {
+fn events(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
     let Some((bytes, outcomes)) = &folded.batch else { return Ok(()) };
     let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
     for (ordinal, (event, outcome)) in batch.decode_events().zip(&outcomes.events).enumerate() {
@@ -238,7 +238,7 @@ fn status(status: HeartbeatStatus) -> &'static str {
     }
 }
 
-fn heartbeats(fold: &Fold, folded: &Folded, filter: &Filter, put: Put<'_>) -> Result<()> {
+fn heartbeats(fold: &Fold, folded: &FoldedEntry, filter: &Filter, put: Put<'_>) -> Result<()> {
     let Some((bytes, outcomes)) = &folded.batch else { return Ok(()) };
     let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;
     for (row, outcome) in batch.heartbeats.rows().zip(outcomes.heartbeats.iter()) {

@@ -40,7 +40,7 @@ pub(super) type NotedEntry = (LogIndex, Timestamp, Note);
 
 /// The part of the log that a file covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Covered {
+pub(super) struct EntryRange {
     pub first: LogIndex,
     pub last: LogIndex,
     /// Log time at the last entry.
@@ -62,7 +62,7 @@ pub(super) struct Origin {
 #[derive(Serialize, Deserialize)]
 struct Head {
     level: u16,
-    covered: Covered,
+    covered: EntryRange,
     origin: Origin,
     key: u32,
     salt: [u8; SALT_BYTES],
@@ -100,7 +100,7 @@ impl Owner {
     pub(super) fn write(
         &self,
         path: &Path,
-        covered: Covered,
+        covered: EntryRange,
         origin: Origin,
         notes: Vec<NotedEntry>,
     ) -> io::Result<()> {
@@ -148,7 +148,7 @@ impl Owner {
 }
 
 impl NotesFile {
-    pub(super) fn covered(&self) -> Covered {
+    pub(super) fn covered(&self) -> EntryRange {
         self.head.covered
     }
 
@@ -247,7 +247,8 @@ mod tests {
         Note::Signal(Box::new(Signal::new(kind)))
     }
 
-    const COVERED: Covered = Covered { first: 2, last: 9, until: Timestamp::from_millis(90), ends: false };
+    const COVERED: EntryRange =
+        EntryRange { first: 2, last: 9, until: Timestamp::from_millis(90), ends: false };
 
     fn written(dir: &Path) -> (PathBuf, Vec<NotedEntry>) {
         let at = Timestamp::from_millis;

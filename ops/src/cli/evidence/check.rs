@@ -29,28 +29,28 @@ pub(crate) struct CheckArguments {
 
 /// The result of a check.
 #[derive(Serialize)]
-struct Checked {
+struct CheckReport {
     cluster: ClusterId,
     /// None in a checkpoint of an older version.
     generation: Option<Generation>,
     /// The number of entries that the checkpoint covers.
     size: u64,
     #[serde(flatten)]
-    shown: What,
+    shown: ProvenFact,
 }
 
 #[derive(Serialize)]
 #[serde(tag = "shows", rename_all = "snake_case")]
-enum What {
+enum ProvenFact {
     Checkpoint,
     Growth { since: u64 },
-    Entry { index: LogIndex, batch: Option<BatchShown> },
-    Event { index: LogIndex, item: u32, batch: BatchShown, event: Box<Event> },
-    Heartbeat { index: LogIndex, item: u32, batch: BatchShown, slot: Slot, sequence: u32, condition: u8 },
+    Entry { index: LogIndex, batch: Option<BatchSummary> },
+    Event { index: LogIndex, item: u32, batch: BatchSummary, event: Box<Event> },
+    Heartbeat { index: LogIndex, item: u32, batch: BatchSummary, slot: Slot, sequence: u32, condition: u8 },
 }
 
 #[derive(Serialize)]
-struct BatchShown {
+struct BatchSummary {
     term: u64,
     stamp: Timestamp,
     /// The node that made it.
@@ -65,9 +65,11 @@ pub(crate) fn check(global: &Global, arguments: CheckArguments) -> Result<()> {
     let file = &arguments.file;
     let text = read_document(file)?;
     let checked = match ProofFile::parse(&text) {
-        Some(proof) => Checked::of(proof.check(&key, since.as_ref()).map_err(|error| judged(file, &error))?),
+        Some(proof) => {
+            CheckReport::of(proof.check(&key, since.as_ref()).map_err(|error| proof_error(file, &error))?)
+        }
         None if text.starts_with("muster/clu_") => {
-            Checked::at(open_note(file, &text, &key)?, What::Checkpoint)
+            CheckReport::at(open_note(file, &text, &key)?, ProvenFact::Checkpoint)
         }
         None => {
             let why = format!("{} is neither a proof nor a checkpoint, or damaged", file.display());
@@ -78,7 +80,7 @@ pub(crate) fn check(global: &Global, arguments: CheckArguments) -> Result<()> {
 }
 
 /// A proof counts as wrong only if it could be read.
-fn judged(file: &Path, error: &ProofError) -> anyhow::Error {
+fn proof_error(file: &Path, error: &ProofError) -> anyhow::Error {
     match error {
         ProofError::Malformed | ProofError::Checkpoint(CheckpointError::Malformed) => {
             coded(USAGE, format!("{} is damaged, or not a proof: {error}", file.display()))
@@ -92,25 +94,25 @@ fn judged(file: &Path, error: &ProofError) -> anyhow::Error {
     }
 }
 
-impl Checked {
-    fn at(head: Checkpoint, shown: What) -> Checked {
+impl CheckReport {
+    fn at(head: Checkpoint, shown: ProvenFact) -> CheckReport {
         let Checkpoint { cluster, generation, size, .. } = head;
-        Checked { cluster, generation, size, shown }
+        CheckReport { cluster, generation, size, shown }
     }
 
-    fn of(shown: ProvenClaim) -> Checked {
+    fn of(shown: ProvenClaim) -> CheckReport {
         match shown {
             ProvenClaim::Entry { index, batch, head } => {
-                Checked::at(head, What::Entry { index, batch: batch.map(BatchShown::of) })
+                CheckReport::at(head, ProvenFact::Entry { index, batch: batch.map(BatchSummary::of) })
             }
-            ProvenClaim::Growth { since, head } => Checked::at(head, What::Growth { since }),
+            ProvenClaim::Growth { since, head } => CheckReport::at(head, ProvenFact::Growth { since }),
             ProvenClaim::Item { index, number, item, batch, head } => {
-                let batch = BatchShown::of(batch);
-                Checked::at(
+                let batch = BatchSummary::of(batch);
+                CheckReport::at(
                     head,
                     match item {
-                        Item::Event(event) => What::Event { index, item: number, batch, event },
-                        Item::Heartbeat(row) => What::Heartbeat {
+                        Item::Event(event) => ProvenFact::Event { index, item: number, batch, event },
+                        Item::Heartbeat(row) => ProvenFact::Heartbeat {
                             index,
                             item: number,
                             batch,
@@ -125,30 +127,32 @@ impl Checked {
     }
 }
 
-impl BatchShown {
-    fn of(leaf: BatchLeaf) -> BatchShown {
+impl BatchSummary {
+    fn of(leaf: BatchLeaf) -> BatchSummary {
         let BatchLeaf { term, stamp, id, events, heartbeats, .. } = leaf;
-        BatchShown { term, stamp, node: id.node, events, heartbeats }
+        BatchSummary { term, stamp, node: id.node, events, heartbeats }
     }
 }
 
-fn human(said: &Checked) -> String {
-    let Checked { cluster, size, .. } = said;
-    match &said.shown {
-        What::Checkpoint => format!("the checkpoint is signed: {size} entries of {cluster}"),
-        What::Growth { since } => format!("the log of {cluster} only grew: from {since} entries to {size}"),
-        What::Entry { index, batch } => {
+fn human(report: &CheckReport) -> String {
+    let CheckReport { cluster, size, .. } = report;
+    match &report.shown {
+        ProvenFact::Checkpoint => format!("the checkpoint is signed: {size} entries of {cluster}"),
+        ProvenFact::Growth { since } => {
+            format!("the log of {cluster} only grew: from {since} entries to {size}")
+        }
+        ProvenFact::Entry { index, batch } => {
             let what = batch.as_ref().map_or_else(String::new, human_batch);
             format!("entry {index} of {cluster} is in the log of {size} entries{what}")
         }
-        What::Event { index, item, batch, event } => {
+        ProvenFact::Event { index, item, batch, event } => {
             let content = serde_json::to_string_pretty(event).unwrap_or_default();
             format!(
                 "item {item} of entry {index} of {cluster} is in the log of {size} entries{}\n{content}",
                 human_batch(batch)
             )
         }
-        What::Heartbeat { index, item, batch, slot, sequence, .. } => format!(
+        ProvenFact::Heartbeat { index, item, batch, slot, sequence, .. } => format!(
             "item {item} of entry {index} of {cluster} stands in the log of {size} entries{}\nheartbeat {sequence} of \
              the device in slot {slot}",
             human_batch(batch)
@@ -156,7 +160,7 @@ fn human(said: &Checked) -> String {
     }
 }
 
-fn human_batch(batch: &BatchShown) -> String {
+fn human_batch(batch: &BatchSummary) -> String {
     format!(
         "\nstamped {} in term {}; made by node {} of {} events and {} heartbeats",
         batch.stamp, batch.term, batch.node, batch.events, batch.heartbeats

@@ -3,7 +3,7 @@
 use super::ListArguments;
 use crate::cli::Global;
 use crate::cli::replay::moment;
-use crate::ocsf::{Told, detection_findings, findings_of_unknown_kind};
+use crate::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;
@@ -49,12 +49,12 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ExportArguments) 
         Moment::Time(time) => ("since", time.as_millis().to_string()),
     }));
     let told = told(api, cluster, &query).await?;
-    let is_wanted = |told: &&Told| since.is_none_or(|since| !since.is_after(told.index, told.at));
+    let is_wanted = |told: &&FindingEvent| since.is_none_or(|since| !since.is_after(told.index, told.at));
     told.iter().filter(is_wanted).try_for_each(|told| line(&told.finding.to_string()))
 }
 
 /// All that became of the flags, in the order of the log.
-async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result<Vec<Told>> {
+async fn told(api: &Api, cluster: ClusterId, query: &[(&str, String)]) -> Result<Vec<FindingEvent>> {
     let (mut told, mut through, mut after) = (Vec::new(), LogIndex::MAX, None);
     loop {
         let mut query = query.to_vec();

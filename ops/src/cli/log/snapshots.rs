@@ -1,7 +1,7 @@
 //! Checks the snapshots beside a log: their seals, their state, and that they belong to this log.
 
 use anyhow::Result;
-use control::offline::audit::Expected;
+use control::offline::audit::ExpectedHead;
 use events::keyring::Keyring;
 use nodes::applied_tree::split_frontier;
 use nodes::storage::SNAPSHOT_FOLDER;
@@ -17,7 +17,7 @@ pub(super) fn heads(
     count: &mut u64,
     data: &Path,
     keyring: &Keyring,
-) -> Result<Vec<Expected>> {
+) -> Result<Vec<ExpectedHead>> {
     let dir = data.join(SNAPSHOT_FOLDER);
     if !dir.is_dir() {
         return Ok(Vec::new());
@@ -45,7 +45,7 @@ pub(super) fn heads(
             Err(SnapshotError::OtherLevel(_)) => {}
             Err(error) => faults.push(format!("{from}: {error}")),
         }
-        heads.extend(frontier.map(|tree| Expected { from, size: tree.size(), root: tree.root() }));
+        heads.extend(frontier.map(|tree| ExpectedHead { from, size: tree.size(), root: tree.root() }));
     }
     Ok(heads)
 }

@@ -5,7 +5,7 @@ use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Passed, entries_end, open_log, read_keyring, refusal};
+use control::offline::{BytesRead, entries_end, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
 use nodes::storage::log_reader::{History, LogReader};
 use std::collections::VecDeque;
@@ -35,25 +35,25 @@ pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()>
     }
     let mut last = VecDeque::with_capacity(arguments.lines.min(1024));
     let (mut progress, mut passed) =
-        (Progress::new(global, arguments.log.progress, reader.bytes_total()?), Passed::default());
-    read(&mut reader, |said| {
-        passed.note(&said);
-        progress.read(passed.bytes(), entries_end(&said));
-        last.push_back(said);
+        (Progress::new(global, arguments.log.progress, reader.bytes_total()?), BytesRead::default());
+    read(&mut reader, |history| {
+        passed.note(&history);
+        progress.read(passed.bytes(), entries_end(&history));
+        last.push_back(history);
         if last.len() > arguments.lines {
             last.pop_front();
         }
         Ok(())
     })?;
     progress.end();
-    last.into_iter().try_for_each(|said| print(global, said))?;
+    last.into_iter().try_for_each(|history| print(global, history))?;
     if !arguments.follow {
         return Ok(());
     }
     loop {
         tokio::time::sleep(LOOK_AGAIN).await;
         reader.read_further()?;
-        read(&mut reader, |said| print(global, said))?;
+        read(&mut reader, |history| print(global, history))?;
     }
 }
 
@@ -67,8 +67,8 @@ fn read(reader: &mut LogReader, mut take: impl FnMut(History) -> Result<()>) -> 
     Ok(())
 }
 
-fn print(global: &Global, said: History) -> Result<()> {
-    match said {
+fn print(global: &Global, history: History) -> Result<()> {
+    match history {
         History::Entry(entry) => global.format().print(&Line::of(&entry)?, Line::human),
         History::Gap { from, through } => {
             let gap = Gap::of(from, through);

@@ -15,8 +15,8 @@ use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, answered, coded};
-use control::offline::audit::{Audit, Expected, Judged, sizes_in};
-use control::offline::{Fold, Moment, Passed, open_folders, open_logs, read_keyring};
+use control::offline::audit::{Audit, ExpectedHead, HeadCheck, sizes_in};
+use control::offline::{BytesRead, Fold, Moment, open_folders, open_logs, read_keyring};
 use data_encoding::BASE64;
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
@@ -58,7 +58,7 @@ pub(crate) struct VerifyArguments {
 }
 
 #[derive(Serialize)]
-struct Verified {
+struct VerifyReport {
     ok: bool,
     /// The first folder.
     #[serde(flatten)]
@@ -70,9 +70,9 @@ struct Verified {
     /// gap.
     tree: Option<(u64, String)>,
     /// The heads from checkpoints in the log, given checkpoints, and snapshots.
-    heads: Vec<Judged>,
+    heads: Vec<HeadCheck>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    nodes: Vec<NodeCompared>,
+    nodes: Vec<NodeComparison>,
     /// Entries up to this one are archived, and in none of the folders.
     #[serde(skip_serializing_if = "Option::is_none")]
     archived_through: Option<LogIndex>,
@@ -133,7 +133,7 @@ struct Folder {
 
 /// A comparison of a running node with the logs.
 #[derive(Serialize)]
-struct NodeCompared {
+struct NodeComparison {
     url: String,
     node: Option<NodeId>,
     /// The number of digests that both know.
@@ -183,21 +183,21 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
 
     // The folder's own check may already have reported why the history ended. It has not if the cause is a difference
     // between folders.
-    let is_told = |broken: &String| {
+    let is_reported = |broken: &String| {
         folders.iter().flat_map(|folder| &folder.fault_places).any(|place| broken.starts_with(place.as_str()))
     };
     let mixed = mixed_archives(&arguments.data);
     let mut faults = mixed.clone();
     faults.extend(folders.iter().flat_map(|folder| &folder.faults).filter(|it| !mixed.contains(it)).cloned());
-    faults.extend(history.broken.filter(|broken| !is_told(broken)));
+    faults.extend(history.broken.filter(|broken| !is_reported(broken)));
     let snapshot_faults: Vec<_> = folders.iter().flat_map(|folder| folder.snapshot_faults.clone()).collect();
     let folder = folders.remove(0);
     faults.extend(history.heads.iter().filter(|head| !head.holds && !head.unknown).map(described));
-    faults.extend(history.nodes.iter().filter_map(NodeCompared::fault));
+    faults.extend(history.nodes.iter().filter_map(NodeComparison::fault));
     // Whoever asks for a comparison must not take it for done.
     let not_compared = unchecked.clone().filter(|_| arguments.cluster || !arguments.checkpoint.is_empty());
     let fault = faults.first().or(snapshot_faults.first()).cloned().or(not_compared);
-    let said = Verified {
+    let result = VerifyReport {
         ok: fault.is_none(),
         folder,
         others: folders,
@@ -211,8 +211,8 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
         faults,
         snapshot_faults,
     };
-    global.format().print(&said, human::human)?;
-    said.fault.map_or(Ok(()), |why| Err(answered(CHECK_FAILED, why)))
+    global.format().print(&result, human::human)?;
+    result.fault.map_or(Ok(()), |why| Err(answered(CHECK_FAILED, why)))
 }
 
 /// Where the oldest entries are, and what could not be checked without them.
@@ -241,12 +241,12 @@ fn mixed_archives(data: &[PathBuf]) -> Vec<String> {
 const PASSES: u64 = 2;
 
 /// Reads checkpoints from files, and refuses one with a wrong signature at once.
-fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Vec<Expected>> {
+fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Vec<ExpectedHead>> {
     let open = |path: &PathBuf| {
         let from = path.display().to_string();
         let Checkpoint { cluster, size, root, .. } = open_checkpoint(path, &keyring.checkpoint_key.public())?;
         match cluster == keyring.cluster {
-            true => Ok(Expected { from, size, root }),
+            true => Ok(ExpectedHead { from, size, root }),
             false => Err(coded(CHECK_FAILED, format!("{from} is a checkpoint of cluster {cluster}"))),
         }
     };
@@ -266,7 +266,7 @@ impl Folder {
 
     /// Checks the order of the entries, and that each batch and event can be read.
     fn read(&mut self, mut reader: LogReader, progress: &mut Progress) {
-        let (mut last, mut passed) = (None, Passed::default());
+        let (mut last, mut passed) = (None, BytesRead::default());
         for history in reader.by_ref() {
             history.iter().for_each(|history| passed.note(history));
             if let Ok(History::Entry(entry)) = &history {
@@ -274,7 +274,7 @@ impl Folder {
             }
             let checked = history.map_err(Fault::of).and_then(|history| check(history, last));
             match checked {
-                Ok(Checked::Entry(index, unknown)) => {
+                Ok(CheckedItem::Entry(index, unknown)) => {
                     progress.read(passed.bytes(), index);
                     unknown
                         .into_iter()
@@ -282,7 +282,7 @@ impl Folder {
                     self.first = Some(self.first.map_or(index, |first| first.min(index)));
                     last = Some(index);
                 }
-                Ok(Checked::Gap(from, through)) => {
+                Ok(CheckedItem::Gap(from, through)) => {
                     self.gaps.push((from, through));
                     last = Some(through);
                 }
@@ -331,15 +331,15 @@ impl Fault {
     }
 }
 
-enum Checked {
+enum CheckedItem {
     /// With its events of unknown kinds.
     Entry(LogIndex, BTreeMap<u16, u64>),
     Gap(LogIndex, LogIndex),
 }
 
-fn check(history: History, last: Option<LogIndex>) -> Result<Checked, Fault> {
+fn check(history: History, last: Option<LogIndex>) -> Result<CheckedItem, Fault> {
     let entry = match history {
-        History::Gap { from, through } => return Ok(Checked::Gap(from, through)),
+        History::Gap { from, through } => return Ok(CheckedItem::Gap(from, through)),
         History::Entry(entry) => entry,
     };
     let index = entry.entry.at.index;
@@ -350,7 +350,7 @@ fn check(history: History, last: Option<LogIndex>) -> Result<Checked, Fault> {
         return Err(Fault { why: format!("{place}: entry {index} follows entry {last}"), place });
     }
     match Line::of(&entry) {
-        Ok(line) => Ok(Checked::Entry(index, line.into_unknown())),
+        Ok(line) => Ok(CheckedItem::Entry(index, line.into_unknown())),
         Err(why) => Err(Fault { why: format!("{place}: entry {index}: {why}"), place }),
     }
 }
@@ -358,8 +358,8 @@ fn check(history: History, last: Option<LogIndex>) -> Result<Checked, Fault> {
 /// The history from all folders together.
 struct WholeHistory {
     tree: Option<(u64, String)>,
-    heads: Vec<Judged>,
-    nodes: Vec<NodeCompared>,
+    heads: Vec<HeadCheck>,
+    nodes: Vec<NodeComparison>,
     /// Why it could not be read to its end.
     broken: Option<String>,
 }
@@ -420,7 +420,7 @@ fn read_history(
     let head = audit.head();
     Ok(WholeHistory {
         tree: broken.is_none().then(|| (head.size, BASE64.encode(&head.root))),
-        heads: audit.judged(),
+        heads: audit.checks(),
         nodes: statuses.iter().map(|(url, status)| compare(url, status, level, &digests)).collect(),
         broken,
     })
@@ -431,13 +431,13 @@ fn compare(
     status: &Result<Status>,
     level: u16,
     digests: &BTreeMap<LogIndex, String>,
-) -> NodeCompared {
+) -> NodeComparison {
     let url = url.to_owned();
     let status = match status {
         Ok(status) => status,
         Err(error) => {
             let why = Some(format!("it did not answer: {error:#}"));
-            return NodeCompared { url, node: None, compared: 0, differs_at: None, why };
+            return NodeComparison { url, node: None, compared: 0, differs_at: None, why };
         }
     };
     let known = |index: LogIndex| digests.get(&index).filter(|digest| !digest.is_empty());
@@ -448,10 +448,10 @@ fn compare(
     let why = differs.map(|(at, own)| {
         format!("at log index {} its state has the digest {}, but the log gives {own}", at.index, at.digest)
     });
-    NodeCompared { url, node: Some(status.node), compared: both.len() as u64, differs_at, why }
+    NodeComparison { url, node: Some(status.node), compared: both.len() as u64, differs_at, why }
 }
 
-impl NodeCompared {
+impl NodeComparison {
     fn fault(&self) -> Option<String> {
         let why = self.why.as_ref()?;
         Some(match self.node {
@@ -461,8 +461,8 @@ impl NodeCompared {
     }
 }
 
-fn described(head: &Judged) -> String {
-    let Judged { from, size, why, altered_among, .. } = head;
+fn described(head: &HeadCheck) -> String {
+    let HeadCheck { from, size, why, altered_among, .. } = head;
     let why = why.as_deref().unwrap_or("it does not hold");
     match altered_among {
         Some((first, last)) => format!(

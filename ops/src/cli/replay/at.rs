@@ -1,6 +1,6 @@
 //! `muster replay at`: the state at a moment.
 
-use super::{Files, human_counts, human_skipped, moment, warn_of};
+use super::{Files, human_counts, human_skipped, moment, warn_of_damage};
 use crate::cli::Global;
 use crate::cli::device::{human_detail, when};
 use anyhow::Result;
@@ -19,11 +19,11 @@ pub(super) struct AtArguments {
     #[arg(value_parser = moment, allow_hyphen_values = true)]
     moment: Moment,
     #[command(subcommand)]
-    whose: Option<Whose>,
+    subject: Option<AtSubject>,
 }
 
 #[derive(Subcommand)]
-enum Whose {
+enum AtSubject {
     /// Show one device at this moment: session, license, flags, operations
     Device {
         /// The device's id (dev_…)
@@ -32,7 +32,7 @@ enum Whose {
 }
 
 #[derive(Serialize)]
-struct At {
+struct StateAt {
     applied: LogIndex,
     stamp: Timestamp,
     digest: String,
@@ -52,15 +52,15 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
     }
     fold.check_reached(arguments.moment)?;
     progress.end();
-    warn_of(&fold.troubles());
-    let device = match &arguments.whose {
-        Some(Whose::Device { device }) => Some(detail(&fold, *device)?),
+    warn_of_damage(&fold.compensated_damage());
+    let device = match &arguments.subject {
+        Some(AtSubject::Device { device }) => Some(detail(&fold, *device)?),
         None => None,
     };
     let digest = fold.projector().digest().to_string();
     let skipped = fold.skipped().clone();
     let projector = fold.state();
-    let said = At {
+    let report = StateAt {
         applied: projector.applied(),
         stamp: projector.stamp(),
         digest,
@@ -68,7 +68,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
         device,
         skipped,
     };
-    global.format().print(&said, |said| human(said, arguments.moment))
+    global.format().print(&report, |report| human(report, arguments.moment))
 }
 
 fn detail(fold: &Fold, device: DeviceId) -> Result<DeviceDetail> {
@@ -90,16 +90,16 @@ fn detail(fold: &Fold, device: DeviceId) -> Result<DeviceDetail> {
     })
 }
 
-fn human(said: &At, moment: Moment) -> String {
+fn human(report: &StateAt, moment: Moment) -> String {
     let head = format!(
         "At {moment} the last entry of the log was {} (log time {}).\n",
-        said.applied,
-        when(said.stamp)
+        report.applied,
+        when(report.stamp)
     );
-    let what = match (&said.device, &said.counts) {
+    let what = match (&report.device, &report.counts) {
         (Some(device), _) => head + &human_detail(device),
-        (None, Some(counts)) => format!("{head}digest      {}\n{}", said.digest, human_counts(counts)),
+        (None, Some(counts)) => format!("{head}digest      {}\n{}", report.digest, human_counts(counts)),
         (None, None) => head,
     };
-    format!("{}{}", what.trim_end(), human_skipped(&said.skipped))
+    format!("{}{}", what.trim_end(), human_skipped(&report.skipped))
 }

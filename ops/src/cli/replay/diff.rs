@@ -1,14 +1,14 @@
 //! `muster replay diff`: the differences between two moments, logs or settings, by device, with the entry that caused
 //! each.
 
-use super::{Files, human_skipped, moment, until, warn_of};
+use super::{Files, human_skipped, moment, until, warn_of_damage};
 use crate::cli::Global;
 use crate::cli::device::{human_flag, when};
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::files::load_toml;
-use control::offline::differences::{Differences, FactChange, Standpoint, between, of_logs};
+use control::offline::differences::{Differences, FactChange, StateSummary, between, of_logs};
 use control::offline::what_if::of_settings;
 use control::offline::{Fold, Logs, Moment};
 use projector::settings::Settings;
@@ -29,7 +29,7 @@ pub(super) struct DiffArguments {
 }
 
 /// What is compared.
-enum Two {
+enum Comparison {
     Moments(Moment, Moment),
     Folders(PathBuf, PathBuf),
     Settings(Box<Settings>, Box<Settings>),
@@ -39,15 +39,15 @@ enum Two {
 const DEFAULT_SETTINGS: &str = "default";
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> Result<()> {
-    let (differences, folders) = match two(arguments)? {
-        Two::Moments(from, to) => {
+    let (differences, folders) = match comparison(arguments)? {
+        Comparison::Moments(from, to) => {
             let (mut fold, mut progress) = files.open(global)?;
             let differences = between(&mut fold, from, to, |fold| progress.show(fold))?;
             progress.end();
-            warn_of(&fold.troubles());
+            warn_of_damage(&fold.compensated_damage());
             (differences, false)
         }
-        Two::Folders(from, to) => {
+        Comparison::Folders(from, to) => {
             let (mut left, mut progress) = files.open_these(global, &[from])?;
             let (mut right, _) = files.open_these(global, &[to])?;
             let until = arguments.until.unwrap_or(Moment::END);
@@ -55,7 +55,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
             progress.end();
             (differences, true)
         }
-        Two::Settings(from, to) => {
+        Comparison::Settings(from, to) => {
             let (left, mut progress) = files.open(global)?;
             let mut left = left.under(*from);
             // Gets the entries that the other fold reads.
@@ -63,7 +63,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
             let until = arguments.until.unwrap_or(Moment::END);
             let differences = of_settings(&mut left, &mut right, until, |fold| progress.show(fold))?;
             progress.end();
-            warn_of(&left.troubles());
+            warn_of_damage(&left.compensated_damage());
             (differences, false)
         }
     };
@@ -80,7 +80,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
     }
 }
 
-fn two(arguments: &DiffArguments) -> Result<Two> {
+fn comparison(arguments: &DiffArguments) -> Result<Comparison> {
     let wrong = |why: String| coded(USAGE, why);
     let (from, to) = (PathBuf::from(&arguments.from), PathBuf::from(&arguments.to));
     let is_settings = |named: &str, path: &Path| named == DEFAULT_SETTINGS || path.is_file();
@@ -98,7 +98,7 @@ fn two(arguments: &DiffArguments) -> Result<Two> {
     }
     match (is_settings(&arguments.from, &from), is_settings(&arguments.to, &to)) {
         (true, true) => {
-            return Ok(Two::Settings(Box::new(settings(&from)?), Box::new(settings(&to)?)));
+            return Ok(Comparison::Settings(Box::new(settings(&from)?), Box::new(settings(&to)?)));
         }
         (true, false) | (false, true) => {
             return Err(wrong("compare two settings, not settings with something else".into()));
@@ -106,7 +106,7 @@ fn two(arguments: &DiffArguments) -> Result<Two> {
         (false, false) => {}
     }
     match (from.is_dir(), to.is_dir()) {
-        (true, true) => Ok(Two::Folders(from, to)),
+        (true, true) => Ok(Comparison::Folders(from, to)),
         (true, false) | (false, true) => Err(wrong(
             "compare two moments of one log, or two nodes' directories, not one with the other".into(),
         )),
@@ -124,7 +124,7 @@ fn two(arguments: &DiffArguments) -> Result<Two> {
                 (Moment::Time(a), Moment::Time(b)) if b < a => {
                     Err(wrong(format!("{b} is before {a}; give the earlier moment first")))
                 }
-                _ => Ok(Two::Moments(from, to)),
+                _ => Ok(Comparison::Moments(from, to)),
             }
         }
     }
@@ -143,22 +143,22 @@ fn settings(path: &Path) -> Result<Settings> {
     load_toml(path)
 }
 
-fn human(said: &Differences) -> String {
-    let mut text = format!("from  {}\nto    {}\n", human_standpoint(&said.from), human_standpoint(&said.to));
-    if let Some(other) = &said.first_other_entry {
+fn human(report: &Differences) -> String {
+    let mut text = format!("from  {}\nto    {}\n", human_summary(&report.from), human_summary(&report.to));
+    if let Some(other) = &report.first_other_entry {
         text.push_str(&format!(
             "THE LOGS DIFFER from entry {}: {} and {}\n",
             other.index, other.from, other.to
         ));
     }
-    for device in &said.devices {
+    for device in &report.devices {
         text.push_str(&format!("{}\n", device.device));
         device.changes.iter().for_each(|change| text.push_str(&human_change(change)));
     }
-    for flag in &said.flags {
+    for flag in &report.flags {
         text.push_str(&format!("{}\n", human_flag(flag)));
     }
-    let only = said
+    let only = report
         .flags_only
         .as_ref()
         .map(|only| [(&only.from, "only with the first"), (&only.to, "only with the second")]);
@@ -166,13 +166,13 @@ fn human(said: &Differences) -> String {
         flags.iter().for_each(|flag| text.push_str(&format!("{whose}: {}\n", human_flag(flag))));
     }
     let no_flag = only.iter().flatten().all(|(flags, _)| flags.is_empty());
-    if said.devices.is_empty() && said.flags.is_empty() && no_flag {
+    if report.devices.is_empty() && report.flags.is_empty() && no_flag {
         text.push_str("No device and no flag differs.\n");
     }
     text
 }
 
-fn human_standpoint(at: &Standpoint) -> String {
+fn human_summary(at: &StateSummary) -> String {
     format!(
         "log index {} (log time {}): {} devices, {} heartbeats, digest {}",
         at.index,

@@ -1,6 +1,6 @@
 //! `muster replay export`: exports tables for other programs.
 
-use super::{Files, human_skipped, moment, skipped_in_words, until, warn_of};
+use super::{Files, human_skipped, moment, skipped_in_words, until, warn_of_damage};
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;
 use anyhow::Result;
@@ -47,7 +47,7 @@ pub(super) struct ExportArguments {
 }
 
 #[derive(Serialize)]
-struct Exported {
+struct ExportReport {
     file: PathBuf,
     rows: u64,
     applied: LogIndex,
@@ -91,7 +91,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
             // As `| head` expects.
             Err(error) if is_broken_pipe(&error) => Ok(()),
             other => other.map(|_| {
-                warn_of(&fold.troubles());
+                warn_of_damage(&fold.compensated_damage());
                 warn_of_unknown(&fold, &devices);
                 // stdout gets only the rows.
                 if let Some(words) = skipped_in_words(fold.skipped()) {
@@ -102,19 +102,19 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     };
     let rows = export.to_file(&mut fold, &file)?;
     progress.end();
-    warn_of(&fold.troubles());
+    warn_of_damage(&fold.compensated_damage());
     warn_of_unknown(&fold, &devices);
     let bytes = std::fs::metadata(&file)?.len();
     let (applied, skipped) = (fold.state().applied(), fold.skipped().clone());
-    let said = Exported { file, rows, applied, bytes, skipped };
-    global.format().print(&said, |said| {
+    let report = ExportReport { file, rows, applied, bytes, skipped };
+    global.format().print(&report, |report| {
         format!(
             "{} rows, up to log index {}: {} ({} bytes){}",
-            said.rows,
-            said.applied,
-            said.file.display(),
-            said.bytes,
-            human_skipped(&said.skipped)
+            report.rows,
+            report.applied,
+            report.file.display(),
+            report.bytes,
+            human_skipped(&report.skipped)
         )
     })
 }

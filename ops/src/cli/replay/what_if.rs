@@ -8,8 +8,8 @@ use crate::scenarios;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{USAGE, coded};
-use control::offline::back_test::{Trial, since};
-use control::offline::{Moment, Shelf, log_bytes, newest_segment, read_keyring};
+use control::offline::back_test::{LogBackTest, since};
+use control::offline::{Moment, SignalStore, log_bytes, newest_segment, read_keyring};
 use control::output::say;
 use projector::policy::PolicyTargets;
 use projector::scenario::{BackTestReport, ScenarioSet, TrialRules, shipped};
@@ -44,12 +44,12 @@ pub(super) struct WhatIfArguments {
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
     #[command(flatten)]
-    kept: Kept,
+    signals: SignalOptions,
 }
 
 /// Where the signals of a log are stored.
 #[derive(Args, Default)]
-pub(crate) struct Kept {
+pub(crate) struct SignalOptions {
     /// Store the log's signals in this folder [default: `signals` in the data directory, for a log of more than 32
     /// MiB]
     #[arg(long, value_name = "DIR")]
@@ -60,7 +60,7 @@ pub(crate) struct Kept {
 }
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -> Result<()> {
-    let WhatIfArguments { scenarios, add, policy, since: from, until, kept } = arguments;
+    let WhatIfArguments { scenarios, add, policy, since: from, until, signals } = arguments;
     let instead = TrialRules {
         scenarios: match scenarios {
             Some(path) => Some(scenarios_at(path)?),
@@ -75,7 +75,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
     if let (Some((file, text)), Some(set), false) = (&policies, &instead.scenarios, *add) {
         policy::refuse_idle_among(PolicyTargets::scenarios_of(set), file, text)?;
     }
-    let report = back_test(global, files, kept, instead, until.unwrap_or(Moment::END))?;
+    let report = back_test(global, files, signals, instead, until.unwrap_or(Moment::END))?;
     if let Some((file, text)) = &policies {
         policy::refuse_idle_in(&report, file, text)?;
     }
@@ -116,35 +116,35 @@ fn policies_at(path: &Path) -> Result<String> {
 pub(crate) fn back_test(
     global: &Global,
     files: &Files,
-    kept: &Kept,
+    signals: &SignalOptions,
     instead: TrialRules,
     until: Moment,
 ) -> Result<BackTestReport> {
     let keyring = read_keyring(&files.keyring(global)?)?;
     let data = files.data()?;
     // With several folders it is unknown from which one an entry was read, so nothing is stored.
-    let shelf = match data {
-        [data] => Shelf::of(data, kept.signals.as_deref(), log_bytes(data, &keyring)?, &keyring)?,
+    let store = match data {
+        [data] => SignalStore::of(data, signals.signals.as_deref(), log_bytes(data, &keyring)?, &keyring)?,
         _ => None,
     };
-    if let Some(shelf) = shelf.as_ref().filter(|_| kept.fresh) {
-        shelf.clear();
+    if let Some(store) = store.as_ref().filter(|_| signals.fresh) {
+        store.clear();
     }
     let adopted_judge = instead.scenarios.is_none() || instead.beside || instead.since.is_some();
-    let mut trial = Trial::new(instead, until);
-    if let Some(shelf) = &shelf
-        && trial.read(shelf, adopted_judge)?
+    let mut trial = LogBackTest::new(instead, until);
+    if let Some(store) = &store
+        && trial.read(store, adopted_judge)?
     {
         return Ok(trial.report());
     }
-    let state = shelf.as_ref().and_then(|shelf| trial.state(shelf));
+    let state = store.as_ref().and_then(|store| trial.state(store));
     let (fold, mut progress) = files.open_behind(global, data, state)?;
     let mut fold = fold.keeping_signals();
     let newest = data.first().and_then(|data| newest_segment(data));
-    let not_kept = trial.fold(&mut fold, shelf.as_ref(), newest, |fold| progress.show(fold))?;
+    let not_stored = trial.fold(&mut fold, store.as_ref(), newest, |fold| progress.show(fold))?;
     progress.end();
-    super::warn_of(&fold.troubles());
-    if let Some(why) = not_kept {
+    super::warn_of_damage(&fold.compensated_damage());
+    if let Some(why) = not_stored {
         say(&format!(
             "muster: warning: the log's signals are not kept, so that the next run takes as long: {why}. Name a folder for them \
              with --signals DIR"

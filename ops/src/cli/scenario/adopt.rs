@@ -4,7 +4,7 @@
 use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::Files;
-use crate::cli::replay::what_if::{Kept, back_test};
+use crate::cli::replay::what_if::{SignalOptions, back_test};
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
@@ -142,7 +142,7 @@ async fn test(
     if !how.data.is_empty() {
         let instead = TrialRules { scenarios: Some(set.clone()), ..TrialRules::default() };
         let files = Files::of(how.data.clone(), how.keyring.clone());
-        return Ok((Some(back_test(global, &files, &Kept::default(), instead, Moment::END)?), None));
+        return Ok((Some(back_test(global, &files, &SignalOptions::default(), instead, Moment::END)?), None));
     }
     let asked = TryScenarios { text: Some(set.text()), policies: None };
     // Only one node is to read its whole log.

@@ -1,27 +1,27 @@
 //! Prints the result of `muster log verify` for people.
 
-use super::{Folder, Verified};
+use super::{Folder, VerifyReport};
 
-pub(super) fn human(said: &Verified) -> String {
+pub(super) fn human(report: &VerifyReport) -> String {
     let heading =
-        |fault| if said.mixed.contains(fault) { "THE ARCHIVE IS MIXED" } else { "THE LOG IS DAMAGED" };
-    let mut text = match said.archived_through {
-        _ if !said.faults.is_empty() => {
-            said.faults.iter().map(|fault| format!("{}: {fault}\n", heading(fault))).collect()
+        |fault| if report.mixed.contains(fault) { "THE ARCHIVE IS MIXED" } else { "THE LOG IS DAMAGED" };
+    let mut text = match report.archived_through {
+        _ if !report.faults.is_empty() => {
+            report.faults.iter().map(|fault| format!("{}: {fault}\n", heading(fault))).collect()
         }
         Some(through) => format!("The log is sound from entry {} on.\n", through + 1),
         None => "The log is sound.\n".to_owned(),
     };
-    if let Some(unchecked) = &said.unchecked {
+    if let Some(unchecked) = &report.unchecked {
         text.push_str(&format!("{unchecked}\n"));
     }
-    for fault in &said.snapshot_faults {
+    for fault in &report.snapshot_faults {
         text.push_str(&format!("A SNAPSHOT IS DAMAGED: {fault}\n"));
     }
-    if let Some((size, root)) = &said.tree {
+    if let Some((size, root)) = &report.tree {
         text.push_str(&format!("Merkle root {root} over {size} entries\n"));
     }
-    let held: Vec<_> = said.heads.iter().filter(|head| head.holds).collect();
+    let held: Vec<_> = report.heads.iter().filter(|head| head.holds).collect();
     if let Some(last) = held.iter().max_by_key(|head| head.size) {
         text.push_str(&format!(
             "{} signed heads are right, the largest with {} entries ({})\n",
@@ -30,15 +30,17 @@ pub(super) fn human(said: &Verified) -> String {
             last.from
         ));
     }
-    for head in said.heads.iter().filter(|head| head.unknown) {
+    for head in report.heads.iter().filter(|head| head.unknown) {
         let why = head.why.as_deref().unwrap_or_default();
         text.push_str(&format!("the head of {} entries in {}: {why}\n", head.size, head.from));
     }
-    for node in said.nodes.iter().filter(|node| node.why.is_none()) {
+    for node in report.nodes.iter().filter(|node| node.why.is_none()) {
         let number = node.node.unwrap_or_default();
         text.push_str(&format!("node {number}: {} digests match the log\n", node.compared));
     }
-    std::iter::once(&said.folder).chain(&said.others).for_each(|folder| text.push_str(&human_folder(folder)));
+    std::iter::once(&report.folder)
+        .chain(&report.others)
+        .for_each(|folder| text.push_str(&human_folder(folder)));
     text.trim_end().to_owned()
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// The progress in one log.
 #[derive(Default)]
-pub struct Passed {
+pub struct BytesRead {
     /// The bytes of earlier files.
     before: u64,
     file: Option<Arc<Path>>,
@@ -15,7 +15,7 @@ pub struct Passed {
     offset: u64,
 }
 
-impl Passed {
+impl BytesRead {
     pub fn note(&mut self, history: &History) {
         if let History::Entry(entry) = history {
             self.note_entry(entry);

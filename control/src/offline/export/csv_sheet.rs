@@ -10,12 +10,12 @@ use std::io::Write;
 /// The longest cell in Excel, in UTF-16 units.
 const CELL_LENGTH_MAX: usize = 32_767;
 
-pub(super) struct Commas {
+pub(super) struct CsvSheet {
     writer: csv::Writer<Box<dyn Write + Send>>,
     for_spreadsheet: bool,
 }
 
-impl Commas {
+impl CsvSheet {
     pub(super) fn new(
         columns: &'static [Column],
         mut out: Box<dyn Write + Send>,
@@ -26,11 +26,11 @@ impl Commas {
         }
         let mut writer = csv::Writer::from_writer(out);
         writer.write_record(columns.iter().map(|column| column.name)).context("writing the head")?;
-        Ok(Commas { writer, for_spreadsheet })
+        Ok(CsvSheet { writer, for_spreadsheet })
     }
 }
 
-impl Sheet for Commas {
+impl Sheet for CsvSheet {
     fn row(&mut self, cells: Vec<Cell>) -> Result<()> {
         let for_spreadsheet = self.for_spreadsheet;
         let fields = cells.into_iter().map(|cell| match cell {

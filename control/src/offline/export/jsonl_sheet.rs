@@ -5,18 +5,18 @@ use anyhow::{Context as _, Result};
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use std::io::Write;
 
-pub(super) struct Lines {
+pub(super) struct JsonlSheet {
     columns: &'static [Column],
     out: Box<dyn Write + Send>,
 }
 
-impl Lines {
+impl JsonlSheet {
     pub(super) fn new(columns: &'static [Column], out: Box<dyn Write + Send>) -> Self {
-        Lines { columns, out }
+        JsonlSheet { columns, out }
     }
 }
 
-impl Sheet for Lines {
+impl Sheet for JsonlSheet {
     fn row(&mut self, cells: Vec<Cell>) -> Result<()> {
         let row = Row { columns: self.columns, cells: &cells };
         serde_json::to_writer(&mut self.out, &row).context("writing a line")?;

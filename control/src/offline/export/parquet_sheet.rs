@@ -13,20 +13,20 @@ use std::sync::Arc;
 /// Rows kept in memory until they are written together.
 const ROWS_PER_GROUP: usize = 64 * 1024;
 
-pub(super) struct Columns {
+pub(super) struct ParquetSheet {
     columns: &'static [Column],
     writer: SerializedFileWriter<Box<dyn Write + Send>>,
-    gathered: Vec<Gathered>,
+    gathered: Vec<ColumnBuffer>,
     rows: usize,
 }
 
 /// One column of the row group that is being filled.
-enum Gathered {
+enum ColumnBuffer {
     Numbers(Vec<i64>, Vec<i16>),
     Texts(Vec<ByteArray>, Vec<i16>),
 }
 
-impl Columns {
+impl ParquetSheet {
     pub(super) fn new(columns: &'static [Column], out: Box<dyn Write + Send>) -> Result<Self> {
         let properties = WriterProperties::builder()
             .set_compression(Compression::SNAPPY)
@@ -34,7 +34,7 @@ impl Columns {
             .build();
         let writer = SerializedFileWriter::new(out, schema(columns)?, Arc::new(properties))
             .context("beginning a Parquet file")?;
-        Ok(Columns { columns, writer, gathered: gathered(columns), rows: 0 })
+        Ok(ParquetSheet { columns, writer, gathered: gathered(columns), rows: 0 })
     }
 
     fn write_group(&mut self) -> Result<()> {
@@ -44,10 +44,10 @@ impl Columns {
         for column in full {
             let mut writer = group.next_column()?.context("as many columns as the schema has")?;
             match column {
-                Gathered::Numbers(values, present) => {
+                ColumnBuffer::Numbers(values, present) => {
                     writer.typed::<Int64Type>().write_batch(&values, Some(&present), None)?;
                 }
-                Gathered::Texts(values, present) => {
+                ColumnBuffer::Texts(values, present) => {
                     writer.typed::<ByteArrayType>().write_batch(&values, Some(&present), None)?;
                 }
             }
@@ -58,7 +58,7 @@ impl Columns {
     }
 }
 
-impl Sheet for Columns {
+impl Sheet for ParquetSheet {
     fn row(&mut self, cells: Vec<Cell>) -> Result<()> {
         for (column, cell) in self.gathered.iter_mut().zip(cells) {
             column.put(cell);
@@ -76,11 +76,11 @@ impl Sheet for Columns {
     }
 }
 
-impl Gathered {
+impl ColumnBuffer {
     fn put(&mut self, cell: Cell) {
         let present = i16::from(!matches!(cell, Cell::Null));
         match self {
-            Gathered::Numbers(values, presence) => {
+            ColumnBuffer::Numbers(values, presence) => {
                 presence.push(present);
                 match cell {
                     // Parquet keeps an unsigned number as the signed one of the same bits.
@@ -89,7 +89,7 @@ impl Gathered {
                     Cell::Null | Cell::Text(_) | Cell::Json(_) => {}
                 }
             }
-            Gathered::Texts(values, presence) => {
+            ColumnBuffer::Texts(values, presence) => {
                 presence.push(present);
                 values.extend(cell.into_text().map(|text| ByteArray::from(text.into_bytes())));
             }
@@ -97,10 +97,10 @@ impl Gathered {
     }
 }
 
-fn gathered(columns: &[Column]) -> Vec<Gathered> {
+fn gathered(columns: &[Column]) -> Vec<ColumnBuffer> {
     let empty = |column: &Column| match column.kind {
-        ColumnKind::Number | ColumnKind::Time => Gathered::Numbers(Vec::new(), Vec::new()),
-        ColumnKind::Text | ColumnKind::Json => Gathered::Texts(Vec::new(), Vec::new()),
+        ColumnKind::Number | ColumnKind::Time => ColumnBuffer::Numbers(Vec::new(), Vec::new()),
+        ColumnKind::Text | ColumnKind::Json => ColumnBuffer::Texts(Vec::new(), Vec::new()),
     };
     columns.iter().map(empty).collect()
 }

@@ -13,7 +13,7 @@ const PART: usize = 64;
 /// Parts that may wait to be folded.
 const PARTS_AHEAD: usize = 16;
 
-pub(super) struct Ahead {
+pub(super) struct ReadAhead {
     parts: Receiver<Part>,
     part: std::vec::IntoIter<Result<History, StorageError>>,
     report: LogReport,
@@ -32,7 +32,7 @@ struct Part {
     goes_on_to: Option<LogIndex>,
 }
 
-impl Ahead {
+impl ReadAhead {
     /// Starts the thread, which ends with the log, or soon after this is dropped.
     pub(super) fn of(reader: LogReader) -> Result<Self> {
         let report = reader.report();
@@ -41,7 +41,7 @@ impl Ahead {
             .name("muster-reader".to_owned())
             .spawn(move || read(reader, &sender))
             .context("starting a thread that reads ahead")?;
-        Ok(Ahead { parts, part: Vec::new().into_iter(), report, goes_on_to: None, ended: false })
+        Ok(ReadAhead { parts, part: Vec::new().into_iter(), report, goes_on_to: None, ended: false })
     }
 
     pub(super) fn next(&mut self) -> Option<Result<History, StorageError>> {
@@ -94,7 +94,8 @@ mod tests {
     fn a_thread_that_is_gone_without_the_end_of_the_log_is_an_error_and_no_end() {
         let (sender, parts) = sync_channel(PARTS_AHEAD);
         let report = LogReport::default();
-        let mut ahead = Ahead { parts, part: Vec::new().into_iter(), report, goes_on_to: None, ended: false };
+        let mut ahead =
+            ReadAhead { parts, part: Vec::new().into_iter(), report, goes_on_to: None, ended: false };
         let gap = |from| Ok(History::Gap { from, through: from });
         let part =
             |history, is_last| Part { history, is_last, report: LogReport::default(), goes_on_to: None };
