@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   directories ──▶ logs.rs ──▶ fold.rs ──┬─▶ its state at a moment.rs ──▶ differences.rs, story.rs
-//!       (read_ahead.rs)  one history           └─▶ export/: events and projections as tables
+//!   (read_ahead.rs) one history           └─▶ export/: events and projections as tables
+//!   start.rs: where to begin for a span
 //!   audit.rs: compares the history with signed heads
 //!   bytes_read.rs: the progress in the files
 //!   errors.rs: errors in files, and what can still be read
@@ -17,10 +18,11 @@ mod errors;
 pub mod export;
 mod fold;
 mod logs;
-mod mended;
+
 pub mod moment;
 mod read_ahead;
 mod signals;
+mod start;
 pub mod story;
 mod unknown_events;
 pub mod what_if;
@@ -30,9 +32,9 @@ pub use bytes_read::BytesRead;
 pub use errors::refusal;
 pub use fold::{Fold, FoldedEntry};
 pub use logs::Logs;
-pub use mended::Mended;
-pub use moment::Moment;
+pub use moment::{Moment, Span};
 pub use signals::SignalStore;
+pub use start::{open_after_point, open_fold, open_near, starting_points};
 
 use crate::exit::{USAGE, coded};
 use crate::files::read_text;
@@ -42,6 +44,7 @@ use events::keyring::Keyring;
 use nodes::storage::disk::OsDisk;
 use nodes::storage::gaps::BACKFILL_FOLDER;
 use nodes::storage::log_reader::{History, LogReader};
+use nodes::storage::retention::MANIFEST_FILE;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -94,18 +97,6 @@ pub fn entries_end(history: &History) -> LogIndex {
     }
 }
 
-/// Bytes of a node's log and of the entries that it fetched.
-pub fn log_bytes(data: &Path, keyring: &Keyring) -> Result<u64> {
-    open_folders(data, keyring)?.iter().map(|reader| Ok(reader.bytes_total()?)).sum()
-}
-
-/// The last file of a node's log.
-pub fn newest_segment(data: &Path) -> Option<PathBuf> {
-    let entries = std::fs::read_dir(log_folder(data).ok()?).ok()?;
-    let files = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    files.filter(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(is_segment)).max()
-}
-
 /// The folder of segments: the `log` in `data`, or `data` itself.
 fn log_folder(data: &Path) -> Result<PathBuf> {
     if !data.is_dir() {
@@ -130,11 +121,12 @@ fn is_segment(name: &str) -> bool {
     name.starts_with("segment-") && name.ends_with(".log")
 }
 
+/// Also true for an archive whose segments are all in cold storage.
 fn holds_segments(folder: &Path) -> Result<bool> {
     let listing = || format!("listing {}", folder.display());
     for entry in std::fs::read_dir(folder).with_context(listing)? {
         let name = entry.with_context(listing)?.file_name();
-        if name.to_str().is_some_and(is_segment) {
+        if name == MANIFEST_FILE || name.to_str().is_some_and(is_segment) {
             return Ok(true);
         }
     }

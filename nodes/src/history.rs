@@ -1,17 +1,23 @@
 //! Reads this node's log again while the node serves, for what its state does not contain.
 
 mod past_changes;
+mod point_upkeep;
 
 pub use past_changes::PastChanges;
+pub use point_upkeep::PointUpkeep;
 
 use crate::storage::error::StorageError;
 use crate::storage::log_reader::EntryPlace;
-use crate::storage::node_history::{NodeHistory, SPAN_READ_BYTES};
+use crate::storage::node_history::{NodeHistory, PlacedEntry, SPAN_READ_BYTES};
 use crate::storage::retention::MissingSegments;
 use crate::storage::tree_index::{EntrySink, HistorySource};
+
+use crate::storage::starting_points::FoldStart;
 use crate::storage::view::LogEntry;
 use events::ids::LogIndex;
-use projector::ApplyError;
+use events::log::record::EntryBody;
+use events::time::Timestamp;
+use projector::{AppliedEntry, ApplyError, Projector};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -45,6 +51,8 @@ pub enum HistoryError {
 pub struct HistoryReader {
     archive: NodeHistory,
     asked: Weak<()>,
+    /// Whether it leaves half of the core to others.
+    rests: bool,
 }
 
 impl HistoryReader {
@@ -53,7 +61,68 @@ impl HistoryReader {
     pub fn new(own: &NodeHistory, asked: &Arc<()>) -> Self {
         // An archive of its own, since it remembers its place in the files: two readers that share one would begin
         // anew at every read.
-        HistoryReader { archive: own.again(), asked: Arc::downgrade(asked) }
+        HistoryReader { archive: own.again(), asked: Arc::downgrade(asked), rests: true }
+    }
+
+    /// For a program that does nothing else.
+    #[must_use]
+    pub fn without_rest(self) -> Self {
+        HistoryReader { rests: false, ..self }
+    }
+
+    /// The newest starting point whose index and log time are early enough, or the beginning. If its segment is in cold
+    /// storage, the error names all files up to `through`.
+    pub fn start(
+        &self,
+        is_early: impl Fn(LogIndex, Timestamp) -> bool,
+        through: LogIndex,
+    ) -> Result<FoldStart, HistoryError> {
+        let Some(points) = self.archive.starting_points() else { return Ok(FoldStart::default()) };
+        let entry_at = |index, hint| match self.first_of(index..=through.max(index), hint) {
+            // It may be of a longer history.
+            Err(HistoryError::Incomplete { .. }) => Ok(None),
+            first => first.map(|(entry, _)| Some(entry)),
+        };
+        let found = points.newest(
+            &is_early,
+            entry_at,
+            |point| point.load(&is_early),
+            |point, why| {
+                tracing::warn!(file = %point.path.display(), %why, "a starting point is passed over");
+            },
+        );
+        Ok(found?.unwrap_or_default())
+    }
+
+    /// The first entry of a span.
+    pub(crate) fn first_of(
+        &self,
+        span: RangeInclusive<LogIndex>,
+        hint: Option<EntryPlace>,
+    ) -> Result<PlacedEntry, HistoryError> {
+        let (missing, mut first) = (*span.start(), None);
+        self.read_placed(span, hint, 0, &mut |entry, place| {
+            first = Some((entry.clone(), place));
+            true
+        })?;
+        first.ok_or(HistoryError::Incomplete { missing })
+    }
+
+    /// Passes the entries from `from` up to `through` to `take`, while that returns true.
+    pub fn try_read(
+        &self,
+        from: LogIndex,
+        through: LogIndex,
+        mut take: impl FnMut(&LogEntry) -> Result<bool, HistoryError>,
+    ) -> Result<(), HistoryError> {
+        let mut goes_on = Ok(true);
+        if from <= through {
+            self.read(from, through, |entry| {
+                goes_on = take(entry);
+                !matches!(goes_on, Ok(true)) || entry.at.index >= through
+            })?;
+        }
+        goes_on.map(drop)
     }
 
     /// Passes the entries from `from` up to `through` to `take`, until that returns true; a missing one is an error. It
@@ -101,8 +170,22 @@ impl HistoryReader {
             if entries.iter().any(|(entry, place)| take(entry, *place)) {
                 return Ok(());
             }
-            std::thread::sleep(began.elapsed());
+            self.rest(began);
         }
+    }
+
+    fn rest(&self, works_since: Instant) {
+        if self.rests {
+            std::thread::sleep(works_since.elapsed());
+        }
+    }
+}
+
+/// Folds the next entry; none for one without a batch.
+pub fn apply(state: &mut Projector, entry: &LogEntry) -> Result<Option<AppliedEntry>, ApplyError> {
+    match &entry.body {
+        EntryBody::Blank | EntryBody::Membership(_) => state.skip(entry.at.index).map(|()| None),
+        EntryBody::Batch(payload) => state.apply(entry.at.index, payload).map(Some),
     }
 }
 

@@ -7,13 +7,13 @@ use anyhow::{Context as _, Result};
 use data_encoding::BASE64;
 use events::batch::{access, split_stamp};
 use events::identity::key::PublicKey;
-use events::ids::{ClusterId, Generation, LogIndex};
+use events::ids::{ClusterId, LogIndex};
 use events::log::checkpoint::Checkpoint;
 use events::log::leaf::entry_leaf_hash;
-use events::log::merkle::TreeHash;
+use events::log::merkle::{Frontier, TreeHash};
 use events::log::recent::RecentTree;
 use events::log::record::EntryBody;
-use events::vocabulary::{CheckpointSigned, ClusterCreated, Event};
+use events::vocabulary::{CheckpointSigned, Event};
 use nodes::storage::log_reader::HistoryEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -46,28 +46,22 @@ pub struct HeadCheck {
     pub altered_among: Option<(LogIndex, LogIndex)>,
 }
 
-/// A checkpoint in the history that the cluster's key signed.
-#[derive(Clone, Debug)]
-pub struct LoggedCheckpoint {
-    pub index: LogIndex,
-    pub checkpoint: Checkpoint,
-    pub signature: Vec<u8>,
-}
-
-/// Checks a history from its first entry on.
+/// Checks a history from its first entry on, or after a known tree.
 pub struct Audit {
     cluster: ClusterId,
     key: PublicKey,
     tree: RecentTree,
     /// Sizes of heads that later entries contain, and their roots when they are known.
     sizes: BTreeMap<u64, Option<TreeHash>>,
-    generation: Option<Generation>,
+
     /// Ascending by size.
     expected: Vec<ExpectedHead>,
     checks: Vec<HeadCheck>,
-    logged: Vec<LoggedCheckpoint>,
+
     /// The largest size with a matching root.
     good: u64,
+    /// The heads in entries before this one were checked by an earlier run.
+    first_new: LogIndex,
 }
 
 impl Audit {
@@ -79,12 +73,22 @@ impl Audit {
             key,
             tree: RecentTree::default(),
             sizes: BTreeMap::new(),
-            generation: None,
+
             expected,
             checks: Vec::new(),
-            logged: Vec::new(),
+
             good: 0,
+            first_new: 0,
         }
+    }
+
+    /// Begins after the entries of `tree`, if the first `verified` entries were checked before. The tree itself is not
+    /// trusted: if it is wrong, the expected heads do not match.
+    #[must_use]
+    pub fn after(self, tree: Frontier, verified: u64) -> Audit {
+        let mut audit = Audit { tree: tree.into(), first_new: verified, ..self };
+        audit.check_due();
+        audit
     }
 
     /// Stores the roots of these sizes, however much later the entries with their heads come: a node that was far
@@ -102,25 +106,23 @@ impl Audit {
     pub fn take(&mut self, entry: &HistoryEntry) -> Result<()> {
         let at = entry.entry.at;
         let place = || format!("{} at offset {}: entry {}", entry.file.display(), entry.offset, at.index);
-        if let EntryBody::Batch(payload) = &entry.entry.body {
-            for event in heads_in(payload).with_context(place)? {
-                match event {
-                    Event::ClusterCreated(ClusterCreated { generation, .. }) => {
-                        self.generation = Some(generation);
-                    }
-                    Event::CheckpointSigned(signed) => self.check_logged(at.index, signed),
-                    _ => {}
-                }
+        if at.index >= self.first_new {
+            for signed in heads_in(entry).with_context(place)? {
+                self.check_logged(at.index, signed);
             }
         }
         self.tree.push(entry_leaf_hash(at.term, &entry.entry.body).with_context(place)?);
         if let Some(root) = self.sizes.get_mut(&self.tree.size()) {
             *root = self.tree.root_at(self.tree.size());
         }
+        self.check_due();
+        Ok(())
+    }
+
+    fn check_due(&mut self) {
         while let Some(head) = self.expected.pop_if(|head| head.size <= self.tree.size()) {
             self.check_head(head);
         }
-        Ok(())
     }
 
     fn check_logged(&mut self, index: LogIndex, signed: CheckpointSigned) {
@@ -128,10 +130,7 @@ impl Audit {
         let checkpoint = Checkpoint { cluster: self.cluster, generation: Some(generation), size, root };
         let from = format!("log index {index}");
         match checkpoint.verify(&signature, &self.key) {
-            Ok(()) => {
-                self.logged.push(LoggedCheckpoint { index, checkpoint, signature });
-                self.check_head(ExpectedHead { from, size, root });
-            }
+            Ok(()) => self.check_head(ExpectedHead { from, size, root }),
             Err(error) => {
                 let why = Some(error.to_string());
                 self.checks.push(HeadCheck {
@@ -189,45 +188,30 @@ impl Audit {
         self.checks
     }
 
-    /// The head of the history so far.
+    /// The tree of the history so far.
     #[must_use]
-    pub fn head(&self) -> Checkpoint {
-        let size = self.tree.size();
-        let root = self.tree.frontier().root();
-        Checkpoint { cluster: self.cluster, generation: self.generation, size, root }
-    }
-
-    /// The checkpoints in the history that the cluster's key signed, right or wrong.
-    #[must_use]
-    pub fn logged(&self) -> &[LoggedCheckpoint] {
-        &self.logged
+    pub fn tree(&self) -> Frontier {
+        self.tree.frontier()
     }
 }
 
 /// The sizes of the heads in an entry; none if it cannot be read.
 pub fn sizes_in(entry: &HistoryEntry) -> impl Iterator<Item = u64> {
-    let heads = match &entry.entry.body {
-        EntryBody::Batch(payload) => heads_in(payload).unwrap_or_default(),
-        EntryBody::Blank | EntryBody::Membership(_) => Vec::new(),
-    };
-    heads.into_iter().filter_map(|event| match event {
-        Event::CheckpointSigned(signed) => Some(signed.size),
-        _ => None,
-    })
+    heads_in(entry).unwrap_or_default().into_iter().map(|signed| signed.size)
 }
 
-/// The events of a batch that an audit needs.
-fn heads_in(payload: &[u8]) -> Result<Vec<Event>> {
-    let (_, bytes) = split_stamp(payload)?;
-    let batch = access(bytes)?;
+fn heads_in(entry: &HistoryEntry) -> Result<Vec<CheckpointSigned>> {
+    let EntryBody::Batch(payload) = &entry.entry.body else { return Ok(Vec::new()) };
     let mut heads = Vec::new();
-    for event in batch.events.iter() {
-        if HEADS.contains(&event.kind.to_native()) {
-            heads.push(Event::decode(event.kind.to_native(), &event.bytes)?);
+    for event in access(split_stamp(payload)?.1)?.events.iter() {
+        if event.kind.to_native() == CHECKPOINT_SIGNED
+            && let Event::CheckpointSigned(signed) = Event::decode(CHECKPOINT_SIGNED, &event.bytes)?
+        {
+            heads.push(signed);
         }
     }
     Ok(heads)
 }
 
-/// Kinds of [`ClusterCreated`] and [`CheckpointSigned`].
-const HEADS: [u16; 2] = [1, 3];
+/// The kind of [`CheckpointSigned`]. Other events are not decoded.
+const CHECKPOINT_SIGNED: u16 = 3;

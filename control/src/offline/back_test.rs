@@ -8,7 +8,6 @@ use anyhow::Result;
 use events::ids::LogIndex;
 use projector::Projector;
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
-use std::path::PathBuf;
 
 /// A running back-test.
 pub struct LogBackTest {
@@ -34,15 +33,19 @@ impl LogBackTest {
         LogBackTest { test: BackTest::new(instead), scenarios, until, known: None }
     }
 
+    /// Begins with the cluster's own state, so that no entry before it is needed.
+    #[must_use]
+    pub fn after(state: &Projector, rules: TrialRules, until: Moment) -> LogBackTest {
+        let known = Some(Coverage { index: state.applied(), stamp: state.stamp(), is_all: false });
+        LogBackTest { test: BackTest::after(state, rules), scenarios: None, until, known }
+    }
+
     /// Evaluates the stored signals. True if they cover the whole log.
     pub fn read(&mut self, store: &SignalStore, adopted_judge: bool) -> Result<bool> {
         let LogBackTest { test, scenarios, until, .. } = self;
         let counted = NeededSignals { tried: scenarios.as_ref(), adopted: adopted_judge };
         let reached = store.read(counted, |index, stamp, notes| {
-            let is_within = match *until {
-                Moment::Index(until) => index <= until,
-                Moment::Time(until) => stamp <= until,
-            };
+            let is_within = until.covers(index, stamp);
             if is_within {
                 test.take(index, stamp, notes);
             }
@@ -63,29 +66,24 @@ impl LogBackTest {
         }
     }
 
-    /// A stored state from which the rest can be folded, if there is one.
+    /// The first entry that was not evaluated yet.
     #[must_use]
-    pub fn state(&self, store: &SignalStore) -> Option<Projector> {
-        store.state(self.known?.index)
+    pub fn next(&self) -> LogIndex {
+        self.known.map_or(0, |known| known.index + 1)
     }
 
-    /// Folds the remaining entries and stores their signals. Returns the reason if they could not be stored. `newest`
-    /// is the last file of the log.
+    /// Folds the remaining entries and stores their signals. Returns the reason if they could not be stored.
     pub fn fold(
         &mut self,
         fold: &mut Fold,
         store: Option<&SignalStore>,
-        newest: Option<PathBuf>,
+
         mut on_entry: impl FnMut(&Fold),
     ) -> Result<Option<String>> {
-        let next = self.known.map_or(0, |known| known.index + 1);
-        let mut writer = store.map(|store| SignalWriter::from(store, next, newest));
+        let next = self.next();
+        let mut writer = store.map(|store| SignalWriter::from(store, next));
         let mut fleet = FleetWatch::default();
-        while let Some(entry) = fold.read_up_to(self.until)? {
-            if let Some(writer) = &mut writer {
-                writer.before_entry(fold, &entry.file);
-            }
-            let mut folded = fold.apply(&entry)?;
+        while let Some(mut folded) = fold.next_up_to(self.until)? {
             on_entry(fold);
             if folded.index < next {
                 continue;

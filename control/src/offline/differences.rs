@@ -104,11 +104,8 @@ pub fn between(
     to: Moment,
     mut on_entry: impl FnMut(&Fold),
 ) -> Result<Differences> {
-    while fold.next_up_to(from)?.is_some() {
-        on_entry(fold);
-    }
-    fold.check_reached(from)?;
-    if to.is_before(fold.state()) {
+    fold.run_showing(from, &mut on_entry)?;
+    if !to.covers(fold.state().applied(), fold.stamp()) {
         return Err(coded(USAGE, format!("{to} is before {from}; give the earlier moment first")));
     }
     let (mut before, skipped) = (fold.state().clone(), fold.skipped().clone());

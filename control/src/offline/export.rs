@@ -23,7 +23,7 @@ pub use rows::{Filter, Table};
 pub use sheet::FileFormat;
 
 use super::fold::Fold;
-use super::moment::Moment;
+use super::moment::{Moment, Span};
 use anyhow::Result;
 use sheet::Sheet;
 use std::io::Write;
@@ -40,6 +40,17 @@ pub struct Export<'a> {
     pub until: Moment,
     /// Called before each entry. An error ends the export, and no file is left.
     pub go_on: &'a mut dyn FnMut(&Fold) -> Result<()>,
+}
+
+impl Table {
+    /// What the table needs of the log. Tables of the state have all their rows at the end.
+    #[must_use]
+    pub fn needs(self, asked: Span) -> Span {
+        match self {
+            Table::Events | Table::Heartbeats => asked,
+            Table::Devices | Table::Flags | Table::Operations | Table::Licenses => Span::at(asked.until),
+        }
+    }
 }
 
 impl Export<'_> {

@@ -1,7 +1,7 @@
 //! Folds a log's history entry by entry.
 
 use super::logs::Logs;
-use super::moment::Moment;
+use super::moment::{Moment, Span};
 use super::unknown_events::without_unknown;
 use crate::exit::{CHECK_FAILED, coded};
 use anyhow::{Context as _, Result};
@@ -11,7 +11,7 @@ use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
 use events::vocabulary::EventError;
-use nodes::storage::log_reader::{HistoryEntry, LogReport};
+use nodes::storage::log_reader::HistoryEntry;
 use projector::scenario::Note;
 use projector::settings::Settings;
 use projector::{AppliedEntry, ApplyError, Change, Effect, Outcomes, Projector};
@@ -21,7 +21,9 @@ use std::sync::Arc;
 
 /// The fold over one or several nodes' logs.
 pub struct Fold {
-    logs: Logs,
+    pub logs: Logs,
+    /// The last entry of the state with which it began.
+    pub started_after: Option<LogIndex>,
     /// An entry that was read, but is after the requested moment.
     lookahead: Option<HistoryEntry>,
     projector: Projector,
@@ -55,6 +57,7 @@ impl Fold {
     pub fn new(logs: impl Into<Logs>) -> Self {
         Fold {
             logs: logs.into(),
+            started_after: None,
             lookahead: None,
             projector: Projector::new(),
             skip_unknown: false,
@@ -68,14 +71,19 @@ impl Fold {
 
     /// Continues from a stored state of the same log; see [`Logs::starting_at`].
     #[must_use]
-    pub fn behind(self, state: Projector) -> Self {
-        Fold { projector: state, has_entry: true, ..self }
+    pub fn after(self, state: Projector) -> Self {
+        Fold { started_after: Some(state.applied()), projector: state, has_entry: true, ..self }
     }
 
-    /// Uses other settings than running nodes do.
+    /// From now on a separate thread reads each log.
+    pub fn reading_ahead(self) -> Result<Self> {
+        Ok(Fold { logs: self.logs.reading_ahead()?, ..self })
+    }
+
+    /// From now on uses other settings than running nodes do.
     #[must_use]
     pub fn under(mut self, settings: Settings) -> Self {
-        self.projector = Projector::with_settings(settings);
+        self.projector = self.projector.under(settings);
         self
     }
 
@@ -135,8 +143,28 @@ impl Fold {
 
     /// Folds everything up to `until`. It is an error if the log ends before that index.
     pub fn run_to(&mut self, until: Moment) -> Result<()> {
-        while self.next_up_to(until)?.is_some() {}
+        self.run_showing(until, |_| {})
+    }
+
+    /// As [`Fold::run_to`]; `on_entry` is called after each entry.
+    pub fn run_showing(&mut self, until: Moment, mut on_entry: impl FnMut(&Fold)) -> Result<()> {
+        while self.next_up_to(until)?.is_some() {
+            on_entry(self);
+        }
         self.check_reached(until)
+    }
+
+    /// Folds the entries before a span.
+    pub fn run_before(&mut self, span: Span, mut on_entry: impl FnMut(&Fold)) -> Result<()> {
+        while let Some(entry) = self.read_up_to(span.until)? {
+            if !span.since.previous().includes(&entry, self.stamp()) {
+                self.lookahead = Some(entry);
+                break;
+            }
+            self.apply(&entry)?;
+            on_entry(self);
+        }
+        Ok(())
     }
 
     /// Returns an error if the log ends before the requested index.
@@ -189,30 +217,6 @@ impl Fold {
     #[must_use]
     pub fn bytes_passed(&self) -> u64 {
         self.logs.bytes_passed()
-    }
-
-    /// The report of all logs so far. See [`Fold::uncommitted`] for entries whose commit is unknown.
-    #[must_use]
-    pub fn report(&self) -> LogReport {
-        let mut reports = self.logs.reports();
-        let first = reports.next().unwrap_or_default();
-        reports.fold(first, |sum, report| LogReport {
-            node: None,
-            segments: sum.segments + report.segments,
-            frames: sum.frames + report.frames,
-            bytes: sum.bytes + report.bytes,
-            entries: sum.entries.max(report.entries),
-            ..sum
-        })
-    }
-
-    /// Entries at the end that no log knows to be committed; none if the logs were not read to their end.
-    #[must_use]
-    pub fn uncommitted(&self) -> Option<u64> {
-        let applied = self.projector.applied();
-        let last = self.logs.reports().filter_map(|report| report.standing.last).map(|last| last.index);
-        let above = |last: LogIndex| last.saturating_sub(applied);
-        self.ended.then(|| last.map(above).max().unwrap_or(0))
     }
 
     /// Errors in logs that other logs compensated.

@@ -3,12 +3,17 @@
 
 use super::bytes_read::BytesRead;
 use super::errors::{advice, refusal};
+use super::moment::Moment;
 use super::read_ahead::ReadAhead;
 use crate::exit::{CHECK_FAILED, coded};
 use anyhow::Result;
 use events::ids::LogIndex;
+use events::time::Timestamp;
+use nodes::storage::disk::OsDisk;
 use nodes::storage::error::StorageError;
-use nodes::storage::log_reader::{History, HistoryEntry, LogReader, LogReport};
+use nodes::storage::log_reader::{EntryPlace, History, HistoryEntry, LogReader, LogReport};
+use nodes::storage::retention::{Manifest, MissingSegments};
+use std::path::PathBuf;
 
 /// Several logs that are read in parallel.
 ///
@@ -17,6 +22,11 @@ pub struct Logs {
     sources: Vec<Source>,
     /// The index of the next entry; none before the first.
     next: Option<LogIndex>,
+    /// Entries that were returned.
+    entries: u64,
+    /// The folders of the segments and the end of what is needed, to name missing files.
+    folders: Vec<PathBuf>,
+    until: Moment,
 }
 
 struct Source {
@@ -58,20 +68,37 @@ impl Logs {
             last: None,
             passed: BytesRead::default(),
         };
-        Logs { sources: readers.into_iter().map(source).collect(), next: None }
+        let folders = readers.iter().map(|reader| reader.dir().to_owned()).collect();
+        let sources = readers.into_iter().map(source).collect();
+        Logs { sources, next: None, entries: 0, folders, until: Moment::END }
     }
 
-    /// Begins with this entry, without reading earlier ones.
+    /// An error names no missing file with entries after this moment.
     #[must_use]
-    pub fn starting_at(self, index: LogIndex) -> Self {
+    pub fn needed_until(self, until: Moment) -> Self {
+        Logs { until, ..self }
+    }
+
+    /// Begins with this entry, without reading earlier segments. `hint` is the place of an entry not after it.
+    #[must_use]
+    pub fn starting_at(self, index: LogIndex, hint: Option<EntryPlace>) -> Self {
         let near = |source: Source| match source.reader {
             Reader::Here(reader) => {
-                let reader = Reader::Here(Box::new(reader.starting_near(index)));
+                let reader = Reader::Here(Box::new(reader.with_hint(hint).starting_near(index)));
                 Source { reader, ..source }
             }
             ahead @ Reader::ReadAhead(..) => Source { reader: ahead, ..source },
         };
-        Logs { sources: self.sources.into_iter().map(near).collect(), next: Some(index) }
+        Logs { sources: self.sources.into_iter().map(near).collect(), next: Some(index), ..self }
+    }
+
+    /// See [`LogReader::index_before`].
+    pub(super) fn index_before(&self, time: Timestamp) -> Option<LogIndex> {
+        let before = |source: &Source| match &source.reader {
+            Reader::Here(reader) => reader.index_before(time),
+            Reader::ReadAhead(..) => None,
+        };
+        self.sources.iter().filter_map(before).max()
     }
 
     /// From now on a separate thread reads each log.
@@ -87,14 +114,48 @@ impl Logs {
             };
             sources.push(Source { reader, ..source });
         }
-        Ok(Logs { sources, next: self.next })
+        Ok(Logs { sources, ..self })
     }
 
     /// The next committed entry from any of the logs; none at the end of all.
     pub fn next_entry(&mut self) -> Result<Option<HistoryEntry>> {
+        match self.take_next()? {
+            Some(entry) => Ok(Some(entry)),
+            None => self.end().map(|()| None),
+        }
+    }
+
+    /// As [`Logs::next_entry`], for commands that show a log and do not fold it: it goes on after missing entries.
+    pub fn next_history(&mut self) -> Result<Option<History>> {
+        if let Some(entry) = self.take_next()? {
+            return Ok(Some(History::Entry(entry)));
+        }
+        let has_failed = self.sources.iter().any(|source| matches!(source.head, Head::Failed(..)));
+        let Some((from, through)) = self.missing().filter(|_| !has_failed) else {
+            return self.end().map(|()| None);
+        };
+        self.next = Some(through + 1);
+        Ok(Some(History::Gap { from, through }))
+    }
+
+    /// The files in cold storage that have these entries, as far as they are needed.
+    #[must_use]
+    pub fn in_cold_storage(&self, from: LogIndex, through: LogIndex) -> Option<MissingSegments> {
+        let last_needed = |dir: &PathBuf| match self.until {
+            Moment::Index(until) => Some(until),
+            Moment::Time(until) => {
+                let manifest = Manifest::read(&OsDisk, dir).ok()??;
+                manifest.lines().iter().find(|line| line.last_stamp > Some(until))?.last
+            }
+        };
+        let through = self.folders.iter().filter_map(last_needed).fold(through, LogIndex::min).max(from);
+        MissingSegments::find(&OsDisk, &self.folders, &(from..=through)).filter(|cold| cold.from <= from)
+    }
+
+    fn take_next(&mut self) -> Result<Option<HistoryEntry>> {
         self.sources.iter_mut().for_each(|source| source.read_to(self.next));
         let Some(next) = self.next.or_else(|| self.sources.iter().filter_map(Source::begins).min()) else {
-            return self.end();
+            return Ok(None);
         };
         let mut found: Option<HistoryEntry> = None;
         for source in &mut self.sources {
@@ -105,18 +166,31 @@ impl Logs {
                 None => found = Some(entry),
             }
         }
-        match found {
-            Some(entry) => {
-                self.next = Some(next + 1);
-                Ok(Some(entry))
-            }
-            None => self.end(),
-        }
+        self.next = Some(next + u64::from(found.is_some()));
+        self.entries += u64::from(found.is_some());
+        Ok(found)
     }
 
-    /// The reports so far, by log.
-    pub fn reports(&self) -> impl Iterator<Item = LogReport> + '_ {
-        self.sources.iter().map(|source| source.reader.report())
+    /// The report of all logs so far; `uncommitted` counts entries after the last one that was returned.
+    #[must_use]
+    pub fn report(&self) -> LogReport {
+        let mut sum = LogReport { entries: self.entries, ..LogReport::default() };
+        let mut nodes = Vec::new();
+        for source in &self.sources {
+            let report = source.reader.report();
+            nodes.extend(report.node);
+            sum.cluster = sum.cluster.or(report.cluster);
+            sum.segments += report.segments;
+            sum.frames += report.frames;
+            sum.bytes += report.bytes;
+            // A reader that began within its segment does not know where the log stands.
+            let last = report.standing.last.map(|last| last.index);
+            let last = last.max(source.last.map(|last| last + report.uncommitted));
+            let above = last.map_or(0, |last| (last + 1).saturating_sub(self.next.unwrap_or(0)));
+            sum.uncommitted = sum.uncommitted.max(above);
+        }
+        nodes.dedup();
+        LogReport { node: nodes.pop().filter(|_| nodes.is_empty()), ..sum }
     }
 
     /// Bytes of all logs: for a progress bar.
@@ -143,8 +217,15 @@ impl Logs {
     /// No log has the next entry: all have ended, or it is missing everywhere. If one log ended properly with the
     /// last entry, it compensates damage in another one, unless the damaged log continues: then the first is an older
     /// copy, and the history is incomplete.
-    fn end(&mut self) -> Result<Option<HistoryEntry>> {
-        let readable = self.next.and_then(|next| next.checked_sub(1));
+    fn end(&mut self) -> Result<()> {
+        if let Some(cold) = self.in_cold_storage(self.next.unwrap_or(0), LogIndex::MAX) {
+            let (from, through) = (self.next.unwrap_or(0), cold.through);
+            let why = format!(
+                "entries {from} to {through} are needed, but {cold}; put those files back from cold storage"
+            );
+            return Err(coded(CHECK_FAILED, why));
+        }
+        let readable = self.next.filter(|_| self.entries > 0).map(|next| next - 1);
         let whole = |source: &Source| matches!(source.head, Head::End) && source.last == readable;
         let in_order = readable.is_some() && self.sources.iter().any(whole) && self.missing().is_none();
         for source in &mut self.sources {
@@ -159,7 +240,7 @@ impl Logs {
             }
         }
         match self.missing() {
-            None => Ok(None),
+            None => Ok(()),
             Some((from, through)) => Err(coded(
                 CHECK_FAILED,
                 format!(
@@ -174,11 +255,13 @@ impl Logs {
 
     /// Entries that are missing in all logs.
     fn missing(&self) -> Option<(LogIndex, LogIndex)> {
-        self.sources.iter().find_map(|source| match &source.head {
-            Head::Gap { from, through } => Some((*from, *through)),
-            Head::Entry(entry) => Some((self.next.unwrap_or(0), entry.entry.at.index.saturating_sub(1))),
+        let from = self.next?;
+        let through = self.sources.iter().filter_map(|source| match &source.head {
+            Head::Gap { from: begins, through } if *begins <= from => Some(*through),
+            Head::Gap { .. } | Head::Entry(_) => source.begins()?.checked_sub(1),
             Head::Unread | Head::End | Head::Failed(..) => None,
-        })
+        });
+        Some((from, through.min()?))
     }
 }
 

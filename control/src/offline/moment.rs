@@ -1,13 +1,10 @@
 //! A moment of the log: an index (4711), or a time ([`crate::times`]).
 
 use crate::times::{TimeError, TimeRole, time};
-use events::batch::split_stamp;
 use events::ids::LogIndex;
-use events::log::record::EntryBody;
 use events::text::trim;
 use events::time::Timestamp;
 use nodes::storage::log_reader::HistoryEntry;
-use projector::Projector;
 
 /// The end of a fold. The state at a time is the one after the last entry with that time or an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,12 +13,36 @@ pub enum Moment {
     Time(Timestamp),
 }
 
+/// What a command needs of a log: each entry from `since` on, and the state at `until`.
+#[derive(Clone, Copy, Debug)]
+pub struct Span {
+    pub since: Moment,
+    pub until: Moment,
+}
+
+impl Span {
+    pub const WHOLE: Span = Span { since: Moment::BEGINNING, until: Moment::END };
+
+    /// Only the state at a moment.
+    #[must_use]
+    pub fn at(until: Moment) -> Span {
+        Span { since: Moment::END, until }
+    }
+
+    /// Whether a fold can begin with the state after this entry.
+    #[must_use]
+    pub fn can_begin_after(self, index: LogIndex, stamp: Timestamp) -> bool {
+        self.since.is_after(index, stamp) && self.until.covers(index, stamp)
+    }
+}
+
 /// Why a text is not a moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a log index (4711), or a time: {0}")]
 pub struct MomentError(#[from] TimeError);
 
 impl Moment {
+    pub const BEGINNING: Moment = Moment::Index(0);
     /// After every entry.
     pub const END: Moment = Moment::Index(LogIndex::MAX);
 
@@ -36,19 +57,26 @@ impl Moment {
     }
 
     /// Whether `entry` belongs to the log up to this moment, if log time was `stamp` before it.
+    #[must_use]
     pub fn includes(self, entry: &HistoryEntry, stamp: Timestamp) -> bool {
+        self.covers(entry.entry.at.index, entry.entry.stamp().unwrap_or(stamp).max(stamp))
+    }
+
+    /// Whether a folded entry belongs to the log up to this moment.
+    #[must_use]
+    pub fn covers(self, index: LogIndex, stamp: Timestamp) -> bool {
         match self {
-            Moment::Index(until) => entry.entry.at.index <= until,
-            Moment::Time(until) => stamp_of(entry).unwrap_or(stamp).max(stamp) <= until,
+            Moment::Index(until) => index <= until,
+            Moment::Time(until) => stamp <= until,
         }
     }
 
-    /// Whether it is before a state, because a fold cannot go back.
+    /// The last moment before this one.
     #[must_use]
-    pub(super) fn is_before(self, state: &Projector) -> bool {
+    pub fn previous(self) -> Moment {
         match self {
-            Moment::Index(index) => index < state.applied(),
-            Moment::Time(time) => time < state.stamp(),
+            Moment::Index(index) => Moment::Index(index.saturating_sub(1)),
+            Moment::Time(time) => Moment::Time(Timestamp::from_millis(time.as_millis().saturating_sub(1))),
         }
     }
 
@@ -68,14 +96,6 @@ impl std::fmt::Display for Moment {
             Moment::Index(index) => write!(f, "log index {index}"),
             Moment::Time(time) => write!(f, "{time}"),
         }
-    }
-}
-
-/// The leader's time in an entry, if it has a batch.
-pub fn stamp_of(entry: &HistoryEntry) -> Option<Timestamp> {
-    match &entry.entry.body {
-        EntryBody::Batch(payload) => split_stamp(payload).ok().map(|(stamp, _)| stamp),
-        EntryBody::Blank | EntryBody::Membership(_) => None,
     }
 }
 

@@ -3,7 +3,6 @@
 //!
 //! ```text
 //!   signals/00000000000000000000.signals ─▶ …000041.signals ─▶ …   one part of the log after the other, without a gap
-//!   signals/state/                                                  a state from which the fold continues, if the log has grown
 //! ```
 //!
 //! Everything here can be made from the log again, and may be deleted at any time. Files that are missing, damaged,
@@ -18,11 +17,6 @@ use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use file::{EntryRange, NotedEntry, NotesFile, Origin, Owner};
-use nodes::entropy::OsEntropy;
-use nodes::storage::disk::OsDisk;
-use nodes::storage::snapshot_cores::on_all_cores;
-use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
-use projector::Projector;
 use projector::scenario::{Note, ScenarioSet};
 use projector::signal::SignalKind;
 use sha2::{Digest, Sha256};
@@ -34,13 +28,12 @@ use std::sync::mpsc::sync_channel;
 
 /// The folder in a node's data directory.
 const FOLDER: &str = "signals";
+/// Release `8917827` kept a state of the fold here.
 const STATE_FOLDER: &str = "state";
 /// The most notes in one file, which are in memory until it is written.
 const NOTES_MAX: usize = 400_000;
 /// A smaller log can be folded quickly, so its signals are not stored.
 const LOG_BYTES_MIN: u64 = 32 * 1024 * 1024;
-/// The state is stored if at least this much of the log was folded for it.
-const FOLDED_BYTES_MIN: u64 = 1 << 30;
 /// The bytes at a segment's beginning and end that identify it.
 const HEADER_BYTES: usize = 192;
 const END_BYTES: u64 = 4096;
@@ -194,30 +187,6 @@ impl SignalStore {
             .filter(|path| *path >= from)
             .for_each(|path| drop(std::fs::remove_file(path)));
     }
-
-    /// A stored state from which to continue the fold, if it is at or before `known`.
-    #[must_use]
-    pub fn state(&self, known: LogIndex) -> Option<Projector> {
-        if !self.dir.join(STATE_FOLDER).is_dir() {
-            return None;
-        }
-        let newest = self.states().ok()?.load_newest().ok()?.snapshot?;
-        let state = Projector::from_snapshot_with(&newest.state, &on_all_cores).ok()?;
-        (newest.index <= known && state.applied() == newest.index).then_some(state)
-    }
-
-    fn save_state(&self, fold: &Projector) -> Result<()> {
-        let _ = std::fs::remove_dir_all(self.dir.join(STATE_FOLDER));
-        Ok(self.states()?.save(fold.applied(), &[], &fold.to_snapshot())?)
-    }
-
-    fn states(&self) -> Result<SnapshotFiles> {
-        let (cluster, keys) = (self.owner.cluster, self.owner.keys.clone());
-        // The id 0 belongs to no node, so no node uses this state as its own snapshot.
-        let options =
-            SnapshotOptions { dir: self.dir.join(STATE_FOLDER), cluster, node: 0, keys, reserve_bytes: 0 };
-        Ok(SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?)
-    }
 }
 
 /// Decides which kinds of signals are needed: those of the tested scenarios and, while they apply, those of the
@@ -254,8 +223,6 @@ pub struct SignalWriter<'a> {
     store: &'a SignalStore,
     from: LogIndex,
     open: Option<PendingFile>,
-    /// The last file of the log. The state before it is stored.
-    newest: Option<PathBuf>,
     /// Why nothing is stored any more.
     failed: Option<String>,
 }
@@ -270,12 +237,12 @@ struct PendingFile {
 impl<'a> SignalWriter<'a> {
     /// Earlier entries than `from` are stored already.
     #[must_use]
-    pub fn from(store: &'a SignalStore, from: LogIndex, newest: Option<PathBuf>) -> Self {
+    pub fn from(store: &'a SignalStore, from: LogIndex) -> Self {
         let failed = create_dir(&store.dir).err().map(|error| format!("{error:#}"));
         if failed.is_none() {
             store.remove_from(from);
         }
-        SignalWriter { store, from, open: None, newest, failed }
+        SignalWriter { store, from, open: None, failed }
     }
 
     /// Must be called for every entry, also without signals.
@@ -296,19 +263,6 @@ impl<'a> SignalWriter<'a> {
         });
         (open.covered.last, open.covered.until) = (index, stamp);
         open.notes.extend(notes.iter().map(|noted| (index, stamp, noted.clone())));
-    }
-
-    /// Must be called before the entry in `file` is folded.
-    pub fn before_entry(&mut self, fold: &Fold, file: &Path) {
-        let is_newest = self.newest.as_deref() == Some(file);
-        if is_newest && self.failed.is_none() {
-            self.newest = None;
-            if fold.bytes_passed() >= FOLDED_BYTES_MIN
-                && let Err(error) = self.store.save_state(fold.state())
-            {
-                self.failed = Some(format!("{error:#}"));
-            }
-        }
     }
 
     fn close(&mut self, ends: bool) {

@@ -27,6 +27,8 @@ pub fn device_story(
     mut on_entry: impl FnMut(&Fold),
 ) -> Result<DeviceStory> {
     let mut story = WholeStory::of(device);
+    // The lines that a starting point has already.
+    story.follow(fold.state(), false);
     while let Some(folded) = fold.next_up_to(until)? {
         on_entry(fold);
         story.follow(fold.state(), !since.is_after(folded.index, fold.stamp()));

@@ -83,7 +83,7 @@ pub(super) async fn prove(
     let index = state.deps.history.tree_index(&state.deps.config, &state.deps.keyring);
     let size = state.deps.projector.read(|fold| fold.applied()) + 1;
     let proof = with_history(&state.deps.history, place, move |log| {
-        LogTree::open(&index, &log.0, size).prove(ask, head, &note).map_err(|error| match error {
+        LogTree::open(&index, log, size).prove(ask, head, &note).map_err(|error| match error {
             TreeError::Source(error) => error.into(),
             TreeError::Prover(error) => not_proven(error),
         })

@@ -1,45 +1,22 @@
-//! Reads this node's whole log for one request.
+//! Reads this node's log for one request.
 
 use super::limits::LargePlace;
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use crate::history::{HistoryError, HistoryReader};
 use crate::storage::node_history::NodeHistory;
-use crate::storage::view::LogEntry;
-use events::ids::LogIndex;
 use std::sync::Arc;
 
-/// The log for one request. Reading stops when the client disconnects.
-pub(super) struct History(pub HistoryReader);
-
-/// Runs `work` with the log on a thread for blocking work.
+/// Runs `work` with the log on a thread for blocking work. Reading stops when the client disconnects.
 pub(super) async fn with_history<T: Send + 'static>(
     own: &NodeHistory,
     place: LargePlace,
-    work: impl FnOnce(&History) -> Result<T, Refused> + Send + 'static,
+    work: impl FnOnce(&HistoryReader) -> Result<T, Refused> + Send + 'static,
 ) -> Result<T, Refused> {
     // Dropped with this request.
     let asked = Arc::new(());
-    let history = History(HistoryReader::new(own, &asked));
+    let history = HistoryReader::new(own, &asked);
     place.work(move || work(&history)).await?
-}
-
-impl History {
-    /// Passes the entries to `take`, from the first one up to `through`, until `take` has enough. Blocks.
-    pub fn read(
-        &self,
-        through: LogIndex,
-        mut take: impl FnMut(&LogEntry) -> Result<bool, Refused>,
-    ) -> Result<(), Refused> {
-        let mut refused = None;
-        self.0.read(0, through, |entry| {
-            take(entry).unwrap_or_else(|why| {
-                refused = Some(why);
-                true
-            })
-        })?;
-        refused.map_or(Ok(()), Err)
-    }
 }
 
 impl From<HistoryError> for Refused {

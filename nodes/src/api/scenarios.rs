@@ -2,7 +2,7 @@
 
 use super::ApiState;
 use super::extract::{UnchangedSince, Write};
-use super::history::{History, with_history};
+use super::history::with_history;
 use super::limits::LargePlace;
 use super::policies;
 use super::refusal::{Answer, Refused};
@@ -13,16 +13,17 @@ use super::shapes::{
 use super::standings::standings;
 use super::whole_story::refuse_large_fold;
 use super::write::{author_and_reason, commit, commit_unless_changed};
+use crate::history::{HistoryError, HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use events::ids::LogIndex;
-use events::log::record::EntryBody;
+use events::time::Timestamp;
 use events::vocabulary::{AllowanceEnded, Event, ScenariosAdopted, SubjectAllowed, WriteSubject};
 use projector::Projector;
 use projector::policy::{Policy, PolicyTargets};
-use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules};
+use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
 use projector::view::FlagSubject;
 
 /// The scenarios in force, how often they find something, and how often a person found them wrong.
@@ -90,7 +91,7 @@ pub(super) async fn adopt(
 }
 
 /// What these scenarios would have found in this node's whole log, and what these policies would have done about it, beside
-/// what was found and done. Takes as long as a replay.
+/// what was found and done. Takes as long as a replay; with `since`, as long as a replay of that span.
 #[utoipa::path(post, path = "/v1/scenarios/back-test", tag = "scenarios", request_body = TryScenarios,
     responses((status = 200, body = BackTestReport)))]
 pub(super) async fn back_test(
@@ -107,45 +108,60 @@ pub(super) async fn back_test(
         }
         policies::read("policies", text, &there)?;
     }
-    let instead = TrialRules { scenarios, beside: false, policies: tried.policies, since: None };
+    let instead = TrialRules {
+        scenarios,
+        beside: false,
+        policies: tried.policies,
+        since: tried.since.map(TrialStart::Time),
+    };
     if instead.scenarios.is_none() && instead.policies.is_none() {
         return Err(Refused::malformed("`text` or `policies` is needed: what is to be tried?"));
     }
+    if tried.since.is_some_and(|since| since > state.read(Projector::stamp)) {
+        return Err(Refused::malformed("`since` is later than the last entry, so nothing would be tested"));
+    }
     refuse_large_fold(&state, UNTESTED)?;
     let through = state.read(Projector::applied);
-    with_history(&state.deps.history, place, move |log| judge(log, instead, through)).await.map(Json)
+    let test = with_history(&state.deps.history, place, move |log| {
+        judge(log, &instead, tried.since, through).map_err(not_tested)
+    });
+    test.await.map(Json)
 }
 
 /// Blocks.
-fn judge(log: &History, instead: TrialRules, through: LogIndex) -> Result<BackTestReport, Refused> {
-    let (mut fold, mut test) = (Projector::new().keeping_signals(), BackTest::new(instead));
-    let mut fleet = FleetWatch::default();
-    log.read(through, |entry| {
-        let index = entry.at.index;
-        let applied = match &entry.body {
-            EntryBody::Blank | EntryBody::Membership(_) => fold.skip(index).map(|()| Vec::new()),
-            EntryBody::Batch(payload) => fold.apply(index, payload).map(|applied| applied.noted),
-        };
-        let mut notes = applied.map_err(|error| {
-            let what_to_do = "run `muster log verify` on this node's log";
-            Refused::new(RefusalCode::Unavailable, error.to_string(), what_to_do)
-        })?;
-        fleet.add_to(&mut notes, &fold);
-        if !notes.is_empty() {
-            test.take(index, fold.stamp(), notes);
+fn judge(
+    log: &HistoryReader,
+    rules: &TrialRules,
+    since: Option<Timestamp>,
+    through: LogIndex,
+) -> Result<BackTestReport, HistoryError> {
+    let is_before = |stamp| since.is_some_and(|since| stamp < since);
+    let start = log.start(|index, stamp| index <= through && is_before(stamp), through)?;
+    let (next, mut fold, mut fleet) = (start.next(), start.state.keeping_signals(), FleetWatch::default());
+    let mut test = since.is_none().then(|| BackTest::new(rules.clone()));
+    log.try_read(next, through, |entry| {
+        if test.is_none() && entry.stamp().is_some_and(|stamp| !is_before(stamp)) {
+            test = Some(BackTest::after(&fold, rules.clone()));
         }
-        Ok(index >= through)
-    })
-    .map_err(|Refused(refusal)| {
-        // Declined, so that commands still adopt what needs no test.
-        let (why, what_to_do) = (refusal.message, refusal.what_to_do);
-        Refused::new(
-            RefusalCode::Declined,
-            format!("nothing was tested: {why}"),
-            format!("{what_to_do}; or {UNTESTED}"),
-        )
+        let mut notes = apply(&mut fold, entry)?.map(|applied| applied.noted).unwrap_or_default();
+        if let Some(test) = test.as_mut().filter(|_| !notes.is_empty()) {
+            fleet.add_to(&mut notes, &fold);
+            test.take(entry.at.index, fold.stamp(), notes);
+        }
+        Ok(true)
     })?;
-    Ok(test.report(fold.applied(), fold.stamp()))
+    Ok(test.unwrap_or_else(|| BackTest::after(&fold, rules.clone())).report(fold.applied(), fold.stamp()))
+}
+
+/// Declined, so that commands still adopt what needs no test.
+fn not_tested(error: HistoryError) -> Refused {
+    let Refused(refusal) = error.into();
+    let (why, what_to_do) = (refusal.message, refusal.what_to_do);
+    Refused::new(
+        RefusalCode::Declined,
+        format!("nothing was tested: {why}"),
+        format!("{what_to_do}; or {UNTESTED}"),
+    )
 }
 
 /// Sets or ends an exception: scenarios do not flag its subject until then.

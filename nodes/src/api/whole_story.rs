@@ -3,16 +3,16 @@
 
 use super::ApiState;
 use super::extract::Id;
-use super::history::{History, with_history};
+use super::history::with_history;
 use super::limits::LargePlace;
 use super::refusal::{Answer, Refused};
 use super::shapes::{RefusalCode, Story};
+use crate::history::{HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
 use events::ids::{DeviceId, LogIndex};
-use events::log::record::EntryBody;
 use projector::view::FlagSubject;
-use projector::{ApplyError, Projector, WholeStory};
+use projector::{Projector, WholeStory};
 
 /// All that happened to a device, read from this node's log. It takes twice as long as a replay of the log.
 #[utoipa::path(get, path = "/v1/devices/{id}/story/whole", tag = "devices", params(("id" = DeviceId, Path)),
@@ -44,17 +44,12 @@ pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<()
 }
 
 /// Blocks.
-fn fold_story(log: &History, device: DeviceId, through: LogIndex) -> Result<Story, Refused> {
+fn fold_story(log: &HistoryReader, device: DeviceId, through: LogIndex) -> Result<Story, Refused> {
     let (mut fold, mut story) = (Projector::new(), WholeStory::of(device));
-    log.read(through, |entry| {
-        let index = entry.at.index;
-        let applied = match &entry.body {
-            EntryBody::Blank | EntryBody::Membership(_) => fold.skip(index),
-            EntryBody::Batch(payload) => fold.apply(index, payload).map(drop),
-        };
-        applied.map_err(unfoldable)?;
+    log.try_read(0, through, |entry| {
+        apply(&mut fold, entry)?;
         story.follow(&fold, true);
-        Ok(index >= through)
+        Ok(true)
     })?;
     let view = fold.slot_of(&device).and_then(|slot| fold.device(slot));
     let view = view.ok_or_else(|| Refused::not_found(device))?;
@@ -62,8 +57,4 @@ fn fold_story(log: &History, device: DeviceId, through: LogIndex) -> Result<Stor
     let subject = FlagSubject::Device(device);
     let (cases, ladders) = (fold.cases_of(&subject), fold.ladders_of(&subject));
     Ok(Story { summary, lines: story.end(&fold), explanation, cases, ladders })
-}
-
-fn unfoldable(error: ApplyError) -> Refused {
-    Refused::new(RefusalCode::Unavailable, error.to_string(), "run `muster log verify` on this node's log")
 }

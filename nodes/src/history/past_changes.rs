@@ -1,13 +1,12 @@
 //! What changed in a part of the log that the feed does not keep any more: found by folding the log again, from the
-//! newest snapshot before that part, or from the first entry.
+//! newest snapshot or starting point before that part.
 
-use super::{HistoryError, HistoryReader};
+use super::{HistoryError, HistoryReader, apply};
 use crate::feed::{FeedContent, FeedEntry};
 use crate::raft::snapshot::{self, SnapshotStore};
 use crate::shared_projector::SharedProjector;
 use crate::storage::node_history::NodeHistory;
 use events::ids::LogIndex;
-use events::log::record::EntryBody;
 use projector::Projector;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -36,7 +35,7 @@ impl PastChanges {
     }
 
     /// What the first `limit` entries above `after` and up to `through` changed that changed anything. It takes as
-    /// long as a replay of the log.
+    /// long as a replay of that part.
     pub async fn between(
         &self,
         after: LogIndex,
@@ -68,42 +67,32 @@ impl PastChanges {
         through: LogIndex,
         limit: usize,
     ) -> Result<Vec<Arc<FeedEntry>>, HistoryError> {
-        let (mut fold, next) = self.state_before(after);
-        let (mut found, mut failed) = (Vec::new(), None);
-        log.read(next, through, |entry| {
-            let index = entry.at.index;
-            let applied = match &entry.body {
-                EntryBody::Blank | EntryBody::Membership(_) => fold.skip(index).map(|()| None),
-                EntryBody::Batch(payload) => fold.apply(index, payload).map(Some),
-            };
-            match applied {
-                Ok(Some(applied)) if index > after && !applied.changes.is_empty() => {
-                    let (stamp, changes) = (applied.outcomes.stamp, applied.changes);
-                    found.push(Arc::new(FeedEntry {
-                        index,
-                        content: FeedContent::Changes { stamp, changes },
-                    }));
-                }
-                Ok(_) => {}
-                Err(error) => failed = Some(error),
-            }
-            failed.is_some() || index >= through || found.len() == limit
-        })?;
-        failed.map_or(Ok(found), |error| Err(error.into()))
-    }
-
-    /// A state that contains nothing after `after`, and the next entry for it.
-    fn state_before(&self, after: LogIndex) -> (Projector, LogIndex) {
-        let newest = self.snapshots.newest().ok().flatten().filter(|kept| {
-            kept.meta.last_log_id.is_some_and(|last| last.index <= after)
-                && matches!(kept.other_level(), Ok(None))
-        });
-        match newest.and_then(|kept| snapshot::read(&kept).ok()) {
-            Some((fold, _)) => {
+        let (mut fold, next) = match self.snapshot_before(after) {
+            Some(fold) => {
                 let next = fold.applied() + 1;
                 (fold, next)
             }
-            None => (Projector::new(), 0),
-        }
+            None => log.start(|index, _| index <= after, through).map(|at| (at.state, at.tree.size()))?,
+        };
+        let mut found = Vec::new();
+        log.try_read(next, through, |entry| {
+            let index = entry.at.index;
+            if let Some(applied) =
+                apply(&mut fold, entry)?.filter(|it| index > after && !it.changes.is_empty())
+            {
+                let content =
+                    FeedContent::Changes { stamp: applied.outcomes.stamp, changes: applied.changes };
+                found.push(Arc::new(FeedEntry { index, content }));
+            }
+            Ok(found.len() != limit)
+        })?;
+        Ok(found)
+    }
+
+    /// The state of raft's snapshot, if it contains nothing after `after`.
+    fn snapshot_before(&self, after: LogIndex) -> Option<Projector> {
+        let newest = self.snapshots.newest().ok()??;
+        newest.meta.last_log_id.filter(|last| last.index <= after)?;
+        snapshot::read(&newest).ok().map(|(fold, _)| fold)
     }
 }

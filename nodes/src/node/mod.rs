@@ -33,6 +33,7 @@ mod running;
 mod scrubbing;
 mod segment_repairer;
 mod service_switch;
+mod starting_points;
 mod task_end;
 mod tree_indexer;
 

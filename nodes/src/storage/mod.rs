@@ -19,6 +19,7 @@
 //!   a proof ─────────▶ tree_index/         the upper hashes of the Merkle tree
 //!   a segment is old ▶ retention/          copied to the archive, and removed where an operator said so
 //!   cluster backup ──▶ backup/             copies all of it beside a running node, and puts it back
+//!   the past is read ▶ starting_points.rs  states of the fold at past entries, derived from the log
 //! ```
 //!
 //! Written data is never overwritten: a segment only grows, a truncation begins a new one, a purge moves a floor, and
@@ -46,6 +47,7 @@ pub mod segment_repair;
 pub mod snapshot_file;
 pub mod snapshot_on_disk;
 pub mod snapshot_spill;
+pub mod starting_points;
 pub mod tree_index;
 pub mod view;
 pub mod writer;

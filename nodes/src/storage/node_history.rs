@@ -1,6 +1,8 @@
 //! Ranges of committed history, for peers and proofs: read from the files, also while the node writes them and if some
 //! are damaged.
 
+use super::starting_points::StartingPoints;
+
 use super::disk::Disk;
 use super::error::StorageError;
 use super::gaps::BACKFILL_FOLDER;
@@ -31,6 +33,7 @@ pub struct NodeHistory {
     /// Folders of segments; any of them may be missing.
     dirs: Vec<PathBuf>,
     keys: SegmentKeys,
+    starting_points: Option<StartingPoints>,
     /// The log that this node is writing, if its newest entries are needed too.
     running: Option<Arc<DurableLog>>,
     /// Where the last range ended, since ranges are requested in order.
@@ -51,7 +54,17 @@ type Read = (Vec<PlacedEntry>, Option<Cursor>);
 impl NodeHistory {
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, dirs: Vec<PathBuf>, keys: SegmentKeys) -> Self {
-        NodeHistory { disk, dirs, keys, running: None, reading: Mutex::new(None) }
+        NodeHistory { disk, dirs, keys, starting_points: None, running: None, reading: Mutex::new(None) }
+    }
+
+    #[must_use]
+    pub fn with_starting_points(self, points: StartingPoints) -> Self {
+        NodeHistory { starting_points: Some(points), ..self }
+    }
+
+    #[must_use]
+    pub fn starting_points(&self) -> Option<&StartingPoints> {
+        self.starting_points.as_ref()
     }
 
     /// The same history with its newest entries. The files contain the committed index only some time after entries
@@ -152,7 +165,7 @@ impl NodeHistory {
     #[must_use]
     pub fn again(&self) -> NodeHistory {
         let again = NodeHistory::new(Arc::clone(&self.disk), self.dirs.clone(), self.keys.clone());
-        NodeHistory { running: self.running.clone(), ..again }
+        NodeHistory { running: self.running.clone(), starting_points: self.starting_points.clone(), ..again }
     }
 
     /// The same folders on another disk.

@@ -86,11 +86,20 @@ impl SnapshotFiles {
             disk.remove(&path).map_err(StorageError::io("removing", &path))?;
         }
         disk.sync_dir(dir).map_err(StorageError::io("syncing", dir))?;
-        let files = SnapshotFiles { disk, entropy, options, saving: Mutex::new(()) };
+        let files = SnapshotFiles::untouched(disk, entropy, options);
         if let Some(newest) = files.indices()?.last() {
             files.remove_outdated(*newest)?;
         }
         Ok(files)
+    }
+
+    /// Neither creates nor tidies the directory.
+    pub(super) fn untouched(
+        disk: Arc<dyn Disk>,
+        entropy: Arc<dyn Entropy>,
+        options: SnapshotOptions,
+    ) -> Self {
+        SnapshotFiles { disk, entropy, options, saving: Mutex::new(()) }
     }
 
     /// Saves a snapshot of the state at `index`. When this returns it is durable, and older ones beyond the one before
@@ -112,19 +121,29 @@ impl SnapshotFiles {
         state_length: u64,
         piece: &dyn Fn(u64, usize) -> io::Result<Bytes>,
     ) -> Result<(), StorageError> {
-        let content = Content { meta, state_length, piece };
         let _saving = self.saving.lock();
-        let (temporary, path) = (self.path(index, "tmp"), self.path(index, "snap"));
+        self.save_at(&self.path(index, "snap"), index, meta, state_length, piece)?;
+        self.remove_old()?;
+        self.remove_outdated(index)
+    }
+
+    /// Writes one file in the directory, durably.
+    pub(super) fn save_at(
+        &self,
+        path: &Path,
+        index: LogIndex,
+        meta: &[u8],
+        state_length: u64,
+        piece: &dyn Fn(u64, usize) -> io::Result<Bytes>,
+    ) -> Result<(), StorageError> {
+        let (content, temporary) = (Content { meta, state_length, piece }, path.with_extension("tmp"));
         if let Err(error) = self.write(temporary.clone(), index, &content) {
             // The incomplete file is removed at once, since the log needs the space. If that fails, the next open
             // removes it.
-
             let _ = self.disk.remove(&temporary);
             return Err(error);
         }
-        rename_durably(&*self.disk, &temporary, &path)?;
-        self.remove_old()?;
-        self.remove_outdated(index)
+        rename_durably(&*self.disk, &temporary, path)
     }
 
     /// Loads the newest snapshot that is whole.
@@ -269,15 +288,19 @@ impl SnapshotFiles {
     }
 
     fn open_file(&self, index: LogIndex) -> Result<SnapshotOnDisk, StorageError> {
-        let path = self.path(index, "snap");
+        let shelf = Some(Arc::clone(&self.disk));
+        Ok(SnapshotOnDisk { shelf, ..self.open_at(self.path(index, "snap"), index)? })
+    }
+
+    /// Opens a file of any name, which is not renamed if it is damaged.
+    pub(super) fn open_at(&self, path: PathBuf, index: LogIndex) -> Result<SnapshotOnDisk, StorageError> {
         let file = self.disk.open_read(&path).map_err(StorageError::io("opening", &path))?;
         let (header, cipher) = self.open_header(&*file, &path, index)?;
         let found = length_of(&*file, &path)?;
         if header.file_length() != Some(found) {
             return Err(StorageError::corrupt(&path, found, CorruptionKind::SnapshotPart));
         }
-        let shelf = Some(Arc::clone(&self.disk));
-        Ok(SnapshotOnDisk { path, file, header, cipher, shelf })
+        Ok(SnapshotOnDisk { path, file, header, cipher, shelf: None })
     }
 
     fn load(&self, index: LogIndex) -> Result<StoredSnapshot, StorageError> {
@@ -357,7 +380,7 @@ pub fn examine(
     let of_node = |node| {
         let (dir, keys) = (dir.to_owned(), keys.clone());
         let options = SnapshotOptions { dir, cluster, node, keys, reserve_bytes: 0 };
-        SnapshotFiles { disk: disk.clone(), entropy: Arc::new(OsEntropy), options, saving: Mutex::new(()) }
+        SnapshotFiles::untouched(disk.clone(), Arc::new(OsEntropy), options)
     };
     let files = of_node(0);
     let load = |index| match files.load(index) {

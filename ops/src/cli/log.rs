@@ -1,5 +1,6 @@
-//! `muster log`: the log on a node's disk, read-only.
+//! `muster log`: the log on a node's disk. No command changes it.
 
+mod index;
 mod make;
 mod snapshots;
 mod stat;
@@ -12,7 +13,8 @@ use super::progress::Progress;
 use super::replay::{moment, until};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::offline::{Mended, Moment, entries_end, read_keyring, refusal};
+use control::offline::{Moment, entries_end, open_near, read_keyring};
+use control::output::say;
 use events::batch::{BatchId, access, split_stamp};
 use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::log::record::EntryBody;
@@ -39,6 +41,7 @@ pub(crate) enum LogCommand {
     Tail(tail::TailArguments),
     /// Count the events in a log by kind, and their size
     Stat(LogArguments),
+    Index(index::IndexArguments),
     Checkpoint(CheckpointArguments),
     Prove(ProveArguments),
     /// Check a proof or a checkpoint offline, with only the public checkpoint key
@@ -78,6 +81,7 @@ pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<()> {
         LogCommand::Cat(arguments) => cat(global, arguments),
         LogCommand::Tail(arguments) => tail::run(global, arguments).await,
         LogCommand::Stat(arguments) => stat::run(global, arguments),
+        LogCommand::Index(arguments) => index::run(global, &arguments),
         LogCommand::Checkpoint(arguments) => evidence::checkpoint(global, arguments).await,
         LogCommand::Prove(arguments) => evidence::prove(global, arguments).await,
         LogCommand::Check(arguments) => evidence::check(global, arguments),
@@ -216,31 +220,36 @@ impl Line {
 
 fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
     let keyring = read_keyring(&super::keyring_path(global, arguments.log.keyring)?)?;
-    let mut reader = Mended::open(&arguments.log.data, &keyring)?;
-    let mut progress = Progress::new(global, arguments.log.progress, reader.bytes_total());
-    let (from, until) = (arguments.from.unwrap_or(Moment::Index(0)), arguments.until.unwrap_or(Moment::END));
-    let (mut stamp, mut readable) = (Timestamp::ZERO, None);
-    while let Some(history) = reader.next() {
-        let history = history.map_err(|error| refusal(error, readable))?;
-        readable = Some(entries_end(&history));
-        progress.read(reader.bytes_passed(), entries_end(&history));
+    let (from, until) = (arguments.from.unwrap_or(Moment::BEGINNING), arguments.until.unwrap_or(Moment::END));
+    let mut logs = open_near(&[arguments.log.data], &keyring, from)?.needed_until(until);
+    let mut progress = Progress::new(global, arguments.log.progress, logs.bytes_total()?);
+    let mut stamp = Timestamp::ZERO;
+    while let Some(history) = logs.next_history()? {
+        let last = entries_end(&history);
+        progress.read(logs.bytes_passed(), last);
         let entry = match history {
             History::Entry(entry) => entry,
             History::Gap { from, through } => {
-                let gap = Gap::of(from, through);
                 progress.make_way();
-                global.format().print(&gap, Gap::human)?;
+                global.format().print(&Gap::of(from, through), Gap::human)?;
+                if let Some(cold) = logs.in_cold_storage(from, through) {
+                    say(&format!("muster: warning: {cold}; put those files back from cold storage"));
+                }
                 continue;
             }
         };
         if !until.includes(&entry, stamp) {
             break;
         }
-        stamp = stamp.max(control::offline::moment::stamp_of(&entry).unwrap_or(stamp));
+        stamp = stamp.max(entry.entry.stamp().unwrap_or(stamp));
         if !from.is_after(entry.entry.at.index, stamp) {
             let entry = Line::of(&entry)?;
             progress.make_way();
             global.format().print(&entry, Line::human)?;
+        }
+        // The next entry may be in a missing file.
+        if until == Moment::Index(last) {
+            break;
         }
     }
     progress.end();

@@ -13,13 +13,12 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::exit::{USAGE, coded};
 use control::offline::story::{DeviceStory, device_story};
-use control::offline::{Fold, Moment, open_logs, read_keyring};
+use control::offline::{Fold, Moment, Span, open_fold, read_keyring};
 use control::output::say;
-use control::times::TimeRole;
+use control::times::{self, TimeError, TimeRole};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
-use projector::Projector;
 use projector::settings::Settings;
 use projector::view::Counts;
 use serde::Serialize;
@@ -29,6 +28,9 @@ use std::path::PathBuf;
 
 /// Fold a node's log from its first entry and print the state's digest. This only reads, and the node may run
 /// meanwhile. The digest at an index equals the one that the running nodes reported there.
+///
+/// With a moment, and in the verbs, the fold begins at the last starting point before what is asked for (see `muster
+/// log index`).
 ///
 /// A moment is a log index (4711), a time (2026-11-22T14:34:00Z, 2026-11-22 14:34, yesterday 14:34), a day, or a span
 /// before now (2h, 3d). A day means its beginning, or its end after --until. Times without an offset are UTC.
@@ -70,6 +72,9 @@ pub(crate) struct Files {
     /// Skip and count events of kinds that this version does not know; the state then differs from the cluster's
     #[arg(long, global = true)]
     skip_unknown: bool,
+    /// Use no starting point: fold every entry from the first one on
+    #[arg(long, global = true)]
+    from_first_entry: bool,
     /// Cores to use; with two or more, a separate thread reads each log ahead [default: all]
     #[arg(long, value_name = "N", global = true)]
     threads: Option<NonZero<usize>>,
@@ -83,7 +88,7 @@ struct Window {
     /// Stop after this moment
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
-    /// Also show what happened from this moment on; the fold still begins with the first entry
+    /// Also show what happened from this moment on
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
     /// Show this device's history (dev_…)
@@ -101,39 +106,32 @@ pub(super) fn until(text: &str) -> Result<Moment, String> {
     Moment::parse(text, super::now(), TimeRole::Until).map_err(|error| error.to_string())
 }
 
+/// As [`moment`], where no log index is possible.
+pub(super) fn past_time(text: &str) -> Result<Timestamp, TimeError> {
+    times::time(text, super::now(), TimeRole::Since)
+}
+
 impl Files {
     /// One log, with default options.
     pub(crate) fn of(data: Vec<PathBuf>, keyring: Option<PathBuf>) -> Self {
-        Files { data, keyring, skip_unknown: false, threads: None, progress: false }
+        Files { data, keyring, skip_unknown: false, from_first_entry: false, threads: None, progress: false }
     }
 
-    /// Begins to fold the given logs.
-    fn open(&self, global: &Global) -> Result<(Fold, Progress)> {
-        self.open_these(global, self.data()?)
+    /// Begins to fold the given logs, as late as `span` allows.
+    fn open(&self, global: &Global, span: Span) -> Result<(Fold, Progress)> {
+        self.open_these(global, self.data()?, span)
     }
 
-    fn open_these(&self, global: &Global, data: &[PathBuf]) -> Result<(Fold, Progress)> {
-        self.open_behind(global, data, None)
-    }
-
-    /// As [`Files::open`], but starts with an earlier state of the same log, and does not read the entries before it.
-    fn open_behind(
-        &self,
-        global: &Global,
-        data: &[PathBuf],
-        state: Option<Projector>,
-    ) -> Result<(Fold, Progress)> {
+    fn open_these(&self, global: &Global, data: &[PathBuf], span: Span) -> Result<(Fold, Progress)> {
         let keyring = read_keyring(&self.keyring(global)?)?;
-        let mut logs = open_logs(data, &keyring)?;
-        if let Some(state) = &state {
-            logs = logs.starting_at(state.applied() + 1);
-        }
+        // Skipped events are counted from the first entry on.
+        let since = if self.from_first_entry || self.skip_unknown { Moment::BEGINNING } else { span.since };
+        let mut fold = open_fold(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
+        let progress = Progress::new(global, self.progress, fold.logs.bytes_total()?);
         if self.threads() > 1 {
-            logs = logs.reading_ahead()?;
+            fold = fold.reading_ahead()?;
         }
-        let progress = Progress::new(global, self.progress, logs.bytes_total()?);
-        let fold = Fold::new(logs).skipping_unknown(self.skip_unknown);
-        Ok((if let Some(state) = state { fold.behind(state) } else { fold }, progress))
+        Ok((fold, progress))
     }
 
     fn data(&self) -> Result<&[PathBuf]> {
@@ -160,6 +158,9 @@ struct ReplayReport {
     applied: LogIndex,
     stamp: Timestamp,
     digest: String,
+    /// The entry of the starting point. `entries`, `events` and `bytes` count what was read after it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_after: Option<LogIndex>,
     entries: u64,
     /// Events, with heartbeats.
     events: u64,
@@ -225,20 +226,22 @@ fn settings(global: &Global) -> Result<()> {
 }
 
 fn fold(global: &Global, files: &Files, window: &Window) -> Result<()> {
-    let (mut fold, mut progress) = files.open(global)?;
     let until = window.until.unwrap_or(Moment::END);
+    // Without a moment the whole log is asked for, and so it is for a device's whole story.
+    let is_whole = window.device.is_some() || window.until.is_none();
+    let from = window.since.unwrap_or(if is_whole { Moment::BEGINNING } else { Moment::END });
+    let (mut fold, mut progress) = files.open(global, Span { since: from, until })?;
     let started = Spent::mark();
     let (mut since, mut story) = (window.since.map(|_| EventCounts::default()), None);
     match window.device {
         Some(device) => {
-            let from = window.since.unwrap_or(Moment::Index(0));
             story = Some(device_story(&mut fold, device, from, until, |fold| progress.show(fold))?);
             since = None;
         }
         None => {
             while let Some(folded) = fold.next_up_to(until)? {
                 progress.show(&fold);
-                if let (Some(count), Some(from)) = (&mut since, window.since)
+                if let Some(count) = &mut since
                     && !from.is_after(folded.index, fold.stamp())
                 {
                     count.add(&folded)?;
@@ -260,10 +263,10 @@ fn replayed(
     since: Option<EventCounts>,
     story: Option<DeviceStory>,
 ) -> ReplayReport {
-    let report = fold.report();
+    let (report, started_after) = (fold.logs.report(), fold.started_after);
     let (entries, events) = (fold.entries(), fold.events());
     let (skipped, damaged, uncommitted) =
-        (fold.skipped().clone(), fold.compensated_damage(), fold.uncommitted());
+        (fold.skipped().clone(), fold.compensated_damage(), fold.ended().then_some(report.uncommitted));
     let projector = fold.projector();
     let counts = projector.counts();
     let (digesting, digest) = (Spent::mark(), projector.digest().to_string());
@@ -273,6 +276,7 @@ fn replayed(
         applied: projector.applied(),
         stamp: projector.stamp(),
         digest,
+        started_after,
         entries,
         events,
         heartbeats: counts.heartbeats,
@@ -347,6 +351,9 @@ fn human(report: &ReplayReport) -> String {
         report.events_per_second,
         report.events_per_second_one_core,
     );
+    if let Some(index) = report.started_after {
+        text.push_str(&format!("; from the starting point at {index}"));
+    }
     if let Some(uncommitted) = report.uncommitted.filter(|uncommitted| *uncommitted > 0) {
         text.push_str(&format!("; whether {uncommitted} more entries are committed is unknown"));
     }

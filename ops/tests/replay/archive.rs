@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The story of a fleet with its checkpoints, in several segments, the last of which raft still needs.
-fn history(dir: &Path) -> Author {
+pub(crate) fn history(dir: &Path) -> Author {
     let mut author = signed(dir).fleet.author;
     author.restart_stopped();
     author.purge();
@@ -26,7 +26,7 @@ fn history(dir: &Path) -> Author {
 }
 
 /// What a node with `[retention]` does when it looks after its log and nothing may stay; where its archive lies.
-fn retire(author: &Author) -> PathBuf {
+pub(crate) fn retire(author: &Author) -> PathBuf {
     let archive = author.dir.join("archive/node-1");
     let dirs = (author.data().join("log"), archive.clone());
     let keys = author.keyring.segment_keys().unwrap();

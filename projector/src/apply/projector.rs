@@ -47,6 +47,13 @@ impl Projector {
         Projector { state: WorkingState { settings, ..WorkingState::default() } }
     }
 
+    /// As [`Projector::with_settings`], from the next entry on.
+    #[must_use]
+    pub fn under(mut self, settings: Settings) -> Self {
+        self.state.settings = settings;
+        self
+    }
+
     /// Orders what policy wants after the last entry, although the log has no such order. Only a replay with other
     /// settings may call this, since the log has no orders that the live cluster did not want. `ordinal` names it.
     pub fn danger_order(&mut self, want: WantOperation, ordinal: u16) -> AppliedEntry {

@@ -43,6 +43,17 @@ impl Projector {
         projector
     }
 
+    /// A fold that gets the notes of the entries after this state, and begins with all that the state knows.
+    #[must_use]
+    pub(crate) fn continued_without_log(&self) -> Projector {
+        let mut projector = self.clone();
+        projector.state.keeps_signals = false;
+        projector.state.trial.get_or_insert_default().fleet = self.fleet();
+        // The notes have the signals that these moves will give.
+        projector.state.moves_seen = Default::default();
+        projector
+    }
+
     /// Uses these scenarios from the first note on, and ignores the log's adoptions.
     pub(crate) fn judging_by(set: &ScenarioSet) -> Projector {
         let mut projector = Projector::without_log();

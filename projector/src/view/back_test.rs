@@ -137,6 +137,13 @@ impl BackTest {
         }
     }
 
+    /// As [`BackTest::new`], for the entries after a state of the log. It begins with that state's flags, counts and
+    /// reactions, instead of computing them from earlier notes.
+    #[must_use]
+    pub fn after(state: &Projector, rules: TrialRules) -> BackTest {
+        BackTest { judged: state.continued_without_log(), ..BackTest::new(rules) }
+    }
+
     /// Takes the notes of the next entry. Entries without notes may be left out.
     pub fn take(&mut self, index: LogIndex, stamp: Timestamp, mut notes: Vec<Note>) {
         let begins = self.from.is_none() && self.begins(index, stamp);

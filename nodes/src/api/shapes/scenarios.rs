@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// What to do if no node can test scenarios on its log.
-pub const UNTESTED: &str = "test them on a node's files (`muster scenario adopt --data DIR`), or adopt them without a test \
-                            (`--blind`); experimental ones need none";
+pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a node's files (`muster scenario adopt \
+                            --data DIR`), or adopt them without a test (`--blind`); experimental ones need none";
 
 /// The scenarios in force, and how often their findings were right.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -130,6 +130,10 @@ pub struct TryScenarios {
     #[schema(max_length = 65536)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policies: Option<String>,
+    /// Try them only from this log time on, beginning with the cluster's state at that time: milliseconds since 1970 or
+    /// RFC 3339. Without it the whole log is read.
+    #[serde(default, deserialize_with = "moment::given", skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

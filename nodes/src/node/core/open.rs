@@ -19,6 +19,7 @@ use crate::node::refold;
 use crate::node::retention::RetentionTask;
 use crate::node::scrubbing::ScrubTask;
 use crate::node::segment_repairer::SegmentRepairer;
+use crate::node::starting_points::PointKeeper;
 use crate::node::tree_indexer::TreeIndexer;
 use crate::peers::PeerTransport;
 use crate::peers::watch::PeerWatch;
@@ -39,6 +40,7 @@ use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
 use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::scrub::Scrub;
+use crate::storage::starting_points::StartingPoints;
 use crate::webhooks::{CURSORS_FILE, Cursors, WebhookDeps, Webhooks};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -79,7 +81,8 @@ impl Core {
         let clock_guard = Arc::new(ClockGuard::new(deps.clock.clone(), deps.roster.voters().len()));
         let proposer = proposer(&deps, &recovered, &raft, &clock_guard);
         let watch = PeerWatch::start(deps.roster.clone(), deps.transport.clone(), deps.clock.clone());
-        let history = Arc::new(recovered.history.beside(recovered.store.log()));
+        let point_keeper = point_keeper(&deps, &recovered)?;
+        let history = point_keeper.history.clone();
         let past_changes = PastChanges::new(
             history.clone(),
             recovered.shelf.clone(),
@@ -96,6 +99,7 @@ impl Core {
             ("disk space", DiskSpaceWatch { disk, dir, space: disk_space.clone() }.run().boxed()),
             // It may end by itself.
             ("scrubbing", scrubbing.run().then(|()| std::future::pending()).boxed()),
+            ("starting points", point_keeper.run().boxed()),
             ("the tree's index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
         ];
         maintenance.extend(retaining.map(|retaining| ("retention", retaining.run().boxed())));
@@ -264,6 +268,25 @@ fn tree_indexer(
 fn retaining(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<Option<RetentionTask>, NodeError> {
     let CoreDeps { config, keyring, clock, disk, measures, .. } = deps;
     Ok(RetentionTask::of(config, &segment_keys(config, keyring)?, disk, clock, measures, &recovered.gaps))
+}
+
+fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<PointKeeper, NodeError> {
+    let CoreDeps { config, keyring, disk, entropy, .. } = deps;
+    let archive = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
+    let points = StartingPoints::new(
+        (disk.clone(), entropy.clone()),
+        (&config.data_directory, archive.as_slice()),
+        (config.cluster, segment_keys(config, keyring)?),
+        config.limits.disk_reserve_bytes,
+    );
+    let history = recovered.history.beside(recovered.store.log()).with_starting_points(points.clone());
+    Ok(PointKeeper {
+        points,
+        history: Arc::new(history),
+        snapshots: recovered.shelf.clone(),
+        projector: recovered.projector.clone(),
+        devices_max: config.api.limits.whole_story_devices,
+    })
 }
 
 async fn build_raft(

@@ -25,14 +25,6 @@ impl LogReader {
     /// Entries before `index` may still be returned.
     #[must_use]
     pub fn starting_near(mut self, index: LogIndex) -> Self {
-        if let Some(hint) = self.hint.take().filter(|hint| hint.index <= index)
-            && let Some((stream, header)) = self.stream_at(hint)
-        {
-            let mut reader = self.beginning_with(hint.segment);
-            reader.note_owner(&header);
-            let (segment, current) = (hint.segment, Some(stream));
-            return LogReader { segment, current, trusts_next: false, lost: true, ..reader };
-        }
         let is_archived = self.manifest.as_ref().is_some_and(|it| it.find(self.last_segment).is_some());
         if is_archived && self.sure < Some(index) {
             return LogReader { segment: self.last_segment, gap_from: None, ..self };
@@ -42,6 +34,14 @@ impl LogReader {
             Some(last.is_none_or(|last| last.index < index).then_some(segment))
         };
         let Some(segment) = self.last_segment_with(begins_before) else { return self };
+        if let Some(hint) = self.hint.take().filter(|hint| hint.index <= index && hint.segment >= segment)
+            && let Some((stream, header)) = self.stream_at(hint)
+        {
+            let mut reader = self.beginning_with(hint.segment);
+            reader.note_owner(&header);
+            let (segment, current) = (hint.segment, Some(stream));
+            return LogReader { segment, current, trusts_next: false, lost: true, ..reader };
+        }
         let next = self.present.iter().copied().find(|next| *next > segment);
         let ends_at = self.manifest.as_ref().and_then(|manifest| manifest.find(segment)?.last);
         match next.zip(ends_at) {

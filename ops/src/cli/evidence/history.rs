@@ -4,12 +4,12 @@ use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use control::exit::{CHECK_FAILED, coded};
-use control::offline::{Logs, open_folders};
+use control::offline::{Logs, Moment, open_folders};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes::storage::disk::OsDisk;
 use nodes::storage::log_reader::{EntryPlace, LogReader};
-use nodes::storage::retention::{MANIFEST_FILE, MissingSegments};
+use nodes::storage::retention::MANIFEST_FILE;
 use nodes::storage::tree_index::{EntrySink, HistorySource, LogTree, TreeError, TreeIndex};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -65,21 +65,14 @@ impl HistorySource for &FolderHistory<'_> {
         take: EntrySink<'_>,
     ) -> Result<()> {
         let readers = self.readers()?;
-        let folders: Vec<_> = readers.iter().map(|reader| reader.dir().to_owned()).collect();
-        let name_files = |error| match MissingSegments::find(&OsDisk, &folders, &span) {
-            Some(missing) => {
-                coded(CHECK_FAILED, format!("{missing}; put back what was moved to cold storage"))
-            }
-            None => error,
-        };
-        let readers = readers.into_iter().map(|reader| reader.with_hint(hint));
-        let mut logs = Logs::new(readers.collect()).starting_at(*span.start());
+        let mut logs =
+            Logs::new(readers).needed_until(Moment::Index(*span.end())).starting_at(*span.start(), hint);
         // Only reading to the end can take long: where there is no index.
         let mut progress = match *span.end() {
             LogIndex::MAX => Some(Progress::new(self.global, self.shows_progress, logs.bytes_total()?)),
             _ => None,
         };
-        while let Some(entry) = logs.next_entry().map_err(name_files)? {
+        while let Some(entry) = logs.next_entry()? {
             if let Some(progress) = &mut progress {
                 progress.read(logs.bytes_passed(), entry.entry.at.index);
             }

@@ -7,7 +7,7 @@ use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, coded};
-use control::offline::{Fold, Moment, items_about, open_logs, read_keyring};
+use control::offline::{Moment, Span, items_about, open_fold, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
@@ -111,10 +111,10 @@ fn the_item(
     index: LogIndex,
     device: DeviceId,
 ) -> Result<u32> {
-    let logs = open_logs(&arguments.data, keyring)?;
-    let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
-    let mut fold = Fold::new(logs);
-    while let Some(entry) = fold.read_up_to(Moment::Index(index))? {
+    let span = Span { since: Moment::Index(index), until: Moment::Index(index) };
+    let mut fold = open_fold(&arguments.data, keyring, span)?;
+    let mut progress = Progress::new(global, arguments.progress, fold.logs.bytes_total()?);
+    while let Some(entry) = fold.read_up_to(span.until)? {
         if entry.entry.at.index < index {
             fold.apply(&entry)?;
             progress.show(&fold);

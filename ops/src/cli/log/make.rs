@@ -5,7 +5,6 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::times::{self, TimeError, TimeRole};
 use events::limits::SEGMENT_BYTES_TARGET;
 use events::time::Timestamp;
 use std::path::PathBuf;
@@ -54,7 +53,7 @@ pub(crate) struct MakeArguments {
     copied: u32,
     /// Log time of the first entry; for a node that is started on the log, the time since its last entry counts as
     /// silence
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::replay::past_time)]
     begin: Option<Timestamp>,
     /// Determines what happens to which device
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -111,10 +110,6 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
     });
     bar.end();
     global.format().print(&made?, human)
-}
-
-fn time(text: &str) -> Result<Timestamp, TimeError> {
-    times::time(text, control::times::now(), TimeRole::Since)
 }
 
 fn human(made: &GeneratedLog) -> String {

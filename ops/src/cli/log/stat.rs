@@ -5,7 +5,7 @@ use crate::cli::Global;
 use crate::cli::progress::Progress;
 use anyhow::{Context as _, Result};
 use control::exit::{CHECK_FAILED, answered};
-use control::offline::{Mended, entries_end, read_keyring, refusal};
+use control::offline::{open_logs, read_keyring};
 use control::output::Table;
 use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, LogIndex};
@@ -50,30 +50,22 @@ struct Weight {
 
 pub(super) fn run(global: &Global, arguments: LogArguments) -> Result<()> {
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.keyring)?)?;
-    let mut reader = Mended::open(&arguments.data, &keyring)?;
-    let (mut stat, mut term, mut fault, mut readable) = (Stat::default(), None, None, None);
-    let mut progress = Progress::new(global, arguments.progress, reader.bytes_total());
-    while let Some(history) = reader.next() {
-        progress.read(reader.bytes_passed(), readable.unwrap_or(0));
-        match history {
-            Ok(history) => {
-                readable = Some(entries_end(&history));
-                let entry = match history {
-                    History::Entry(entry) => entry,
-                    History::Gap { from, through } => {
-                        stat.gaps.push((from, through));
-                        continue;
-                    }
-                };
-                stat.terms += u64::from(term != Some(entry.entry.at.term));
-                term = Some(entry.entry.at.term);
+    let mut logs = open_logs(&[arguments.data], &keyring)?;
+    let (mut stat, mut term) = (Stat::default(), None);
+    let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
+    let fault = loop {
+        progress.read(logs.bytes_passed(), stat.last.unwrap_or(0));
+        match logs.next_history() {
+            Ok(Some(History::Entry(entry))) => {
+                stat.terms += u64::from(term.replace(entry.entry.at.term) != Some(entry.entry.at.term));
                 stat.add(&entry)?;
             }
-            Err(error) => fault = Some(refusal(error, readable)),
+            Ok(Some(History::Gap { from, through })) => stat.gaps.push((from, through)),
+            ended => break ended.err(),
         }
-    }
+    };
     progress.end();
-    stat.end(&reader.report(), fault.as_ref());
+    stat.end(&logs.report(), fault.as_ref());
     global.format().print(&stat, human)?;
     match fault {
         Some(fault) => Err(answered(CHECK_FAILED, fault.to_string())),

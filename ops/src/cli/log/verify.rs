@@ -6,38 +6,37 @@
 //!                              ─▶ with --cluster: the state's digests at the indices that running nodes report
 //! ```
 
+mod folder;
 mod human;
 
-use super::Line;
 use crate::cli::Global;
 use crate::cli::evidence::open_checkpoint;
 use crate::cli::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, answered, coded};
-use control::offline::audit::{Audit, ExpectedHead, HeadCheck, sizes_in};
-use control::offline::{BytesRead, Fold, Moment, open_folders, open_logs, read_keyring};
+use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
+use control::offline::{Fold, Logs, Moment, Span, open_after_point, open_folders, read_keyring};
 use data_encoding::BASE64;
-use events::ids::{ClusterId, LogIndex, NodeId};
+use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::log::checkpoint::Checkpoint;
+use folder::Folder;
 use nodes::api::shapes::Status;
 use nodes::storage::LOG_FOLDER;
 use nodes::storage::disk::OsDisk;
 use nodes::storage::error::StorageError;
-use nodes::storage::gaps::BACKFILL_FOLDER;
-use nodes::storage::log_reader::{History, LogReader};
-use nodes::storage::notes;
 use nodes::storage::retention::{MissingSegments, check_archive};
+use nodes::storage::starting_points::OpenPoint;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Check logs frame by frame, entry by entry, and against all signed heads
 ///
 /// An error has a file and an offset. If somebody with the keys altered the log, the error has the range of entries
 /// that contains the change. Signed heads are checked only on the whole history: if retention removed its beginning, name the
-/// archive as one more --data.
+/// archive as one more --data, or check only what is new with --since.
 #[derive(Args)]
 pub(crate) struct VerifyArguments {
     /// A node's data directory; several nodes' of one cluster are checked one by one and against each other
@@ -49,6 +48,10 @@ pub(crate) struct VerifyArguments {
     /// A checkpoint from outside the log, which the log must match; may be given again
     #[arg(long, value_name = "FILE")]
     checkpoint: Vec<PathBuf>,
+    /// Check only what came after this checkpoint, up to which an earlier run checked the log. Older segments are not
+    /// read, so they may be in cold storage, and new damage in them is not found
+    #[arg(long, value_name = "CHECKPOINT")]
+    since: Option<PathBuf>,
     /// Fold the log too, and compare the state's digests with those that the cluster's nodes report now
     #[arg(long)]
     cluster: bool,
@@ -60,6 +63,9 @@ pub(crate) struct VerifyArguments {
 #[derive(Serialize)]
 struct VerifyReport {
     ok: bool,
+    /// With --since: the first entry that was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checked_from: Option<LogIndex>,
     /// The first folder.
     #[serde(flatten)]
     folder: Folder,
@@ -91,46 +97,6 @@ struct VerifyReport {
     snapshot_faults: Vec<String>,
 }
 
-/// The contents of one data directory.
-#[derive(Default, Serialize)]
-struct Folder {
-    data: PathBuf,
-    cluster: Option<ClusterId>,
-    node: Option<NodeId>,
-    segments: u64,
-    frames: u64,
-    bytes: u64,
-    entries: u64,
-    first: Option<LogIndex>,
-    last: Option<LogIndex>,
-    uncommitted: u64,
-    gaps: Vec<(LogIndex, LogIndex)>,
-    torn_tail_bytes: u64,
-    /// Where the incomplete end begins.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    torn_tail: Option<String>,
-    snapshots: u64,
-    /// Events of unknown kinds, by kind. A newer version wrote them, and their contents are not checked.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    unknown: BTreeMap<u16, u64>,
-    /// The last entry that retention removed from it, or that was moved out of this archive.
-    #[serde(skip)]
-    archived_through: Option<LogIndex>,
-    /// The oldest files of this archive, if they were moved.
-    #[serde(skip)]
-    absent: Option<MissingSegments>,
-    /// The sizes of the signed heads in it.
-    #[serde(skip)]
-    sizes: BTreeSet<u64>,
-    #[serde(skip)]
-    faults: Vec<String>,
-    /// How the reader of the whole history describes the same errors.
-    #[serde(skip)]
-    fault_places: Vec<String>,
-    #[serde(skip)]
-    snapshot_faults: Vec<String>,
-}
-
 /// A comparison of a running node with the logs.
 #[derive(Serialize)]
 struct NodeComparison {
@@ -146,14 +112,27 @@ struct NodeComparison {
 pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<()> {
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.keyring.clone())?)?;
     let mut expected = kept_checkpoints(&arguments, &keyring)?;
-    let bytes = open_logs(&arguments.data, &keyring)?.bytes_total()?;
+    // Every given checkpoint is compared, so reading begins before the oldest.
+    let verified = arguments.since.as_ref().and(expected.iter().map(|head| head.size).min()).unwrap_or(0);
+    let read = |point: OpenPoint| {
+        let binding = point.binding.clone();
+        let state = if arguments.cluster { point.load(|_, _| true)? } else { None };
+        Ok(Some((binding, state.map(|start| start.state))))
+    };
+    let span = Span { since: Moment::Index(verified), until: Moment::END };
+    let (logs, point) = open_after_point(&arguments.data, &keyring, span, read)?;
+    let (binding, state) = point.unzip();
+    let checked_from = binding.as_ref().map(|binding| binding.tree.size());
+    let (from, hint) = (checked_from.unwrap_or(0), binding.as_ref().and_then(|binding| binding.place));
+    let bytes = logs.bytes_total()?;
     let mut progress = Progress::new(global, arguments.progress, PASSES * bytes);
     let mut folders = Vec::new();
     for data in &arguments.data {
         let mut folder = Folder { data: data.clone(), ..Folder::default() };
         for reader in open_folders(data, &keyring)? {
+            let reader = if from > 0 { reader.with_hint(hint).starting_near(from) } else { reader };
             let bytes = reader.bytes_total()?;
-            folder.read(reader, &mut progress);
+            folder.read(reader, from, &mut progress);
             progress.pass_done(bytes);
         }
         folder.read_notes(&keyring)?;
@@ -172,11 +151,22 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
         false => Vec::new(),
     };
     let sizes = folders.iter().flat_map(|folder| folder.sizes.iter().copied());
-    let audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), expected).keeping(sizes);
+    expected.retain(|head| head.size >= from);
+    let mut audit = Audit::new(keyring.cluster, keyring.checkpoint_key.public(), expected).keeping(sizes);
+    if let Some(binding) = binding {
+        audit = audit.after(binding.tree, verified);
+    }
     let archived_through = folders.iter().map(|folder| folder.archived_through).min().flatten();
+    let archived_through = archived_through.filter(|through| *through >= from);
     let history = match archived_through {
-        None => read_history(&arguments.data, &keyring, audit, &statuses, &mut progress)?,
-        Some(through) => read_rest(&arguments.data, &keyring, through + 1)?,
+        None => {
+            let fold = match state.flatten() {
+                Some(state) => Fold::new(logs).after(state),
+                None => Fold::new(logs),
+            };
+            read_history(fold, audit, &statuses, &mut progress)?
+        }
+        Some(through) => read_rest(logs.starting_at(through + 1, None)),
     };
     let unchecked = archived_through.map(|through| unchecked(through, &folders));
     progress.end();
@@ -195,10 +185,12 @@ pub(super) async fn run(global: &Global, arguments: VerifyArguments) -> Result<(
     faults.extend(history.heads.iter().filter(|head| !head.holds && !head.unknown).map(described));
     faults.extend(history.nodes.iter().filter_map(NodeComparison::fault));
     // Whoever asks for a comparison must not take it for done.
-    let not_compared = unchecked.clone().filter(|_| arguments.cluster || !arguments.checkpoint.is_empty());
+    let compares = arguments.cluster || arguments.since.is_some() || !arguments.checkpoint.is_empty();
+    let not_compared = unchecked.clone().filter(|_| compares);
     let fault = faults.first().or(snapshot_faults.first()).cloned().or(not_compared);
     let result = VerifyReport {
         ok: fault.is_none(),
+        checked_from,
         folder,
         others: folders,
         tree: history.tree,
@@ -250,109 +242,7 @@ fn kept_checkpoints(arguments: &VerifyArguments, keyring: &Keyring) -> Result<Ve
             false => Err(coded(CHECK_FAILED, format!("{from} is a checkpoint of cluster {cluster}"))),
         }
     };
-    arguments.checkpoint.iter().map(open).collect()
-}
-
-impl Folder {
-    /// The small files beside the segments of both logs.
-    fn read_notes(&mut self, keyring: &Keyring) -> Result<()> {
-        let keys = keyring.segment_keys()?;
-        for folder in [LOG_FOLDER, BACKFILL_FOLDER] {
-            let faults = notes::examine(&OsDisk, &self.data.join(folder), &keys)?;
-            self.faults.extend(faults.iter().map(ToString::to_string));
-        }
-        Ok(())
-    }
-
-    /// Checks the order of the entries, and that each batch and event can be read.
-    fn read(&mut self, mut reader: LogReader, progress: &mut Progress) {
-        let (mut last, mut passed) = (None, BytesRead::default());
-        for history in reader.by_ref() {
-            history.iter().for_each(|history| passed.note(history));
-            if let Ok(History::Entry(entry)) = &history {
-                self.sizes.extend(sizes_in(entry));
-            }
-            let checked = history.map_err(Fault::of).and_then(|history| check(history, last));
-            match checked {
-                Ok(CheckedItem::Entry(index, unknown)) => {
-                    progress.read(passed.bytes(), index);
-                    unknown
-                        .into_iter()
-                        .for_each(|(kind, count)| *self.unknown.entry(kind).or_default() += count);
-                    self.first = Some(self.first.map_or(index, |first| first.min(index)));
-                    last = Some(index);
-                }
-                Ok(CheckedItem::Gap(from, through)) => {
-                    self.gaps.push((from, through));
-                    last = Some(through);
-                }
-                Err(Fault { why, place }) => {
-                    self.faults.push(why);
-                    self.fault_places.push(place);
-                    break;
-                }
-            }
-        }
-        let report = reader.report();
-        if report.standing.last.map(|last| last.index) > self.last.max(last) {
-            self.uncommitted = report.uncommitted;
-        }
-        self.last = self.last.max(last);
-        self.archived_through = self.archived_through.max(report.retired_through);
-        (self.cluster, self.node) = (report.cluster.or(self.cluster), report.node.or(self.node));
-        self.segments += report.segments;
-        self.frames += report.frames;
-        self.bytes += report.bytes;
-        self.entries += report.entries;
-        if let Some(tail) = report.torn_tail {
-            self.torn_tail_bytes += tail.bytes;
-            self.torn_tail = Some(format!("{} at offset {}", tail.file.display(), tail.offset));
-        }
-    }
-}
-
-/// An error, and how the reader of the whole history begins its message about it.
-struct Fault {
-    why: String,
-    place: String,
-}
-
-impl Fault {
-    #[allow(clippy::needless_pass_by_value, reason = "it is given to `map_err`")]
-    fn of(error: StorageError) -> Self {
-        let why = error.to_string();
-        let place = match &error {
-            StorageError::Corrupt(damage) => {
-                format!("{} is corrupt at offset {}:", damage.path.display(), damage.offset)
-            }
-            _ => why.clone(),
-        };
-        Fault { why, place }
-    }
-}
-
-enum CheckedItem {
-    /// With its events of unknown kinds.
-    Entry(LogIndex, BTreeMap<u16, u64>),
-    Gap(LogIndex, LogIndex),
-}
-
-fn check(history: History, last: Option<LogIndex>) -> Result<CheckedItem, Fault> {
-    let entry = match history {
-        History::Gap { from, through } => return Ok(CheckedItem::Gap(from, through)),
-        History::Entry(entry) => entry,
-    };
-    let index = entry.entry.at.index;
-    let place = format!("{} at offset {}", entry.file.display(), entry.offset);
-    if let Some(last) = last
-        && index != last + 1
-    {
-        return Err(Fault { why: format!("{place}: entry {index} follows entry {last}"), place });
-    }
-    match Line::of(&entry) {
-        Ok(line) => Ok(CheckedItem::Entry(index, line.into_unknown())),
-        Err(why) => Err(Fault { why: format!("{place}: entry {index}: {why}"), place }),
-    }
+    arguments.since.iter().chain(&arguments.checkpoint).map(open).collect()
 }
 
 /// The history from all folders together.
@@ -365,28 +255,25 @@ struct WholeHistory {
 }
 
 /// Reads a history whose beginning is archived: the folders must agree, and nothing else may be missing.
-fn read_rest(data: &[PathBuf], keyring: &Keyring, from: LogIndex) -> Result<WholeHistory> {
-    let mut logs = open_logs(data, keyring)?.starting_at(from);
+fn read_rest(mut logs: Logs) -> WholeHistory {
     let broken = std::iter::from_fn(|| logs.next_entry().transpose()).find_map(Result::err);
     let broken = broken.map(|error| format!("{error:#}"));
-    Ok(WholeHistory { tree: None, heads: Vec::new(), nodes: Vec::new(), broken })
+    WholeHistory { tree: None, heads: Vec::new(), nodes: Vec::new(), broken }
 }
 
 fn read_history(
-    data: &[PathBuf],
-    keyring: &Keyring,
+    mut fold: Fold,
     mut audit: Audit,
     statuses: &[(String, Result<Status>)],
     progress: &mut Progress,
 ) -> Result<WholeHistory> {
-    let mut fold = Fold::new(open_logs(data, keyring)?);
     let mut digests: BTreeMap<LogIndex, String> = BTreeMap::new();
     let asked = |status: &Result<Status>| {
         let digests = status.as_ref().map(|status| status.digests.clone()).unwrap_or_default();
         digests.into_iter().map(|at| (at.index, String::new()))
     };
     digests.extend(statuses.iter().flat_map(|(_, status)| asked(status)));
-    let (mut broken, mut next) = (None, 0);
+    let (mut broken, mut next) = (None, audit.tree().size());
     loop {
         let entry = match fold.read_up_to(Moment::END) {
             Ok(Some(entry)) => entry,
@@ -417,9 +304,9 @@ fn read_history(
         }
     }
     let level = fold.projector().level();
-    let head = audit.head();
+    let tree = audit.tree();
     Ok(WholeHistory {
-        tree: broken.is_none().then(|| (head.size, BASE64.encode(&head.root))),
+        tree: broken.is_none().then(|| (tree.size(), BASE64.encode(&tree.root()))),
         heads: audit.checks(),
         nodes: statuses.iter().map(|(url, status)| compare(url, status, level, &digests)).collect(),
         broken,

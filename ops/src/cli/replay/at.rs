@@ -5,7 +5,7 @@ use crate::cli::Global;
 use crate::cli::device::{human_detail, when};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::offline::{Fold, Moment, story};
+use control::offline::{Fold, Moment, Span, story};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use nodes::api::shapes::DeviceDetail;
@@ -46,11 +46,8 @@ struct StateAt {
 }
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Result<()> {
-    let (mut fold, mut progress) = files.open(global)?;
-    while fold.next_up_to(arguments.moment)?.is_some() {
-        progress.show(&fold);
-    }
-    fold.check_reached(arguments.moment)?;
+    let (mut fold, mut progress) = files.open(global, Span::at(arguments.moment))?;
+    fold.run_showing(arguments.moment, |fold| progress.show(fold))?;
     progress.end();
     warn_of_damage(&fold.compensated_damage());
     let device = match &arguments.subject {

@@ -10,7 +10,7 @@ use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::files::load_toml;
 use control::offline::differences::{Differences, FactChange, StateSummary, between, of_logs};
 use control::offline::what_if::of_settings;
-use control::offline::{Fold, Logs, Moment};
+use control::offline::{Fold, Logs, Moment, Span};
 use projector::settings::Settings;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +23,10 @@ pub(super) struct DiffArguments {
     /// Another moment of the same log, another node's data directory, or other settings
     #[arg(allow_hyphen_values = true)]
     to: String,
+    /// For two settings: use them only from this moment on, so that earlier entries are not needed [default: the
+    /// first entry]
+    #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
+    since: Option<Moment>,
     /// For two directories or settings: compare at this moment [default: the end of the log]
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
@@ -39,28 +43,36 @@ enum Comparison {
 const DEFAULT_SETTINGS: &str = "default";
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> Result<()> {
-    let (differences, folders) = match comparison(arguments)? {
+    let (comparison, until) = (comparison(arguments)?, arguments.until.unwrap_or(Moment::END));
+    if arguments.since.is_some() && !matches!(comparison, Comparison::Settings(..)) {
+        return Err(coded(USAGE, "--since needs two settings"));
+    }
+    let span = Span { since: arguments.since.unwrap_or(Moment::BEGINNING), until };
+    let (differences, folders) = match comparison {
         Comparison::Moments(from, to) => {
-            let (mut fold, mut progress) = files.open(global)?;
+            let (mut fold, mut progress) = files.open(global, Span::at(from))?;
             let differences = between(&mut fold, from, to, |fold| progress.show(fold))?;
             progress.end();
             warn_of_damage(&fold.compensated_damage());
             (differences, false)
         }
         Comparison::Folders(from, to) => {
-            let (mut left, mut progress) = files.open_these(global, &[from])?;
-            let (mut right, _) = files.open_these(global, &[to])?;
-            let until = arguments.until.unwrap_or(Moment::END);
+            let (mut left, mut progress) = files.open_these(global, &[from], span)?;
+            let (mut right, _) = files.open_these(global, &[to], span)?;
+
             let differences = of_logs(&mut left, &mut right, until, |fold| progress.show(fold))?;
             progress.end();
             (differences, true)
         }
         Comparison::Settings(from, to) => {
-            let (left, mut progress) = files.open(global)?;
-            let mut left = left.under(*from);
+            let (mut left, mut progress) = files.open(global, span)?;
             // Gets the entries that the other fold reads.
-            let mut right = Fold::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown).under(*to);
-            let until = arguments.until.unwrap_or(Moment::END);
+            let mut right = Fold::new(Logs::new(Vec::new())).skipping_unknown(files.skip_unknown);
+            if arguments.since.is_some() {
+                left.run_before(span, |fold| progress.show(fold))?;
+                right = right.after(left.state().clone());
+            }
+            let (mut left, mut right) = (left.under(*from), right.under(*to));
             let differences = of_settings(&mut left, &mut right, until, |fold| progress.show(fold))?;
             progress.end();
             warn_of_damage(&left.compensated_damage());

@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use control::exit::{USAGE, coded};
 use control::offline::export::{Export, FileFormat, Filter, Table};
-use control::offline::{Fold, Moment};
+use control::offline::{Fold, Moment, Span};
 use control::output::say;
 use control::times::DAY_MILLIS;
 use events::ids::{DeviceId, LogIndex};
@@ -63,7 +63,9 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
     if let Some(period) = period_in_words(arguments.since, arguments.until) {
         say(&format!("muster: {period}"));
     }
-    let (mut fold, mut progress) = files.open(global)?;
+    let (since, until) =
+        (arguments.since.unwrap_or(Moment::BEGINNING), arguments.until.unwrap_or(Moment::END));
+    let (mut fold, mut progress) = files.open(global, arguments.table.needs(Span { since, until }))?;
     let interrupt = Interrupt::watch(match arguments.out {
         Some(_) => "nothing was written",
         None => "the rows end early",
@@ -77,12 +79,8 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
         table: arguments.table,
         format,
         for_spreadsheet: arguments.spreadsheet,
-        filter: Filter {
-            since: arguments.since.unwrap_or(Moment::Index(0)),
-            devices: arguments.device,
-            kinds: arguments.kind,
-        },
-        until: arguments.until.unwrap_or(Moment::END),
+        filter: Filter { since, devices: arguments.device, kinds: arguments.kind },
+        until,
         go_on: &mut go_on,
     };
     let Some(file) = arguments.out else {

@@ -9,7 +9,7 @@ use anyhow::Result;
 use clap::Args;
 use control::exit::{USAGE, coded};
 use control::offline::back_test::{LogBackTest, since};
-use control::offline::{Moment, SignalStore, log_bytes, newest_segment, read_keyring};
+use control::offline::{Moment, SignalStore, Span, open_logs, read_keyring};
 use control::output::say;
 use projector::policy::PolicyTargets;
 use projector::scenario::{BackTestReport, ScenarioSet, TrialRules, shipped};
@@ -40,6 +40,10 @@ pub(super) struct WhatIfArguments {
     /// Adopt them at this moment; earlier results stay unchanged [default: the first entry]
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     since: Option<Moment>,
+    /// Begin with the cluster's own state at --since, instead of judging all earlier signals again. No earlier entry is
+    /// needed then; the result can differ a little
+    #[arg(long, requires = "since", conflicts_with_all = ["signals", "fresh"])]
+    from_state: bool,
     /// Stop after this moment
     #[arg(long, value_name = "MOMENT", value_parser = until, allow_hyphen_values = true)]
     until: Option<Moment>,
@@ -60,7 +64,7 @@ pub(crate) struct SignalOptions {
 }
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -> Result<()> {
-    let WhatIfArguments { scenarios, add, policy, since: from, until, signals } = arguments;
+    let WhatIfArguments { scenarios, add, policy, since: from, from_state, until, signals } = arguments;
     let instead = TrialRules {
         scenarios: match scenarios {
             Some(path) => Some(scenarios_at(path)?),
@@ -75,7 +79,11 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
     if let (Some((file, text)), Some(set), false) = (&policies, &instead.scenarios, *add) {
         policy::refuse_idle_among(PolicyTargets::scenarios_of(set), file, text)?;
     }
-    let report = back_test(global, files, signals, instead, until.unwrap_or(Moment::END))?;
+    let until = until.unwrap_or(Moment::END);
+    let report = match from.filter(|_| *from_state) {
+        Some(since) => back_test_from_state(global, files, instead, Span { since, until })?,
+        None => back_test(global, files, signals, instead, until)?,
+    };
     if let Some((file, text)) = &policies {
         policy::refuse_idle_in(&report, file, text)?;
     }
@@ -112,6 +120,24 @@ fn policies_at(path: &Path) -> Result<String> {
     policy::read(path).map(|(text, _)| text)
 }
 
+/// Evaluates a span of a log, beginning with the cluster's own state before it.
+pub(crate) fn back_test_from_state(
+    global: &Global,
+    files: &Files,
+    rules: TrialRules,
+    span: Span,
+) -> Result<BackTestReport> {
+    let (mut fold, mut progress) = files.open(global, span)?;
+    fold.run_before(span, |fold| progress.show(fold))?;
+    let mut trial = LogBackTest::after(fold.state(), rules, span.until);
+    let mut fold = fold.keeping_signals();
+    trial.fold(&mut fold, None, |fold| progress.show(fold))?;
+    progress.end();
+    super::warn_of_damage(&fold.compensated_damage());
+    let report = trial.report();
+    refuse_nothing(Some(span.since), &report).map(|()| report)
+}
+
 /// Evaluates a log with its stored signals, and folds the rest.
 pub(crate) fn back_test(
     global: &Global,
@@ -124,7 +150,10 @@ pub(crate) fn back_test(
     let data = files.data()?;
     // With several folders it is unknown from which one an entry was read, so nothing is stored.
     let store = match data {
-        [data] => SignalStore::of(data, signals.signals.as_deref(), log_bytes(data, &keyring)?, &keyring)?,
+        [folder] => {
+            let log_bytes = open_logs(data, &keyring)?.bytes_total()?;
+            SignalStore::of(folder, signals.signals.as_deref(), log_bytes, &keyring)?
+        }
         _ => None,
     };
     if let Some(store) = store.as_ref().filter(|_| signals.fresh) {
@@ -137,11 +166,10 @@ pub(crate) fn back_test(
     {
         return Ok(trial.report());
     }
-    let state = store.as_ref().and_then(|store| trial.state(store));
-    let (fold, mut progress) = files.open_behind(global, data, state)?;
+    let (fold, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
     let mut fold = fold.keeping_signals();
-    let newest = data.first().and_then(|data| newest_segment(data));
-    let not_stored = trial.fold(&mut fold, store.as_ref(), newest, |fold| progress.show(fold))?;
+
+    let not_stored = trial.fold(&mut fold, store.as_ref(), |fold| progress.show(fold))?;
     progress.end();
     super::warn_of_damage(&fold.compensated_damage());
     if let Some(why) = not_stored {

@@ -3,20 +3,23 @@
 
 use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
-use crate::cli::replay::Files;
-use crate::cli::replay::what_if::{SignalOptions, back_test};
+use crate::cli::replay::what_if::{SignalOptions, back_test, back_test_from_state};
+use crate::cli::replay::{Files, past_time};
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;
 use control::exit::{REFUSED, code_of, in_words, refusal_of, refused};
-use control::offline::Moment;
+use control::offline::{Moment, Span};
 use control::output::{Format, line};
+use events::time::Timestamp;
 use nodes::api::shapes::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
     TryScenarios, UNTESTED,
 };
-use projector::scenario::{Alteration, BackTestReport, Scenario, ScenarioSet, Status, TrialRules};
+use projector::scenario::{
+    Alteration, BackTestReport, Scenario, ScenarioSet, Status, TrialRules, TrialStart,
+};
 use projector::view::FlagView;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -41,6 +44,10 @@ pub(crate) struct AdoptionArguments {
     /// The cluster's keyring, for --data [default: the one that the context names]
     #[arg(long, value_name = "FILE", requires = "data")]
     keyring: Option<PathBuf>,
+    /// Test them only on history from this time on (7d, 2026-11-22), beginning with the cluster's state then. Older
+    /// segments are not needed [default: all history]
+    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true, conflicts_with = "blind")]
+    since: Option<Timestamp>,
     /// Do not ask for a confirmation
     #[arg(long)]
     yes: bool,
@@ -128,7 +135,7 @@ fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) 
         set.iter().filter_map(|now| Some((now, Alteration::between(before.get(&now.name), Some(now))?)));
     let more = altered.filter(|(_, alteration)| alteration.may_do_more());
     let must = more.map(|(now, alteration)| alteration.is_untried() && now.status == Status::Stable).max();
-    must.or_else(|| (how.dry_run || !how.data.is_empty()).then_some(false))
+    must.or_else(|| (how.dry_run || how.since.is_some() || !how.data.is_empty()).then_some(false))
 }
 
 /// The report of a test on history, or why no node could make one. A node reads its whole log, so this may take long.
@@ -140,11 +147,16 @@ async fn test(
     must: bool,
 ) -> Result<(Option<BackTestReport>, Option<String>)> {
     if !how.data.is_empty() {
-        let instead = TrialRules { scenarios: Some(set.clone()), ..TrialRules::default() };
+        let since = how.since.map(TrialStart::Time);
+        let instead = TrialRules { scenarios: Some(set.clone()), since, ..TrialRules::default() };
         let files = Files::of(how.data.clone(), how.keyring.clone());
-        return Ok((Some(back_test(global, &files, &SignalOptions::default(), instead, Moment::END)?), None));
+        let report = match how.since.map(Moment::Time) {
+            Some(since) => back_test_from_state(global, &files, instead, Span { since, until: Moment::END })?,
+            None => back_test(global, &files, &SignalOptions::default(), instead, Moment::END)?,
+        };
+        return Ok((Some(report), None));
     }
-    let asked = TryScenarios { text: Some(set.text()), policies: None };
+    let asked = TryScenarios { since: how.since, text: Some(set.text()), policies: None };
     // Only one node is to read its whole log.
     let error = match api.patient().post_once("/v1/scenarios/back-test", &asked).await {
         // A node of an earlier version answers so if it lacks the beginning of its log.
@@ -276,6 +288,7 @@ mod tests {
 
     fn how() -> AdoptionArguments {
         AdoptionArguments {
+            since: None,
             blind: false,
             dry_run: false,
             data: Vec::new(),

@@ -67,7 +67,7 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
     let text = form.get("text");
     // The node reads its whole log, so this may take long.
     let (patient, asked) =
-        (console.api.patient(), TryScenarios { text: Some(text.to_owned()), policies: None });
+        (console.api.patient(), TryScenarios { since: None, text: Some(text.to_owned()), policies: None });
     let (known, charts, report) = tokio::join!(
         in_force(&console.api),
         console.api.get::<Charts>("/v1/charts"),

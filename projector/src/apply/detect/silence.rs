@@ -30,7 +30,8 @@ impl Step<'_> {
         let devices = self.state.rows.len() as u64;
         let elapsed = self.now.millis_since(self.state.round.at).min(ROUND_MILLIS);
         let due = devices * elapsed / ROUND_MILLIS;
-        if due == 0 {
+        // A back-test gets no heartbeats. Its notes say who fell silent.
+        if due == 0 || self.state.trial.is_some() {
             return;
         }
         self.state.round.at = self.now;

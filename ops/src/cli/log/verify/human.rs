@@ -10,7 +10,10 @@ pub(super) fn human(report: &VerifyReport) -> String {
             report.faults.iter().map(|fault| format!("{}: {fault}\n", heading(fault))).collect()
         }
         Some(through) => format!("The log is sound from entry {} on.\n", through + 1),
-        None => "The log is sound.\n".to_owned(),
+        None => match report.checked_from {
+            Some(from) => format!("The log is sound from entry {from} on, and continues the checkpoint.\n"),
+            None => "The log is sound.\n".to_owned(),
+        },
     };
     if let Some(unchecked) = &report.unchecked {
         text.push_str(&format!("{unchecked}\n"));

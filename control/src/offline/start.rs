@@ -1,0 +1,85 @@
+//! Finds where to begin reading for a span of the log: at a starting point, or at the segment with a moment.
+
+use super::fold::Fold;
+use super::logs::Logs;
+use super::moment::{Moment, Span};
+use super::open_logs;
+use crate::output::say;
+use anyhow::Result;
+use events::ids::LogIndex;
+use events::keyring::Keyring;
+use events::time::Timestamp;
+use nodes::entropy::OsEntropy;
+use nodes::storage::disk::OsDisk;
+use nodes::storage::log_reader::EntryPlace;
+use nodes::storage::starting_points::{OpenPoint, PointError, StartingPoints};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The starting points in these folders. New ones are written to the first.
+pub fn starting_points(data: &[PathBuf], keyring: &Keyring, reserve_bytes: u64) -> Result<StartingPoints> {
+    let (first, others) = data.split_first().ok_or_else(|| anyhow::anyhow!("no folder was named"))?;
+    let owner = (keyring.cluster, keyring.segment_keys()?);
+    Ok(StartingPoints::new((Arc::new(OsDisk), Arc::new(OsEntropy)), (first, others), owner, reserve_bytes))
+}
+
+/// A fold that stands at the last starting point before `span`, or before the first entry.
+pub fn open_fold(data: &[PathBuf], keyring: &Keyring, span: Span) -> Result<Fold> {
+    let load = |point: OpenPoint| point.load(|index, stamp| span.can_begin_after(index, stamp));
+    Ok(match open_after_point(data, keyring, span, load)? {
+        (logs, Some(start)) => Fold::new(logs).after(start.state),
+        (logs, None) => Fold::new(logs),
+    })
+}
+
+/// The entries after the last starting point before `span`, and what `read` takes from that point; or all entries.
+pub fn open_after_point<T>(
+    data: &[PathBuf],
+    keyring: &Keyring,
+    span: Span,
+    read: impl Fn(OpenPoint) -> Result<Option<T>, PointError>,
+) -> Result<(Logs, Option<T>)> {
+    let open = || anyhow::Ok(open_logs(data, keyring)?.needed_until(span.until));
+    let (whole, mut after_point) = (open()?, None);
+    let found = starting_points(data, keyring, 0)?.newest(
+        |index, stamp| span.can_begin_after(index, stamp),
+        |index, place| {
+            let logs = after_point.insert(open()?.starting_at(index, place));
+            anyhow::Ok(logs.next_entry()?.map(|first| first.entry))
+        },
+        read,
+        |point, why| {
+            let file = point.path.display();
+            say(&format!(
+                "muster: warning: the starting point {file} is not used, which only costs time: {why}. `muster log \
+                 index` makes it again"
+            ));
+        },
+    )?;
+    Ok((after_point.filter(|_| found.is_some()).unwrap_or(whole), found))
+}
+
+/// The entries from `from` on, and perhaps some before it. Nothing is folded, so no starting point is needed: one only
+/// tells where an entry lies within its segment.
+pub fn open_near(data: &[PathBuf], keyring: &Keyring, from: Moment) -> Result<Logs> {
+    let points = starting_points(data, keyring, 0)?;
+    let mut files = points.list(LogIndex::MAX).into_iter().rev();
+    let before = files.find(|point| from.is_after(point.name.index, point.name.stamp));
+    let place = before.and_then(|point| points.open(&point).ok()?.binding.place);
+    let logs = open_logs(data, keyring)?;
+    let index = match from {
+        Moment::Index(index) => Some(index),
+        Moment::Time(time) => {
+            let is_earlier = |place: &EntryPlace| stamp_at(data, keyring, *place).is_some_and(|it| it < time);
+            logs.index_before(time).max(place.filter(is_earlier).map(|place| place.index))
+        }
+    };
+    Ok(match index.filter(|index| *index > 0) {
+        Some(index) => logs.starting_at(index, place),
+        None => logs,
+    })
+}
+
+fn stamp_at(data: &[PathBuf], keyring: &Keyring, place: EntryPlace) -> Option<Timestamp> {
+    open_logs(data, keyring).ok()?.starting_at(place.index, Some(place)).next_entry().ok()??.entry.stamp()
+}

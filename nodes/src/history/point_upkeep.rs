@@ -1,0 +1,188 @@
+//! Keeps the starting points of a log complete: removes those that cannot be used, and folds the log where some are
+//! missing. A node does this in the background, and `muster log index` for a folder.
+
+use super::{HistoryError, HistoryReader, apply};
+use crate::storage::error::StorageError;
+use crate::storage::starting_points::{
+    Binding, FoldStart, PointError, PointFile, PointName, Position, Spacing, StartingPoints,
+};
+use crate::storage::view::LogEntry;
+use bytes::Bytes;
+use events::ids::LogIndex;
+use events::log::leaf::entry_leaf_hash;
+use events::log::merkle::TreeHash;
+use events::time::Timestamp;
+use projector::ApplyError;
+use std::time::Instant;
+
+/// The work on the points of a log that ends at `through`. Everything here blocks.
+pub struct PointUpkeep<'a> {
+    pub log: &'a HistoryReader,
+    pub points: &'a StartingPoints,
+    pub through: LogIndex,
+    /// Is told each entry that is read, and returns whether to go on.
+    pub goes_on: &'a mut dyn FnMut(LogIndex) -> bool,
+}
+
+/// A fold with the tree of its entries.
+struct PointFold {
+    at: FoldStart,
+    /// The leaf of the last entry, if that is a batch.
+    leaf: Option<TreeHash>,
+}
+
+impl PointUpkeep<'_> {
+    /// Removes the points that are damaged, of another level or of another history, and returns why. A point whose
+    /// entry is not here stays: it could not be made again.
+    pub fn remove_unusable(&mut self) -> Result<Vec<String>, HistoryError> {
+        let mut removed = Vec::new();
+        for point in self.points.list(self.through) {
+            if !(self.goes_on)(point.name.index) {
+                return Err(HistoryError::NobodyAsks);
+            }
+            let began = Instant::now();
+            let (index, open) = (point.name.index, self.points.open(&point));
+            let hint = open.as_ref().ok().and_then(|open| open.binding.place);
+            let entry = match self.log.first_of(index..=index, hint) {
+                Err(HistoryError::NobodyAsks) => return Err(HistoryError::NobodyAsks),
+                first => first.ok(),
+            };
+            let checked = open.and_then(|open| match &entry {
+                Some((entry, _)) => open.bound_to(entry)?.check(),
+                None => open.check(),
+            });
+            self.log.rest(began);
+            match checked {
+                // The cause may pass: the disk is away, or the keyring is not the newest.
+                Ok(()) | Err(PointError::Unreadable(StorageError::Io { .. })) => {}
+                Err(PointError::Unreadable(StorageError::Key { .. })) if entry.is_none() => {}
+                Err(why) => {
+                    self.points.remove(&point)?;
+                    removed.push(format!("{}: {why}", point.path.display()));
+                }
+            }
+        }
+        Ok(removed)
+    }
+
+    /// Makes the missing points, the newest first. Recent ones count as missing only `with_recent`, since a node copies
+    /// them from its snapshots. If a part of the log is not here, the others are done before the error is returned.
+    pub fn fill(&mut self, with_recent: bool) -> Result<(), HistoryError> {
+        let points = self.points.list(self.through);
+        let is_end_open = Spacing::of(&points, self.through)
+            .zip(points.last())
+            .is_none_or(|(spacing, newest)| with_recent && spacing.is_due_at_end(newest));
+        let mut result =
+            if is_end_open { self.fill_after(points.last(), self.through, None) } else { Ok(()) };
+        let points = self.points.list(self.through);
+        let Some(spacing) = Spacing::of(&points, self.through) else { return result };
+        for (number, next) in points.iter().enumerate().rev() {
+            let previous = points[..number].last();
+            let position = previous.map(|previous| previous.name.position).unwrap_or_default();
+            if !matches!(result, Err(HistoryError::NobodyAsks)) && spacing.lacks(position, next, with_recent)
+            {
+                result = result.and(self.fill_after(previous, next.name.index - 1, Some(spacing)));
+            }
+        }
+        result
+    }
+
+    /// Makes a point that is never thinned, at the last batch whose index and log time are early enough.
+    pub fn pin(&mut self, is_early: impl Fn(LogIndex, Timestamp) -> bool) -> Result<(), HistoryError> {
+        let mut fold = PointFold { at: self.log.start(&is_early, 0)?, leaf: None };
+        if let Some(last) = fold.at.next().checked_sub(1) {
+            fold.leaf = Some(leaf_of(&self.log.first_of(last..=last, None)?.0)?);
+        }
+        // Entries without a batch are folded only together with the next batch.
+        let mut waiting = Vec::new();
+        self.read(fold.at.next(), self.through, |entry| {
+            waiting.push(entry.clone());
+            let Some(stamp) = entry.stamp() else { return Ok(true) };
+            if !is_early(entry.at.index, stamp.max(fold.at.state.stamp())) {
+                return Ok(false);
+            }
+            waiting.drain(..).try_for_each(|entry| fold.take(&entry)).map(|()| true)
+        })?;
+        Ok(fold.save(self.log, self.points, fold.at.state.to_snapshot().into(), true)?)
+    }
+
+    /// Folds from `previous` up to `through`, and writes the points that are due.
+    fn fill_after(
+        &mut self,
+        previous: Option<&PointFile>,
+        through: LogIndex,
+        known: Option<Spacing>,
+    ) -> Result<(), HistoryError> {
+        let at = self
+            .log
+            .start(|index, _| previous.is_some_and(|previous| index <= previous.name.index), through)?;
+        let (mut fold, log, points, end) =
+            (PointFold { at, leaf: None }, self.log, self.points, self.through);
+        let (mut last, mut size) = (fold.position(), previous.map_or(0, |previous| previous.bytes));
+        let mut measure_at = last.doubled().max(Position::FIRST);
+        self.read(fold.at.next(), through, |entry| {
+            fold.take(entry)?;
+            let position = fold.position();
+            let spacing = known.unwrap_or_else(|| Spacing::estimated(position, entry.at.index, end));
+            // The size of a state is known only once it is encoded.
+            if fold.leaf.is_some() && (spacing.is_due(last, position, size) || position >= measure_at) {
+                let state = Bytes::from(fold.at.state.to_snapshot());
+                (size, measure_at) = (state.len() as u64, position.doubled());
+                if spacing.is_due(last, position, size) {
+                    fold.save(log, points, state, false)?;
+                    last = position;
+                }
+            }
+            Ok(true)
+        })
+    }
+
+    /// Passes entries to `take` while it returns true.
+    fn read(
+        &mut self,
+        from: LogIndex,
+        through: LogIndex,
+        mut take: impl FnMut(&LogEntry) -> Result<bool, HistoryError>,
+    ) -> Result<(), HistoryError> {
+        self.log.try_read(from, through, |entry| match (self.goes_on)(entry.at.index) {
+            true => take(entry),
+            false => Err(HistoryError::NobodyAsks),
+        })
+    }
+}
+
+impl PointFold {
+    fn take(&mut self, entry: &LogEntry) -> Result<(), HistoryError> {
+        let (applied, leaf) = (apply(&mut self.at.state, entry)?, leaf_of(entry)?);
+        self.at.tree.push(leaf);
+        self.leaf = applied.map(|_| leaf);
+        Ok(())
+    }
+
+    fn position(&self) -> Position {
+        Position::of(self.at.state.applied(), self.at.state.heartbeats())
+    }
+
+    /// Writes a point with this state, if the last entry is a batch.
+    fn save(
+        &self,
+        log: &HistoryReader,
+        points: &StartingPoints,
+        state: Bytes,
+        is_pinned: bool,
+    ) -> Result<(), StorageError> {
+        let Some(leaf) = self.leaf else { return Ok(()) };
+        let (index, stamp) = (self.at.state.applied(), self.at.state.stamp());
+        let name = PointName { index, stamp, position: self.position(), is_pinned };
+        let piece = |offset: u64, length| Ok(state.slice(offset as usize..offset as usize + length));
+        // Another reader, since this one would lose its place.
+        let place = log.archive.again().placed_range(index, None, 0)?.first().and_then(|(_, place)| *place);
+        let binding = Binding { leaf, tree: self.at.tree.clone(), place };
+        points.save(name, &binding, state.len() as u64, &piece)
+    }
+}
+
+fn leaf_of(entry: &LogEntry) -> Result<TreeHash, ApplyError> {
+    let index = entry.at.index;
+    entry_leaf_hash(entry.at.term, &entry.body).map_err(|source| ApplyError::Entry { index, source })
+}

@@ -1,0 +1,134 @@
+//! `muster log index`: makes what lets other commands read only a part of a log.
+
+use crate::cli::Global;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::progress::Progress;
+use crate::cli::replay::moment;
+use anyhow::Result;
+use clap::Args;
+use control::exit::{CHECK_FAILED, coded};
+use control::offline::{Moment, open_folders, read_keyring, starting_points};
+use control::output::Table;
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use nodes::history::{HistoryError, HistoryReader, PointUpkeep};
+use nodes::storage::disk::OsDisk;
+use nodes::storage::log_reader::LogReader;
+use nodes::storage::node_history::NodeHistory;
+use serde::Serialize;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// What stays free on the disk for a node that writes its log there, in bytes.
+const RESERVE_BYTES: u64 = 1 << 30;
+
+/// Make the starting points of a log, so that reading the past need not begin at the first entry
+///
+/// A starting point is the state at a past entry. Nodes make them by themselves; use this for a copy of a log, for a
+/// generated log, and for the past of a fleet above `api.whole_story_devices_max`. Points that are damaged or of
+/// another history are made again. The log is not changed, and its node may run meanwhile: run this as the node's user.
+#[derive(Args)]
+pub(crate) struct IndexArguments {
+    /// A node's data directory, and then its archive if it has one
+    #[arg(long, value_name = "DIR", required = true, num_args = 1..)]
+    data: Vec<PathBuf>,
+    /// The cluster's keyring [default: the one that the context names]
+    #[arg(long, value_name = "FILE")]
+    keyring: Option<PathBuf>,
+    /// Make only a point just before this moment, which is never thinned; may be given again
+    #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
+    before: Vec<Moment>,
+    /// Show the progress, also with --json and without a terminal
+    #[arg(long)]
+    progress: bool,
+}
+
+#[derive(Serialize)]
+struct IndexReport {
+    starting_points: Vec<Point>,
+    /// Of all of them.
+    bytes: u64,
+    /// Points that could not be used, and why.
+    removed: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Point {
+    index: LogIndex,
+    stamp: Timestamp,
+    pinned: bool,
+    bytes: u64,
+    file: PathBuf,
+}
+
+pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
+    let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.keyring.clone())?)?;
+    let mut readers = Vec::new();
+    for data in &arguments.data {
+        readers.extend(open_folders(data, &keyring)?);
+    }
+    let through = readers.iter().filter_map(LogReader::last_committed).max().ok_or_else(|| {
+        coded(
+            CHECK_FAILED,
+            "the end of the log cannot be read with this keyring; `muster log verify` says why",
+        )
+    })?;
+    let points = starting_points(&arguments.data, &keyring, RESERVE_BYTES)?;
+    let folders = readers.iter().map(|reader| reader.dir().to_owned()).collect();
+    let history = NodeHistory::new(Arc::new(OsDisk), folders, keyring.segment_keys()?);
+    let asked = Arc::new(());
+    let log = &HistoryReader::new(&history.with_starting_points(points.clone()), &asked).without_rest();
+
+    let interrupt = Interrupt::watch("the points that are done stay, and the next run goes on from them")?;
+    let mut progress = Progress::counting(global, arguments.progress, through);
+    let explain = |error| match (interrupt.check(), error) {
+        (Err(interrupted), _) => interrupted,
+        (Ok(()), cold @ HistoryError::MovedAway { .. }) => {
+            coded(CHECK_FAILED, format!("{cold}; put those files back from cold storage"))
+        }
+        (Ok(()), HistoryError::Incomplete { missing }) => coded(
+            CHECK_FAILED,
+            format!(
+                "entry {missing} is damaged or in none of these folders; name the archive as one more --data"
+            ),
+        ),
+        (Ok(()), other) => other.into(),
+    };
+    let goes_on = &mut |_| interrupt.check().is_ok();
+    let removed =
+        PointUpkeep { log, points: &points, through, goes_on }.remove_unusable().map_err(explain)?;
+    let goes_on = &mut |index| {
+        progress.at(index, || format!("read, log index {index}"));
+        interrupt.check().is_ok()
+    };
+    let mut upkeep = PointUpkeep { log, points: &points, through, goes_on };
+    let made = match &arguments.before[..] {
+        [] => upkeep.fill(true),
+        moments => moments.iter().try_for_each(|it| upkeep.pin(|index, stamp| it.is_after(index, stamp))),
+    };
+    progress.end();
+    made.map_err(explain)?;
+    points.thin(through)?;
+
+    let starting_points: Vec<_> = (points.list(through).into_iter())
+        .map(|file| {
+            let (index, stamp, pinned) = (file.name.index, file.name.stamp, file.name.is_pinned);
+            Point { index, stamp, pinned, bytes: file.bytes, file: file.path }
+        })
+        .collect();
+    let bytes = starting_points.iter().map(|point| point.bytes).sum();
+    global.format().print(&IndexReport { starting_points, bytes, removed }, human)
+}
+
+fn human(report: &IndexReport) -> String {
+    let removed: String = report.removed.iter().map(|why| format!("removed {why}\n")).collect();
+    if report.starting_points.is_empty() {
+        return format!("{removed}no starting points: so short a log needs none");
+    }
+    let mut table = Table::with_head(&["log index", "log time", "bytes", ""]);
+    for Point { index, stamp, pinned, bytes, .. } in &report.starting_points {
+        let pinned = if *pinned { "pinned" } else { "" };
+        table.row([index.to_string(), stamp.to_string(), bytes.to_string(), pinned.to_owned()]);
+    }
+    format!("{removed}{table}{} starting points, {} bytes", report.starting_points.len(), report.bytes)
+}
