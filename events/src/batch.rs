@@ -251,12 +251,13 @@ pub fn access(bytes: &[u8]) -> Result<&ArchivedBatch, BatchError> {
 
 /// Reads a batch and decodes each of its events. A leader calls this before it proposes, so that nothing is committed
 /// that the fold would refuse.
-pub fn validate(bytes: &[u8]) -> Result<&ArchivedBatch, BatchError> {
-    let batch = access(bytes)?;
-    for event in batch.decode_events() {
-        event?;
-    }
-    Ok(batch)
+///
+/// Returns the level that must be in force before the batch is committed.
+pub fn validate(bytes: &[u8]) -> Result<u16, BatchError> {
+    access(bytes)?.decode_events().try_fold(0, |level, event| match event? {
+        Event::LevelRaised(_) => Ok(level),
+        event => Ok(event.level().max(level)),
+    })
 }
 
 /// The payload of a raft entry: the leader's stamp before the batch's bytes.

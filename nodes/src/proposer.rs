@@ -12,6 +12,7 @@
 //! Invariants:
 //! - Only a leader that applied the first entry of its term stamps, and its entry is dropped if it leads no more.
 //! - Only a node whose clock a majority agrees with stamps (protocol.md rule 10).
+//! - No event is committed before its level is in force, whatever proposed it: older members would halt at it.
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
 //! - Batches of one numbering are proposed one after the other, since the fold takes a lower number for a
 //!   repetition.
@@ -196,10 +197,14 @@ impl Proposer {
     async fn stamp_and_write_plain(&self, batch: &[u8]) -> Result<Bytes, ProposeError> {
         let deps = &self.0.deps;
         // An event that the fold cannot read must not be committed: it would halt every node, again at each start.
-        batch::validate(batch).map_err(|e| ProposeError::Malformed { why: e.to_string() })?;
+        let level = batch::validate(batch).map_err(|e| ProposeError::Malformed { why: e.to_string() })?;
         let Leadership::Here { leader } = Leadership::now(&deps.raft) else {
             return Err(ProposeError::NotLeader);
         };
+        if !deps.projector.read(|fold| fold.has_level(level)) {
+            let why = format!("an event needs state level {level}, which not every member is known to have");
+            return Err(ProposeError::Unavailable { why });
+        }
         deps.clock_guard.judged().await;
         let stamp = deps.clock_guard.stamp().map_err(|e| ProposeError::Unavailable { why: e.to_string() })?;
         let stamp = stamp.max(deps.projector.read(|fold| fold.stamp()));

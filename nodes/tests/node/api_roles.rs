@@ -148,10 +148,13 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
     ];
     let served = served().await;
     let document: Value = served.get("/v1/openapi.json").await;
+    let mut keyed = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         let Some(write) = methods.get("post") else { continue };
         let heads = write["parameters"].as_array().into_iter().flatten();
         let listed = heads.filter(|head| head["name"] == "Idempotency-Key").count();
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
+        keyed += listed;
     }
+    assert_eq!(keyed, 40, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -5,9 +5,10 @@ use crate::checkpoints::{all_compared, sign};
 use crate::support::in_time;
 use crate::support::members::Members;
 use crate::support::served::served_by;
+use events::batch::{Batch, BatchId};
 use events::ids::NodeId;
 use events::limits::DIGEST_INDEX_INTERVAL;
-use events::vocabulary::Tick;
+use events::vocabulary::{Tick, WriteConditioned, WriteSubject};
 use futures::future::BoxFuture;
 use nodes::api::shapes::{Done, RefusalCode};
 use nodes::applied_tree::Verdict;
@@ -83,6 +84,13 @@ async fn an_older_member_holds_back_only_the_writes_that_it_cannot_read_and_neve
     assert_eq!(refusal.code, RefusalCode::Unavailable);
     assert!(refusal.message.contains("level 10: node 2"), "{refusal:?}");
     assert_eq!(core.projector().read(|fold| fold.bans().count()), 0);
+
+    // Past the API, as a part of a node would that forgot to ask.
+    let mut batch = Batch::new(BatchId { node: 9, boot: 9, counter: 1 });
+    batch.push(&WriteConditioned { subject: WriteSubject::Policies, unchanged_since: 0 }.into()).unwrap();
+    let leader = members.core(members.leader().await);
+    let refused = leader.proposer().propose_here(batch.encode().unwrap().into()).await.unwrap_err();
+    assert!(refused.to_string().contains("needs state level 11"), "{refused}");
 
     members.all().for_each(|(node, core)| members.board.plug_in(node, core.receiver()));
     let mut applied = core.projector().applied();
