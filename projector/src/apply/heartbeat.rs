@@ -11,6 +11,7 @@ use crate::state::window::SequenceStatus;
 use crate::vocabulary::DirectiveView;
 use events::ids::{LogIndex, Sequence, Slot};
 use events::vocabulary::HeartbeatObserved;
+use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::operation::Settlement;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::DirectiveId;
@@ -63,6 +64,7 @@ impl Step<'_> {
 
     /// A new heartbeat in the current or a pending epoch; the first one in a pending epoch confirms it.
     fn commit(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {
+        let HeartbeatBody { firmware, condition, obeyed, number: _, uptime_seconds: _ } = event.body;
         self.hear(slot, event.epoch, event.seen);
         self.confirm(slot, event.epoch);
         let source = self.source(&event.source);
@@ -75,20 +77,20 @@ impl Step<'_> {
         }
         let source_before = std::mem::replace(&mut row.source, source);
         let heard_before = std::mem::replace(&mut row.last_heard, self.now);
-        let firmware_before = std::mem::replace(&mut row.firmware, event.body.firmware);
-        let condition_before = std::mem::replace(&mut row.condition, event.body.condition);
+        let firmware_before = std::mem::replace(&mut row.firmware, firmware);
+        let condition_before = std::mem::replace(&mut row.condition, condition);
         let lease_is_due = row.has(marks::LICENSED) && row.lease_due <= self.now;
         if self.is_new_body(slot, event, highest) {
             self.count_heartbeat(slot, source);
         }
         self.end_silence(slot, heard_before);
         self.note_source(slot, source_before, source, heard_before);
-        rollback::runs(self, slot, firmware_before, event.body.firmware);
-        self.record_condition(slot, condition_before, event.body.condition);
-        self.settle_obeyed(slot, event.body.obeyed);
+        rollback::runs(self, slot, firmware_before, firmware);
+        self.record_condition(slot, condition_before, condition);
+        self.settle_obeyed(slot, obeyed);
         self.count_unheeded(slot, event.seen);
         self.count_asked(slot);
-        self.hear_update(slot, condition_before, event.body.condition);
+        self.hear_update(slot, condition_before, condition);
         let mut outcome = self.answer(slot, HeartbeatStatus::Committed);
         self.offer_update(slot, &mut outcome);
         if lease_is_due {
