@@ -434,6 +434,26 @@ fn an_event_that_names_a_newer_component_has_the_level_of_that_component() {
     assert!(named >= 3, "the samples of lots, units and activations name components");
 }
 
+/// Nodes write only the newest shape of an event, and none before all members know it.
+#[test]
+fn what_terminals_and_the_emergency_stop_need_during_an_upgrade_keeps_the_first_level() {
+    let needed = [
+        "Tick",
+        "DeviceActivated",
+        "SessionResumed",
+        "HeartbeatObserved",
+        "SpoolDrained",
+        "RejectionSummary",
+        "TamperReported",
+        "OperationOrdered",
+        "BreakerTripped",
+    ];
+    for name in needed {
+        let at = Event::NAMES.iter().position(|known| *known == name).unwrap();
+        assert_eq!(Event::LEVELS[at], 9, "{name}: add an event beside it instead");
+    }
+}
+
 /// The last release has level 10. It knows the kinds below, and the components up to number 8.
 #[test]
 fn what_the_last_release_does_not_know_has_a_higher_level() {

@@ -152,15 +152,26 @@ pub struct IngressLimits {
 
 impl From<&Limits> for IngressLimits {
     fn from(limits: &Limits) -> Self {
+        let Limits {
+            queue_messages,
+            parked_per_source,
+            activations_parallel,
+            danger_explain_refusals,
+            // The node reads these for the leader and the disk.
+            heartbeat_ms: _,
+            checkpoint_ms: _,
+            adopt_shipped: _,
+            disk_reserve_bytes: _,
+        } = *limits;
         IngressLimits {
-            queue_messages: limits.queue_messages,
-            parked_per_source: limits.parked_per_source,
-            activations_parallel: limits.activations_parallel,
-            activations_waiting: 256 * limits.activations_parallel,
+            queue_messages,
+            parked_per_source,
+            activations_parallel,
+            activations_waiting: 256 * activations_parallel,
             sessions_kept: 131_072,
             failures: FAILURES,
             window: Duration::from_millis(REJECTION_WINDOW_MILLIS),
-            explains_refusals: limits.danger_explain_refusals,
+            explains_refusals: danger_explain_refusals,
             gate: false,
         }
     }

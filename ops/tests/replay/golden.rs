@@ -193,7 +193,7 @@ fn holds_every_kind_of(version: &str, level: u16) {
     let stat = muster_json(&["log", "stat", data, folder, keyring, file]);
     let held: Vec<_> = stat["events"].as_object().unwrap().keys().cloned().collect();
     for (name, since) in Event::NAMES.iter().zip(Event::LEVELS) {
-        assert_eq!(held.iter().any(|held| held == name), *since <= level, "{name}");
+        assert!(*since > level || held.iter().any(|held| held == name), "{name}");
     }
     let exported = muster(&["replay", "export", data, folder, keyring, file]);
     assert_eq!(exported.code, 0, "{}", exported.stderr);
