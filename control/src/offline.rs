@@ -21,10 +21,10 @@ mod logs;
 
 pub mod moment;
 mod read_ahead;
+mod rewrite;
 mod signals;
 mod start;
 pub mod story;
-mod unknown_events;
 pub mod what_if;
 
 pub use affected::items_about;

@@ -41,6 +41,8 @@ pub enum HistoryError {
         "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {0}"
     )]
     TooManyDevices(usize),
+    #[error("the entries before entry {checkpoint} do not have the root that the checkpoint in it signs")]
+    Altered { checkpoint: LogIndex },
     #[error(transparent)]
     Unreadable(#[from] StorageError),
     #[error(transparent)]

@@ -2,7 +2,7 @@
 
 use super::logs::Logs;
 use super::moment::{Moment, Span};
-use super::unknown_events::without_unknown;
+use super::rewrite::with_events_replaced;
 use crate::exit::{CHECK_FAILED, coded};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use events::batch::{BatchError, split_stamp};
 use events::ids::LogIndex;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
-use events::vocabulary::EventError;
+use events::vocabulary::{Event, EventError, Tick};
 use nodes::storage::log_reader::HistoryEntry;
 use projector::scenario::Note;
 use projector::settings::Settings;
@@ -266,7 +266,12 @@ impl Fold {
             Err(ApplyError::Entry { source: BatchError::Event(EventError::UnknownKind(_)), .. })
                 if self.skip_unknown =>
             {
-                let known = without_unknown(payload, &mut self.skipped);
+                let known = with_events_replaced(payload, |kind, _| {
+                    Event::name_of(kind).is_none().then(|| {
+                        *self.skipped.entry(kind).or_default() += 1;
+                        Tick {}.into()
+                    })
+                });
                 let known = known.map_err(|source| ApplyError::Entry { index, source })?;
                 Ok((self.projector.apply(index, &known)?, known))
             }

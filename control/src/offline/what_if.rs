@@ -8,16 +8,13 @@
 use super::differences::{CausePair, Differences, compare};
 use super::fold::Fold;
 use super::moment::Moment;
+use super::rewrite::with_events_replaced;
 use anyhow::{Context as _, Result};
-use bytes::Bytes;
-use events::batch::{Batch, EncodedEvent, HeartbeatColumns, access, split_stamp, stamped};
+use events::batch::{access, split_stamp};
 use events::ids::FlagId;
 use events::log::record::EntryBody;
 use events::vocabulary::operation::Cause;
-use events::vocabulary::{
-    ConfirmationWithdrawn, Event, FlagCleared, FlagConfirmed, HeldStepAllowed, HeldStepDropped,
-    OperationOrdered,
-};
+use events::vocabulary::{Event, OperationOrdered};
 use nodes::storage::log_reader::HistoryEntry;
 use projector::{Effect, Projector, WantOperation};
 
@@ -69,68 +66,31 @@ fn same(one: &WantOperation, other: &WantOperation) -> bool {
 fn translated(entry: &HistoryEntry, known: &Projector, other: &Projector) -> Result<HistoryEntry> {
     let place = || format!("{} at offset {}", entry.file.display(), entry.offset);
     let EntryBody::Batch(payload) = &entry.entry.body else { return Ok(entry.clone()) };
-    let (stamp, bytes) = split_stamp(payload).with_context(place)?;
-    let archived = access(bytes).with_context(place)?;
-    if !archived.decode_events().filter_map(Result::ok).any(|event| named_flag(&event).is_some()) {
-        return Ok(entry.clone());
-    }
-    let mut batch = Batch::new(archived.batch_id());
-    for (event, encoded) in archived.decode_events().zip(archived.events.iter()) {
-        match event {
-            Ok(event) => batch.push(&renamed(event, known, other)).with_context(place)?,
-            // The fold refuses or skips what cannot be read.
-            Err(_) => {
-                let kind = encoded.kind.to_native();
-                batch.events.push(EncodedEvent { kind, bytes: encoded.bytes.to_vec() });
-            }
-        }
-    }
-    let mut heartbeats = HeartbeatColumns::default();
-    archived.heartbeats.rows().for_each(|row| heartbeats.push(row));
-    batch.heartbeats = heartbeats;
+    let (_, bytes) = split_stamp(payload).with_context(place)?;
+    let mut events = access(bytes).with_context(place)?.decode_events().filter_map(Result::ok);
     let mut renumbered = entry.clone();
-    renumbered.entry.body =
-        EntryBody::Batch(Bytes::from(stamped(stamp, &batch.encode().with_context(place)?)));
+    if events.any(|mut event| named_flag(&mut event).is_some()) {
+        // The fold refuses or skips what cannot be read.
+        let replaced = with_events_replaced(payload, |kind, bytes| {
+            let mut event = Event::decode(kind, bytes).ok()?;
+            let id = named_flag(&mut event)?;
+            let flag = known.flag(id)?;
+            *id = other.open_flag(flag.kind, &flag.subject)?.id;
+            Some(event)
+        });
+        renumbered.entry.body = EntryBody::Batch(replaced.with_context(place)?);
+    }
     Ok(renumbered)
 }
 
-fn named_flag(event: &Event) -> Option<FlagId> {
+fn named_flag(event: &mut Event) -> Option<&mut FlagId> {
     match event {
-        Event::FlagCleared(event) => Some(event.flag),
-        Event::FlagConfirmed(event) => Some(event.flag),
-        Event::ConfirmationWithdrawn(event) => Some(event.flag),
-        Event::HeldStepAllowed(event) => Some(event.flag),
-        Event::HeldStepDropped(event) => Some(event.flag),
-        Event::OperationOrdered(OperationOrdered { cause: Cause::Flag(flag), .. }) => Some(*flag),
+        Event::FlagCleared(event) => Some(&mut event.flag),
+        Event::FlagConfirmed(event) => Some(&mut event.flag),
+        Event::ConfirmationWithdrawn(event) => Some(&mut event.flag),
+        Event::HeldStepAllowed(event) => Some(&mut event.flag),
+        Event::HeldStepDropped(event) => Some(&mut event.flag),
+        Event::OperationOrdered(OperationOrdered { cause: Cause::Flag(flag), .. }) => Some(flag),
         _ => None,
-    }
-}
-
-fn renamed(event: Event, known: &Projector, other: &Projector) -> Event {
-    let there = |flag: FlagId| {
-        let flag = known.flag(&flag)?;
-        Some(other.open_flag(flag.kind, &flag.subject)?.id)
-    };
-    match event {
-        Event::FlagCleared(event) => {
-            FlagCleared { flag: there(event.flag).unwrap_or(event.flag), ..event }.into()
-        }
-        Event::FlagConfirmed(event) => {
-            FlagConfirmed { flag: there(event.flag).unwrap_or(event.flag), ..event }.into()
-        }
-        Event::ConfirmationWithdrawn(event) => {
-            ConfirmationWithdrawn { flag: there(event.flag).unwrap_or(event.flag), ..event }.into()
-        }
-        Event::HeldStepAllowed(event) => {
-            HeldStepAllowed { flag: there(event.flag).unwrap_or(event.flag), ..event }.into()
-        }
-        Event::HeldStepDropped(event) => {
-            HeldStepDropped { flag: there(event.flag).unwrap_or(event.flag), ..event }.into()
-        }
-        Event::OperationOrdered(OperationOrdered { cause: Cause::Flag(flag), kind, device, expires }) => {
-            let cause = Cause::Flag(there(flag).unwrap_or(flag));
-            OperationOrdered { kind, device, cause, expires }.into()
-        }
-        other => other,
     }
 }

@@ -34,7 +34,7 @@ impl From<HistoryError> for Refused {
                 RefusalCode::Declined,
                 "read it from files, on a machine with the memory: `muster replay export --data DIR`",
             ),
-            HistoryError::Unreadable(_) | HistoryError::Unfoldable(_) => {
+            HistoryError::Altered { .. } | HistoryError::Unreadable(_) | HistoryError::Unfoldable(_) => {
                 (RefusalCode::Unavailable, "run `muster log verify` on this node's log")
             }
         };

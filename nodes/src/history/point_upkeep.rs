@@ -11,8 +11,9 @@ use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::TreeHash;
+use events::log::recent::RecentTree;
 use events::time::Timestamp;
-use projector::ApplyError;
+use projector::{ApplyError, Effect, Projector};
 use std::time::Instant;
 
 /// The work on the points of a log that ends at `through`. Everything here blocks.
@@ -24,14 +25,18 @@ pub struct PointUpkeep<'a> {
     pub goes_on: &'a mut dyn FnMut(LogIndex) -> bool,
 }
 
-/// A fold with the tree of its entries.
-struct PointFold {
-    at: FoldStart,
+/// A fold that compares its entries with the signed checkpoints among them, and writes points.
+struct PointFold<'a> {
+    log: &'a HistoryReader,
+    points: &'a StartingPoints,
+    state: Projector,
+    tree: RecentTree,
     /// The leaf of the last entry, if that is a batch.
     leaf: Option<TreeHash>,
+    written: Vec<PointName>,
 }
 
-impl PointUpkeep<'_> {
+impl<'a> PointUpkeep<'a> {
     /// Removes the points that are damaged, of another level or of another history, and returns why. A point whose
     /// entry is not here stays: it could not be made again.
     pub fn remove_unusable(&mut self) -> Result<Vec<String>, HistoryError> {
@@ -89,21 +94,21 @@ impl PointUpkeep<'_> {
 
     /// Makes a point that is never thinned, at the last batch whose index and log time are early enough.
     pub fn pin(&mut self, is_early: impl Fn(LogIndex, Timestamp) -> bool) -> Result<(), HistoryError> {
-        let mut fold = PointFold { at: self.log.start(&is_early, 0)?, leaf: None };
-        if let Some(last) = fold.at.next().checked_sub(1) {
+        let mut fold = self.fold_from(self.log.start(&is_early, 0)?);
+        if let Some(last) = fold.tree.size().checked_sub(1) {
             fold.leaf = Some(leaf_of(&self.log.first_of(last..=last, None)?.0)?);
         }
         // Entries without a batch are folded only together with the next batch.
         let mut waiting = Vec::new();
-        self.read(fold.at.next(), self.through, |entry| {
+        self.read(fold.tree.size(), self.through, |entry| {
             waiting.push(entry.clone());
             let Some(stamp) = entry.stamp() else { return Ok(true) };
-            if !is_early(entry.at.index, stamp.max(fold.at.state.stamp())) {
+            if !is_early(entry.at.index, stamp.max(fold.state.stamp())) {
                 return Ok(false);
             }
             waiting.drain(..).try_for_each(|entry| fold.take(&entry)).map(|()| true)
         })?;
-        Ok(fold.save(self.log, self.points, fold.at.state.to_snapshot().into(), true)?)
+        Ok(fold.save(fold.state.to_snapshot().into(), true)?)
     }
 
     /// Folds from `previous` up to `through`, and writes the points that are due.
@@ -113,28 +118,36 @@ impl PointUpkeep<'_> {
         through: LogIndex,
         known: Option<Spacing>,
     ) -> Result<(), HistoryError> {
-        let at = self
-            .log
-            .start(|index, _| previous.is_some_and(|previous| index <= previous.name.index), through)?;
-        let (mut fold, log, points, end) =
-            (PointFold { at, leaf: None }, self.log, self.points, self.through);
+        let is_early = |index, _| previous.is_some_and(|previous| index <= previous.name.index);
+        let (mut fold, end) = (self.fold_from(self.log.start(is_early, through)?), self.through);
         let (mut last, mut size) = (fold.position(), previous.map_or(0, |previous| previous.bytes));
         let mut measure_at = last.doubled().max(Position::FIRST);
-        self.read(fold.at.next(), through, |entry| {
+        self.read(fold.tree.size(), through, |entry| {
             fold.take(entry)?;
             let position = fold.position();
             let spacing = known.unwrap_or_else(|| Spacing::estimated(position, entry.at.index, end));
             // The size of a state is known only once it is encoded.
             if fold.leaf.is_some() && (spacing.is_due(last, position, size) || position >= measure_at) {
-                let state = Bytes::from(fold.at.state.to_snapshot());
+                let state = Bytes::from(fold.state.to_snapshot());
                 (size, measure_at) = (state.len() as u64, position.doubled());
                 if spacing.is_due(last, position, size) {
-                    fold.save(log, points, state, false)?;
+                    fold.save(state, false)?;
                     last = position;
                 }
             }
             Ok(true)
         })
+    }
+
+    fn fold_from(&self, FoldStart { state, tree }: FoldStart) -> PointFold<'a> {
+        PointFold {
+            log: self.log,
+            points: self.points,
+            state,
+            tree: tree.into(),
+            leaf: None,
+            written: Vec::new(),
+        }
     }
 
     /// Passes entries to `take` while it returns true.
@@ -151,34 +164,43 @@ impl PointUpkeep<'_> {
     }
 }
 
-impl PointFold {
+impl PointFold<'_> {
     fn take(&mut self, entry: &LogEntry) -> Result<(), HistoryError> {
-        let (applied, leaf) = (apply(&mut self.at.state, entry)?, leaf_of(entry)?);
-        self.at.tree.push(leaf);
-        self.leaf = applied.map(|_| leaf);
+        let (applied, leaf) = (apply(&mut self.state, entry)?, leaf_of(entry)?);
+        self.tree.push(leaf);
+        self.leaf = applied.as_ref().map(|_| leaf);
+        for effect in applied.iter().flat_map(|applied| &applied.effects) {
+            if let Effect::Compare(signed) = effect
+                && self.tree.root_at(signed.size).is_some_and(|own| own != signed.root)
+            {
+                // They would outlive the repair of the log.
+                for point in
+                    self.points.list(entry.at.index).iter().filter(|it| self.written.contains(&it.name))
+                {
+                    self.points.remove(point)?;
+                }
+                return Err(HistoryError::Altered { checkpoint: entry.at.index });
+            }
+        }
         Ok(())
     }
 
     fn position(&self) -> Position {
-        Position::of(self.at.state.applied(), self.at.state.heartbeats())
+        Position::of(self.state.applied(), self.state.heartbeats())
     }
 
     /// Writes a point with this state, if the last entry is a batch.
-    fn save(
-        &self,
-        log: &HistoryReader,
-        points: &StartingPoints,
-        state: Bytes,
-        is_pinned: bool,
-    ) -> Result<(), StorageError> {
+    fn save(&mut self, state: Bytes, is_pinned: bool) -> Result<(), StorageError> {
         let Some(leaf) = self.leaf else { return Ok(()) };
-        let (index, stamp) = (self.at.state.applied(), self.at.state.stamp());
+        let (index, stamp) = (self.state.applied(), self.state.stamp());
         let name = PointName { index, stamp, position: self.position(), is_pinned };
         let piece = |offset: u64, length| Ok(state.slice(offset as usize..offset as usize + length));
         // Another reader, since this one would lose its place.
-        let place = log.archive.again().placed_range(index, None, 0)?.first().and_then(|(_, place)| *place);
-        let binding = Binding { leaf, tree: self.at.tree.clone(), place };
-        points.save(name, &binding, state.len() as u64, &piece)
+        let place =
+            self.log.archive.again().placed_range(index, None, 0)?.first().and_then(|(_, place)| *place);
+        let binding = Binding { leaf, tree: self.tree.frontier(), place };
+        self.written.push(name);
+        self.points.save(name, &binding, state.len() as u64, &piece)
     }
 }
 

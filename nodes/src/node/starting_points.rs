@@ -13,6 +13,7 @@ use projector::SNAPSHOT_LEVEL_BYTES;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// How often raft's newest snapshot is looked at, and the pause after a failure.
 const COPY_EVERY: Duration = Duration::from_secs(10);
@@ -33,6 +34,8 @@ pub(super) struct PointKeeper {
     pub projector: SharedProjector,
     /// With more devices the log is not folded a second time.
     pub devices_max: usize,
+    /// Fetched entries may be false while this is above 0, so no state is made of them.
+    pub unproven: watch::Receiver<u64>,
 }
 
 impl PointKeeper {
@@ -112,7 +115,7 @@ impl PointKeeper {
             tracing::warn!(why, "a starting point cannot be used, and was removed");
         }
         let is_small = self.projector.read(|state| state.counts().burned as usize) <= self.devices_max;
-        match if is_small { upkeep.fill(false) } else { Ok(()) } {
+        match if is_small && *self.unproven.borrow() == 0 { upkeep.fill(false) } else { Ok(()) } {
             Err(cold @ HistoryError::MovedAway { .. }) => {
                 tracing::info!(%cold, "no starting points are made for segments in cold storage");
             }

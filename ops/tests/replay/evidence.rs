@@ -154,7 +154,7 @@ fn a_head_that_was_signed_long_before_it_was_committed_is_judged_by_its_root_all
 }
 
 /// Writes the whole log anew as somebody does who holds the segment keys, with one entry changed.
-fn rewrite(author: &Author, to: &Path, change: impl Fn(&mut LogEntry)) {
+pub(crate) fn rewrite(author: &Author, to: &Path, change: impl Fn(&mut LogEntry)) {
     let keys = || author.keyring.segment_keys().unwrap();
     let reader = LogReader::open(Arc::new(OsDisk), author.data().join("log"), keys()).unwrap();
     let begin = EmptyLogPolicy::DangerAlwaysBegin;

@@ -2,8 +2,11 @@
 
 use crate::archive::{history, retire};
 use crate::author::Author;
+use crate::evidence::{rewrite, signed};
 use crate::story::{Fleet, fleet, provisioned};
 use crate::{Ran, muster, muster_json, path};
+use events::batch::{split_stamp, stamped};
+use events::log::record::EntryBody;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -134,6 +137,22 @@ fn a_point_whose_name_claims_an_earlier_time_is_not_used_for_that_time() {
 }
 
 #[test]
+fn no_point_is_made_of_entries_that_a_signed_checkpoint_contradicts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (author, altered) = (signed(dir.path()).fleet.author, dir.path().join("altered"));
+    rewrite(&author, &altered, |entry| {
+        if let (5, EntryBody::Batch(payload)) = (entry.at.index, &mut entry.body) {
+            let (stamp, batch) = split_stamp(payload).unwrap();
+            *payload = stamped(stamp.plus_millis(1), batch).into();
+        }
+    });
+    let [_, _, keyring, file] = &author.flags();
+    let ran = muster(&["log", "index", "--before", "9999", "--data", path(&altered), keyring, file]);
+    assert!(ran.code == 5 && ran.stderr.contains("do not have the root"), "{}", ran.stderr);
+    assert!(!altered.join("starting-points").exists());
+}
+
+#[test]
 fn what_needs_no_cold_segment_works_and_what_needs_one_names_it() {
     let dir = tempfile::tempdir().unwrap();
     let author = history(dir.path());
@@ -197,7 +216,9 @@ fn a_long_log_gets_its_points_once_and_again_when_they_are_lost() {
     let keyring = format!("{}.keyring.json", path(&out));
     let with =
         |words: &[&str]| muster_json(&[words, &["--data", path(&out), "--keyring", &keyring]].concat());
+    std::fs::remove_dir_all(out.join("tree")).unwrap();
     let first = with(&["log", "index"]);
+    assert!(out.join("tree").read_dir().unwrap().count() > 0, "the hashes for proofs are made too");
     let points = first["starting_points"].as_array().unwrap();
     assert!((3..=5).contains(&points.len()), "{first}");
     assert_eq!(with(&["log", "index"]), first);

@@ -26,6 +26,7 @@ mod other_cluster;
 mod released;
 mod restarts;
 mod sales;
+mod starting_points;
 mod support;
 mod trace;
 mod typed_input;

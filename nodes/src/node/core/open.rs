@@ -286,6 +286,7 @@ fn point_keeper(deps: &CoreDeps, recovered: &RecoveredNode) -> Result<PointKeepe
         snapshots: recovered.shelf.clone(),
         projector: recovered.projector.clone(),
         devices_max: config.api.limits.whole_story_devices,
+        unproven: recovered.gaps.unproven(),
     })
 }
 

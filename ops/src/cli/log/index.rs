@@ -10,13 +10,17 @@ use control::exit::{CHECK_FAILED, coded};
 use control::offline::{Moment, open_folders, read_keyring, starting_points};
 use control::output::Table;
 use events::ids::LogIndex;
+use events::keyring::Keyring;
 use events::time::Timestamp;
+use nodes::entropy::OsEntropy;
 use nodes::history::{HistoryError, HistoryReader, PointUpkeep};
-use nodes::storage::disk::OsDisk;
+use nodes::storage::LOG_FOLDER;
+use nodes::storage::disk::{Disk as _, OsDisk};
 use nodes::storage::log_reader::LogReader;
 use nodes::storage::node_history::NodeHistory;
+use nodes::storage::tree_index::{IndexWriter, TreeIndex};
 use serde::Serialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// What stays free on the disk for a node that writes its log there, in bytes.
@@ -27,6 +31,7 @@ const RESERVE_BYTES: u64 = 1 << 30;
 /// A starting point is the state at a past entry. Nodes make them by themselves; use this for a copy of a log, for a
 /// generated log, and for the past of a fleet above `api.whole_story_devices_max`. Points that are damaged or of
 /// another history are made again. The log is not changed, and its node may run meanwhile: run this as the node's user.
+/// If no node runs, the hashes for proofs are completed too.
 #[derive(Args)]
 pub(crate) struct IndexArguments {
     /// A node's data directory, and then its archive if it has one
@@ -75,9 +80,10 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     })?;
     let points = starting_points(&arguments.data, &keyring, RESERVE_BYTES)?;
     let folders = readers.iter().map(|reader| reader.dir().to_owned()).collect();
-    let history = NodeHistory::new(Arc::new(OsDisk), folders, keyring.segment_keys()?);
+    let history = NodeHistory::new(Arc::new(OsDisk), folders, keyring.segment_keys()?)
+        .with_starting_points(points.clone());
     let asked = Arc::new(());
-    let log = &HistoryReader::new(&history.with_starting_points(points.clone()), &asked).without_rest();
+    let log = &HistoryReader::new(&history, &asked).without_rest();
 
     let interrupt = Interrupt::watch("the points that are done stay, and the next run goes on from them")?;
     let mut progress = Progress::counting(global, arguments.progress, through);
@@ -92,6 +98,9 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
                 "entry {missing} is damaged or in none of these folders; name the archive as one more --data"
             ),
         ),
+        (Ok(()), altered @ HistoryError::Altered { .. }) => {
+            coded(CHECK_FAILED, format!("{altered}; `muster log verify` says more"))
+        }
         (Ok(()), other) => other.into(),
     };
     let goes_on = &mut |_| interrupt.check().is_ok();
@@ -109,6 +118,10 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
     progress.end();
     made.map_err(explain)?;
     points.thin(through)?;
+    if arguments.before.is_empty() {
+        index_tree(&arguments.data[0], &keyring, history, through, &mut || interrupt.check().is_ok())?;
+        interrupt.check()?;
+    }
 
     let starting_points: Vec<_> = (points.list(through).into_iter())
         .map(|file| {
@@ -118,6 +131,24 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
         .collect();
     let bytes = starting_points.iter().map(|point| point.bytes).sum();
     global.format().print(&IndexReport { starting_points, bytes, removed }, human)
+}
+
+/// Completes the hashes for proofs in a data directory, unless its node runs and does that itself.
+fn index_tree(
+    data: &Path,
+    keyring: &Keyring,
+    mut history: NodeHistory,
+    through: LogIndex,
+    goes_on: &mut dyn FnMut() -> bool,
+) -> Result<()> {
+    if OsDisk.lock(&data.join(LOG_FOLDER).join("lock")).is_err() {
+        return Ok(());
+    }
+    let index = TreeIndex::new(Arc::new(OsDisk), vec![data.to_owned()], keyring)?;
+    let opened = IndexWriter::open(index, Arc::new(OsEntropy), (history.again(), through + 1), goes_on)?;
+    let Some(mut writer) = opened else { return Ok(()) };
+    writer.extend(&mut history, through + 1, goes_on)?;
+    Ok(writer.fill_holes(&mut history, goes_on)?)
 }
 
 fn human(report: &IndexReport) -> String {
