@@ -33,7 +33,7 @@ struct Edge {
 }
 
 impl IndexWriter {
-    /// Checks all files, and removes what is damaged or is not the first `size` entries of `source`. `goes_on` is
+    /// Checks all files, and removes what is not of the first `size` entries of `source`. `goes_on` is
     /// called between two files and may block; `None` if it returned false.
     pub fn open(
         index: TreeIndex,
@@ -138,7 +138,9 @@ impl IndexWriter {
         file.retain(|chunk| chunk.entries().end <= valid_before);
         for (number, (folder, found)) in self.index.folders().zip(found).enumerate() {
             let made_equal = match file.is_empty() {
-                true => folder.remove(start),
+                // It may be readable later, and its entries may be in cold storage.
+true if found.is_none() && start < valid_before => Ok(()),
+true => folder.remove(start),
                 false if found.as_ref() == Some(&file) => Ok(()),
                 false => folder.store(&file, &*self.entropy),
             };
