@@ -105,7 +105,8 @@ fn log_folder(data: &Path) -> Result<PathBuf> {
     }
     let within = data.join(nodes::storage::LOG_FOLDER);
     let folder = if within.is_dir() { within } else { data.to_owned() };
-    if holds_segments(&folder)? {
+    // All segments of an archive may be in cold storage.
+    if holds_segments(&folder)? || folder.join(MANIFEST_FILE).exists() {
         return Ok(folder);
     }
     Err(coded(

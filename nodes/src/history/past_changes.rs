@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 #[derive(Clone)]
 pub struct PastChanges {
     archive: Arc<NodeHistory>,
-    snapshots: Arc<dyn SnapshotStore>,
+    snapshots: Arc<SnapshotStore>,
     projector: SharedProjector,
     devices_max: usize,
     one_at_a_time: Arc<Semaphore>,
@@ -26,7 +26,7 @@ impl PastChanges {
     #[must_use]
     pub fn new(
         archive: Arc<NodeHistory>,
-        snapshots: Arc<dyn SnapshotStore>,
+        snapshots: Arc<SnapshotStore>,
         projector: SharedProjector,
         devices_max: usize,
     ) -> Self {

@@ -6,7 +6,7 @@ use crate::config::NodeConfig;
 use crate::entropy::Entropy;
 use crate::raft::machine::Machine;
 use crate::raft::refused_snapshot::RefusedSnapshots;
-use crate::raft::snapshot::{FileSnapshotStore, SnapshotStore};
+use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
 use crate::storage::birth::{BIRTH_FILE, EmptyLogPolicy};
 use crate::storage::disk::Disk;
@@ -28,7 +28,7 @@ pub(super) async fn open_disk(
     entropy: Arc<dyn Entropy>,
     projector: SharedProjector,
     measures: Arc<Measures>,
-) -> Result<(Arc<DurableLog>, Machine, Arc<dyn SnapshotStore>, Arc<GapTracker>), NodeError> {
+) -> Result<(Arc<DurableLog>, Machine, Arc<SnapshotStore>, Arc<GapTracker>), NodeError> {
     let config = config.clone();
     let open = move || {
         let data = &config.data_directory;
@@ -42,8 +42,7 @@ pub(super) async fn open_disk(
         SnapshotFiles::make_room(&*disk, &options)?;
         let log = Arc::new(DurableLog::open(disk.clone(), entropy.clone(), log_options(&config, keys))?);
         let gaps = Arc::new(GapTracker::open(disk.clone(), data.join(BACKFILL_FOLDER))?);
-        let shelf: Arc<dyn SnapshotStore> =
-            Arc::new(FileSnapshotStore(SnapshotFiles::open(disk, entropy, options)?));
+        let shelf = Arc::new(SnapshotStore(SnapshotFiles::open(disk, entropy, options)?));
         let purged = log.clone();
         let floor = Arc::new(move || purged.standing().floor.map_or(0, |floor| floor.index));
         let recovery = |error: std::io::Error| NodeError::Recovery(error.to_string());

@@ -35,7 +35,7 @@ pub(super) struct ScrubTask {
     pub gaps: Arc<GapTracker>,
     pub measures: Arc<Measures>,
     pub repairer: SegmentRepairer,
-    pub snapshots: Arc<dyn SnapshotStore>,
+    pub snapshots: Arc<SnapshotStore>,
     /// Triggers a new snapshot.
     pub grown: LogGrowth,
 }
@@ -157,7 +157,7 @@ impl ScrubTask {
         let (mut goes_on, _stop) = at_leisure(REST_RATIO);
         let snapshots = self.snapshots.clone();
         // Each was logged when it was set aside.
-        let checked = blocking(move || snapshots.check(&mut goes_on).map_err(NodeError::io)).await;
+        let checked = blocking(move || snapshots.0.check_all(&mut goes_on)).await;
         checked.inspect_err(|error| tracing::warn!(%error, "the snapshots could not be checked")).unwrap_or(0)
     }
 

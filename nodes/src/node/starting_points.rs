@@ -30,7 +30,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 pub(super) struct PointKeeper {
     pub points: StartingPoints,
     pub history: Arc<NodeHistory>,
-    pub snapshots: Arc<dyn SnapshotStore>,
+    pub snapshots: Arc<SnapshotStore>,
     pub projector: SharedProjector,
     /// With more devices the log is not folded a second time.
     pub devices_max: usize,

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 /// Keeps the pieces of the snapshot that is being received.
 pub struct Inbound {
-    shelf: Arc<dyn SnapshotStore>,
+    shelf: Arc<SnapshotStore>,
     /// Held while a piece is written, so that pieces come one after the other.
     transfer: Mutex<Option<Transfer>>,
 }
@@ -58,7 +58,7 @@ pub enum InboundError {
 
 impl Inbound {
     #[must_use]
-    pub fn new(shelf: Arc<dyn SnapshotStore>) -> Self {
+    pub fn new(shelf: Arc<SnapshotStore>) -> Self {
         Inbound { shelf, transfer: Mutex::default() }
     }
 
@@ -130,7 +130,7 @@ impl Inbound {
             if let Some(before) = before {
                 before.spill.discard();
             }
-            shelf.spill(name)
+            Ok(shelf.0.spill(name)?)
         })
         .await?;
         Ok(Transfer { from, name, vote: chunk.vote, spill })

@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// The fold as openraft drives it.
 pub struct Machine {
     projector: SharedProjector,
-    shelf: Arc<dyn SnapshotStore>,
+    shelf: Arc<SnapshotStore>,
     /// How far raft's log is purged. A snapshot below that is useless.
     floor: Floor,
     refused: RefusedSnapshots,
@@ -53,7 +53,7 @@ impl Machine {
     /// Opens a machine with the state of the last snapshot; openraft applies the log after it.
     pub fn open(
         projector: SharedProjector,
-        shelf: Arc<dyn SnapshotStore>,
+        shelf: Arc<SnapshotStore>,
         floor: Floor,
         refused: RefusedSnapshots,
     ) -> Result<Self, io::Error> {
@@ -227,7 +227,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 return None;
             }
             let shelf = self.shelf.clone();
-            if let Err(why) = off_the_runtime(move || shelf.check_room()).await {
+            if let Err(why) = off_the_runtime(move || Ok(shelf.0.check_room_for_another()?)).await {
                 self.refused.skip(&why);
                 return None;
             }
@@ -278,7 +278,7 @@ pub struct Builder {
     /// Taken by the first build.
     fold: Option<FrozenState>,
     frontier: Option<Frontier>,
-    shelf: Arc<dyn SnapshotStore>,
+    shelf: Arc<SnapshotStore>,
     refused: RefusedSnapshots,
     grown: LogGrowth,
     /// How much of the log it contains.

@@ -5,7 +5,6 @@ use crate::applied_tree::split_frontier;
 use crate::raft_types::SnapshotMeta;
 use crate::storage::snapshot_cores::on_all_cores;
 use crate::storage::snapshot_file::SnapshotFiles;
-use crate::storage::snapshot_spill::{Spill, TransferName};
 use bytes::Bytes;
 use events::ids::LogIndex;
 use events::log::merkle::Frontier;
@@ -21,26 +20,6 @@ pub const SNAPSHOT_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 pub struct Snapshot {
     pub meta: SnapshotMeta,
     pub data: SnapshotBytes,
-}
-
-/// Keeps the last snapshot. Blocking.
-pub trait SnapshotStore: Send + Sync + 'static {
-    /// Stores a snapshot durably in place of the former one, which remains if this fails.
-    fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error>;
-    /// The last stored snapshot that is intact, in memory.
-    fn last(&self) -> Result<Option<Snapshot>, io::Error>;
-    /// The last stored snapshot, to be read in pieces.
-    fn newest(&self) -> Result<Option<Snapshot>, io::Error>;
-    /// Hides this snapshot, since it is of another level.
-    fn set_aside(&self, snapshot: &Snapshot) -> Result<(), io::Error>;
-    /// Reads all stored snapshots and sets damaged ones aside; returns how many. `goes_on` is called after each piece
-    /// and may block.
-    fn check(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<usize, io::Error>;
-    /// An error if there is no disk space for one more.
-    fn check_room(&self) -> Result<(), io::Error>;
-    /// A place for a snapshot that is received in pieces, with the pieces that are here already. There is one at a
-    /// time.
-    fn spill(&self, name: TransferName) -> Result<Spill, io::Error>;
 }
 
 impl Snapshot {
@@ -75,11 +54,12 @@ pub fn other_level(first_bytes: &[u8]) -> Option<u16> {
     snapshot_level(first_bytes).filter(|level| !SNAPSHOT_LEVELS.contains(level))
 }
 
-/// Snapshots as encrypted files.
-pub struct FileSnapshotStore(pub SnapshotFiles);
+/// Keeps the last snapshots as encrypted files. Blocks on the disk.
+pub struct SnapshotStore(pub SnapshotFiles);
 
-impl SnapshotStore for FileSnapshotStore {
-    fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
+impl SnapshotStore {
+    /// Stores a snapshot durably in place of the former one, which remains if this fails.
+    pub fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
         let index = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
         let meta = postcard::to_stdvec(&snapshot.meta).map_err(io::Error::other)?;
         // Copied in pieces, since a received snapshot is in a file and may be too large for memory.
@@ -87,33 +67,24 @@ impl SnapshotStore for FileSnapshotStore {
         Ok(self.0.save_from(index, &meta, snapshot.data.total(), &piece)?)
     }
 
-    fn last(&self) -> Result<Option<Snapshot>, io::Error> {
+    /// The last stored snapshot that is intact, in memory.
+    pub fn last(&self) -> Result<Option<Snapshot>, io::Error> {
         let Some(stored) = self.0.load_newest()?.snapshot else { return Ok(None) };
         let meta = read_meta(stored.index, &stored.meta)?;
         Ok(Some(Snapshot { meta, data: SnapshotBytes::Here(Bytes::from(stored.state)) }))
     }
 
-    fn newest(&self) -> Result<Option<Snapshot>, io::Error> {
+    /// The last stored snapshot, to be read in pieces.
+    pub fn newest(&self) -> Result<Option<Snapshot>, io::Error> {
         let Some((file, meta)) = self.0.open_newest()? else { return Ok(None) };
         let meta = read_meta(file.index(), &meta)?;
         Ok(Some(Snapshot { meta, data: SnapshotBytes::OnDisk(Arc::new(file)) }))
     }
 
-    fn set_aside(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
+    /// Hides this snapshot, since it is of another level.
+    pub fn set_aside(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
         let index = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
         Ok(self.0.set_aside_other_level(index)?)
-    }
-
-    fn check(&self, goes_on: &mut dyn FnMut() -> bool) -> Result<usize, io::Error> {
-        Ok(self.0.check_all(goes_on)?)
-    }
-
-    fn check_room(&self) -> Result<(), io::Error> {
-        Ok(self.0.check_room_for_another()?)
-    }
-
-    fn spill(&self, name: TransferName) -> Result<Spill, io::Error> {
-        Ok(self.0.spill(name)?)
     }
 }
 

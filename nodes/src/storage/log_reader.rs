@@ -82,9 +82,8 @@ impl LogReader {
         };
         let mut reader =
             LogReader::of(disk, dir, owner, numbers.into(), first_segment, manifest.map(Arc::new));
-        if first_segment > 1 {
-            reader.leave_out(retired.as_ref());
-        }
+        reader.report.retired_through =
+            retired.and_then(|retired| retired.standing().last).map(|last| last.index);
         Ok(reader)
     }
 
@@ -103,8 +102,8 @@ impl LogReader {
             segment: first_segment - 1,
             first_segment,
             last_segment: present.last().copied().unwrap_or(0).max(first_segment - 1),
-            trusts_next: false,
-            gap_from: None,
+            trusts_next: first_segment > 1,
+            gap_from: (first_segment > 1).then_some(0),
             given: None,
             archived: manifest.is_some().then(BTreeMap::new),
             sure: manifest.as_ref().and_then(|manifest| manifest.last_of(&present)),
@@ -140,13 +139,11 @@ impl LogReader {
     }
 
     /// The next entry need not follow the last one.
-    fn leave_out(&mut self, retired: Option<&RetiredSegments>) {
+    fn leave_out(&mut self, retired: &RetiredSegments) {
         self.trusts_next = true;
         self.pending.clear();
         self.gap_from = Some(self.given.map_or(0, |given| given + 1));
-        if let Some(retired) = retired {
-            self.report.retired_through = retired.standing().last.map(|last| last.index);
-        }
+        self.report.retired_through = retired.standing().last.map(|last| last.index);
     }
 
     /// Refuses another cluster's log by name.
@@ -330,7 +327,7 @@ impl LogReader {
                     return Err(StorageError::corrupt(&path, 0, CorruptionKind::Missing));
                 };
                 (self.segment, self.first_segment) = (retired.through, retired.through + 1);
-                self.leave_out(Some(&retired));
+                self.leave_out(&retired);
                 return Ok(true);
             }
             Err(error) => return Err(StorageError::io("opening", &path)(error)),

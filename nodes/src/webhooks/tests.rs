@@ -8,7 +8,7 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::config::Secret;
 use crate::entropy::OsEntropy;
-use crate::raft::snapshot::FileSnapshotStore;
+use crate::raft::snapshot::SnapshotStore;
 use crate::storage::disk::OsDisk;
 use crate::storage::node_history::NodeHistory;
 use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
@@ -43,7 +43,7 @@ fn no_past(dir: &std::path::Path, projector: &SharedProjector) -> PastChanges {
     let archive = NodeHistory::new(Arc::new(OsDisk), Vec::new(), keys.clone());
     let options = SnapshotOptions { dir: dir.join("snapshots"), cluster, node: 1, keys, reserve_bytes: 0 };
     let snapshots = SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options).unwrap();
-    PastChanges::new(Arc::new(archive), Arc::new(FileSnapshotStore(snapshots)), projector.clone(), 10)
+    PastChanges::new(Arc::new(archive), Arc::new(SnapshotStore(snapshots)), projector.clone(), 10)
 }
 
 fn delivery_worker(

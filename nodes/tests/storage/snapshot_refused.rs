@@ -7,7 +7,7 @@ use futures::FutureExt;
 use nodes::entropy::OsEntropy;
 use nodes::raft::machine::Machine;
 use nodes::raft::refused_snapshot::RefusedSnapshots;
-use nodes::raft::snapshot::FileSnapshotStore;
+use nodes::raft::snapshot::SnapshotStore;
 use nodes::shared_projector::SharedProjector;
 use nodes::storage::log::DurableLog;
 use nodes::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
@@ -41,7 +41,7 @@ fn machine(disk: &MemDisk, floor: u64) -> Option<(Machine, Arc<DurableLog>, Arc<
     let files = SnapshotFiles::open(disk.as_disk(), Arc::new(OsEntropy), options).ok()?;
     let refused = RefusedSnapshots::new(log.clone(), measures.clone());
     let projector = SharedProjector::new(Projector::new());
-    let shelf = Arc::new(FileSnapshotStore(files));
+    let shelf = Arc::new(SnapshotStore(files));
     let machine = Machine::open(projector, shelf, Arc::new(move || floor), refused).ok()?;
     Some((machine, log, measures))
 }

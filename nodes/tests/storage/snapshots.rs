@@ -8,7 +8,7 @@ use events::log::snapshot::PART_BYTES;
 use nodes::entropy::OsEntropy;
 use nodes::peers::message::SnapshotChunk;
 use nodes::raft::inbound::{Inbound, InboundError, Progress};
-use nodes::raft::snapshot::FileSnapshotStore;
+use nodes::raft::snapshot::SnapshotStore;
 use nodes::raft::snapshot_bytes::SnapshotBytes;
 use nodes::raft_types::{SnapshotMeta, Vote};
 use nodes::storage::error::StorageError;
@@ -290,13 +290,13 @@ async fn send(inbound: &Inbound, before_the_last: impl FnOnce()) -> Result<Progr
 #[tokio::test]
 async fn a_snapshot_that_came_in_is_handed_on_as_the_file_it_lies_in_and_what_was_damaged_meanwhile_is_not() {
     let disk = MemDisk::default();
-    let inbound = Inbound::new(Arc::new(FileSnapshotStore(files(&disk))));
+    let inbound = Inbound::new(Arc::new(SnapshotStore(files(&disk))));
     let Progress::Whole(data) = send(&inbound, || {}).await.unwrap() else { panic!("it is whole") };
     assert!(matches!(data, SnapshotBytes::OnDisk(_)), "not in memory");
     assert!(data.whole().unwrap() == [state(1, PIECE_BYTES), state(2, 500)].concat());
 
     let disk = MemDisk::default();
-    let inbound = Inbound::new(Arc::new(FileSnapshotStore(files(&disk))));
+    let inbound = Inbound::new(Arc::new(SnapshotStore(files(&disk))));
     let damage = || disk.tamper(&disk.files()[0], |bytes| bytes[PIECE_BYTES / 2] ^= 1);
     let refused = send(&inbound, damage).await;
     assert!(matches!(refused, Err(InboundError::Disk(_))), "{refused:?}");

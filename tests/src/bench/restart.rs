@@ -26,7 +26,7 @@ use nodes::entropy::OsEntropy;
 use nodes::node::core::{Core, CoreDeps};
 use nodes::peers::{PeerAddress, PeerError, PeerRequest, PeerTransport, Reply, Roster};
 use nodes::raft::leadership::LeadershipWatch;
-use nodes::raft::snapshot::{FileSnapshotStore, Snapshot, SnapshotStore};
+use nodes::raft::snapshot::{Snapshot, SnapshotStore};
 use nodes::raft::snapshot_bytes::SnapshotBytes;
 use nodes::raft_types::{Membership, PeerNode, SnapshotMeta, StoredMembership, log_id};
 use nodes::storage::disk::OsDisk;
@@ -154,7 +154,7 @@ fn keep_snapshot(data: &Path, keyring: &Keyring, at: u64) -> Result<(u64, u64)> 
         keys: keys()?,
         reserve_bytes: 0,
     };
-    let shelf = FileSnapshotStore(SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?);
+    let shelf = SnapshotStore(SnapshotFiles::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?);
     shelf.keep(&Snapshot {
         meta: SnapshotMeta {
             last_log_id: Some(log_id(term, applied)),

@@ -161,7 +161,7 @@ struct RecoveredNode {
     projector: SharedProjector,
     history: Arc<NodeHistory>,
     gaps: Arc<GapTracker>,
-    shelf: Arc<dyn SnapshotStore>,
+    shelf: Arc<SnapshotStore>,
 }
 
 /// Opens log and snapshots, and folds the state. What this node's disk cannot give comes from peers.

@@ -95,10 +95,20 @@ impl LogReader {
         LogReader { segment: segment - 1, trusts_next: true, gap_from: None, archived: None, ..self }
     }
 
-    /// A new reader of the same files.
-    pub(super) fn again(&self) -> LogReader {
+    /// A new reader of the same files, without listing them and reading the manifest again.
+    #[must_use]
+    pub fn again(&self) -> LogReader {
         let (disk, dir, owner) = (Arc::clone(&self.disk), self.dir.clone(), self.owner.clone());
-        LogReader::of(disk, dir, owner, Arc::clone(&self.present), self.first_segment, self.manifest.clone())
+        let mut again = LogReader::of(
+            disk,
+            dir,
+            owner,
+            Arc::clone(&self.present),
+            self.first_segment,
+            self.manifest.clone(),
+        );
+        again.report.retired_through = self.report.retired_through;
+        again
     }
 
     /// What `probe` found in the last segment in which it finds anything. It must find something in all segments up to

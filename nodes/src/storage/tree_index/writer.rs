@@ -139,8 +139,8 @@ impl IndexWriter {
         for (number, (folder, found)) in self.index.folders().zip(found).enumerate() {
             let made_equal = match file.is_empty() {
                 // It may be readable later, and its entries may be in cold storage.
-true if found.is_none() && start < valid_before => Ok(()),
-true => folder.remove(start),
+                true if found.is_none() && start < valid_before => Ok(()),
+                true => folder.remove(start),
                 false if found.as_ref() == Some(&file) => Ok(()),
                 false => folder.store(&file, &*self.entropy),
             };

@@ -55,6 +55,6 @@ pub(crate) async fn checkpoint(global: &Global, arguments: CheckpointArguments) 
 fn from_files(global: &Global, arguments: &CheckpointArguments) -> Result<(String, u64)> {
     let keyring = read_keyring(&crate::cli::keyring_path(global, arguments.keyring.clone())?)?;
     let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
-    let head = history.tree()?.head().map_err(not_proven)?;
+    let head = history.tree().head().map_err(not_proven)?;
     Ok((head.sign(&keyring.checkpoint_key), head.size))
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(super) struct FolderHistory<'a> {
     global: &'a Global,
     shows_progress: bool,
-    keyring: &'a Keyring,
+    readers: Vec<LogReader>,
     index: TreeIndex,
 }
 
@@ -28,30 +28,26 @@ impl<'a> FolderHistory<'a> {
         global: &'a Global,
         shows_progress: bool,
         data: &[PathBuf],
-        keyring: &'a Keyring,
+        keyring: &Keyring,
     ) -> Result<Self> {
+        let folders = data.iter().map(|data| open_folders(data, keyring)).collect::<Result<Vec<_>>>()?;
         Ok(FolderHistory {
             global,
             shows_progress,
-            keyring,
+            readers: folders.into_iter().flatten().collect(),
             index: TreeIndex::new(Arc::new(OsDisk), data.to_vec(), keyring)?,
         })
     }
 
-    pub fn tree(&self) -> Result<LogTree<'_, &Self>> {
+    pub fn tree(&self) -> LogTree<'_, &Self> {
         // The index in an archive covers more than its segments.
         let size_max = match self.index.dirs.iter().all(|dir| dir.join(MANIFEST_FILE).exists()) {
             true => {
-                self.readers()?.iter().filter_map(LogReader::last_committed).max().map_or(0, |last| last + 1)
+                self.readers.iter().filter_map(LogReader::last_committed).max().map_or(0, |last| last + 1)
             }
             false => u64::MAX,
         };
-        Ok(LogTree::open(&self.index, self, size_max))
-    }
-
-    fn readers(&self) -> Result<Vec<LogReader>> {
-        let folders = self.index.dirs.iter().map(|data| open_folders(data, self.keyring));
-        Ok(folders.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+        LogTree::open(&self.index, self, size_max)
     }
 }
 
@@ -64,7 +60,7 @@ impl HistorySource for &FolderHistory<'_> {
         hint: Option<EntryPlace>,
         take: EntrySink<'_>,
     ) -> Result<()> {
-        let readers = self.readers()?;
+        let readers = self.readers.iter().map(|reader| reader.again().checking_end()).collect();
         let mut logs =
             Logs::new(readers).needed_until(Moment::Index(*span.end())).starting_at(*span.start(), hint);
         // Only reading to the end can take long: where there is no index.

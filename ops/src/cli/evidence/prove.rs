@@ -94,7 +94,7 @@ fn from_files(global: &Global, arguments: &ProveArguments, since: Option<&str>) 
         (None, _, _, None) => return Err(coded(USAGE, "give an index, or --since")),
     };
     let history = FolderHistory::new(global, arguments.progress, &arguments.data, &keyring)?;
-    let mut tree = history.tree()?;
+    let mut tree = history.tree();
     let covers = |(head, _): &(Checkpoint, String)| !arguments.sign && ask.subtrees(head.size).is_ok();
     let (head, note) = match tree.newest_checkpoint().map_err(not_proven)?.filter(covers) {
         Some(signed) => signed,
