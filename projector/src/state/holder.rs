@@ -1,7 +1,7 @@
 //! Several terminals with one identity, each with a legitimacy of its own.
 //!
 //! One of them is in the device's row and record, as for every device; the others are kept here. The sender of a
-//! message is exchanged with the first while its message is judged ([`State::exchange`]), so that all other code
+//! message is exchanged with the first while its message is judged (`apply::holder`), so that all other code
 //! handles one terminal only.
 //!
 //! Invariants: there are others only while a `clone` finding is open on the device; no epoch is in two sessions.

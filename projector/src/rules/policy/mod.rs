@@ -1,7 +1,7 @@
 //! Policies: which finding leads to which steps. They are text files that people write and the log adopts.
 //!
 //! ```text
-//!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ decide/ladder.rs
+//!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ apply/decide/ladder.rs
 //!            words, types  sense                 who stands where, and what comes next
 //!   text of a person ─▶ select.rs: do the named scenarios and lots exist?
 //! ```
