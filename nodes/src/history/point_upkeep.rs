@@ -79,6 +79,8 @@ impl<'a> PointUpkeep<'a> {
             .is_none_or(|(spacing, newest)| with_recent && spacing.is_due_at_end(newest));
         let mut result =
             if is_end_open { self.fill_after(points.last(), self.through, None) } else { Ok(()) };
+        // The end is known better now. If thinning fails, the caller's own thinning says why.
+        let _ = self.points.thin(self.through);
         let points = self.points.list(self.through);
         let Some(spacing) = Spacing::of(&points, self.through) else { return result };
         for (number, next) in points.iter().enumerate().rev() {

@@ -175,7 +175,7 @@ fn what_needs_no_cold_segment_works_and_what_needs_one_names_it() {
         ("replay", "lacks segment-0000000000000001.log and the 2 segments after it"),
     ] {
         let ran = run(&author, &with_archive(command));
-        assert!(ran.code == 5 && ran.stderr.contains(files), "{command}: {}", ran.stderr);
+        assert!(ran.code == 5 && ran.stdout.contains(files), "{command}: {}", ran.stdout);
     }
 }
 
@@ -202,9 +202,9 @@ fn verify_since_a_checkpoint_reads_only_what_is_new_and_refuses_another_history(
     }
     std::fs::write(author.segment(1), b"damaged").unwrap();
     assert_eq!([run(&author, &command).code, run(&author, "log verify").code], [0, 5]);
-    let mut bytes = std::fs::read(author.segment(4)).unwrap();
+    let mut bytes = std::fs::read(author.segment(5)).unwrap();
     bytes[250] ^= 1;
-    std::fs::write(author.segment(4), bytes).unwrap();
+    std::fs::write(author.segment(5), bytes).unwrap();
     assert_eq!(run(&author, &command).code, 5);
 }
 

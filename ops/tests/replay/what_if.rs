@@ -111,7 +111,7 @@ fn settings_that_are_none_are_refused_by_file_and_field() {
     let Fleet { author, .. } = fleet(dir.path());
     let [data, folder, keyring, file] = &author.flags();
     for (text, word) in
-        [("restrict_clone = true\n", "restrict_clone"), ("replay = 3\n", "replay"), ("x = [", "TOML")]
+        [("restrict_clone = true\n", "restrict_clone"), ("replay = 3\n", "replay"), ("x = [", "line 1")]
     {
         let other = settings(dir.path(), text);
         let ran = muster(&["replay", "diff", "default", path(&other), data, folder, keyring, file]);

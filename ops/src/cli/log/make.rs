@@ -99,7 +99,7 @@ pub(super) fn run(global: &Global, arguments: MakeArguments) -> Result<()> {
         PathBuf::from(name)
     });
     let interrupt = Interrupt::watch("nothing was written")?;
-    let total = u64::from(devices) + heartbeats;
+    let total = heartbeats.saturating_add(devices.into());
     let mut bar = Progress::counting(global, progress, total);
     let made = make(&plan, &out, &keyring, |written: LogProgress| {
         let LogProgress { devices, heartbeats } = written;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
-use testbed::chance::Chance;
+use testbed::Chance;
 use testbed::cluster::evidence::{self, ARCHIVE};
 use testbed::programs::Programs;
 
