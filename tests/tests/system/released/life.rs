@@ -194,7 +194,7 @@ async fn after_a_life_in_random_order_all_that_was_acknowledged_is_replayed_and_
     let mut life = Life { cluster, programs, backup: None, rolled_back: None };
     let (mut chance, mut left) = (Chance::new(seed), steps.to_vec());
     while !left.is_empty() {
-        let step = left.remove(chance.below(left.len()));
+        let step = left.remove(chance.index(left.len()));
         eprintln!("seed {seed}: {step:?}");
         life.take(step).await;
     }
