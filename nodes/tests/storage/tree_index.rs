@@ -2,7 +2,7 @@
 
 use crate::support::life::small;
 use crate::support::mem_disk::MemDisk;
-use crate::support::{CLUSTER, LOG_DIR, append, at, keys, open_with, reader};
+use crate::support::{CLUSTER, LOG_DIR, append, at, keys, open_with};
 use events::batch::{Batch, BatchId, stamped};
 use events::identity::key::SigningKey;
 use events::ids::ClusterId;
@@ -16,10 +16,11 @@ use events::time::Timestamp;
 use events::vocabulary::Tick;
 use nodes::entropy::OsEntropy;
 use nodes::storage::log::LogOptions;
-use nodes::storage::log_reader::History;
+use nodes::storage::log_reader::{History, LogReader};
 use nodes::storage::node_history::NodeHistory;
 use nodes::storage::tree_index::{IndexWriter, LogTree, TreeIndex};
 use nodes::storage::view::LogEntry;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -123,18 +124,22 @@ impl Log {
         self.disk.files().into_iter().filter(|file| file.parent() == Some(Path::new(dir))).collect()
     }
 
-    /// The same log with only the segments that hold these entries, and the last ones.
+    /// The same log with only the segments from the first to the last of these entries, and the newest ones.
     fn only(&self, entries: Range<u64>) -> Log {
-        let needed = reader(&self.disk.as_disk()).filter_map(|history| match history.unwrap() {
+        let reader = LogReader::open_past_damage(self.disk.as_disk(), LOG_DIR.into(), keys()).unwrap();
+        let held = reader.filter_map(|history| match history.unwrap() {
             History::Entry(held) => Some((held.entry.at.index, held.file.to_path_buf())),
             History::Gap { .. } => None,
         });
-        let is_needed = |(index, _): &(u64, PathBuf)| entries.contains(index) || index + 12 >= self.size();
-        let needed: Vec<_> = needed.filter(is_needed).map(|(_, file)| file).collect();
-        let (copy, last) = (self.copy(), needed.last().unwrap());
+        let held: BTreeMap<_, _> = held.collect();
+        let (needed, newest) = (held.range(entries).map(|(_, file)| file), &held[&(self.size() - 12)]);
+        let needed = needed.clone().min().zip(needed.max());
         let is_cold = |file: &PathBuf| {
-            file.extension().is_some_and(|it| it == "log") && file < last && !needed.contains(file)
+            file.extension().is_some_and(|it| it == "log")
+                && file < newest
+                && needed.is_none_or(|(first, last)| file < first || file > last)
         };
+        let copy = self.copy();
         self.files(LOG_DIR).into_iter().filter(is_cold).for_each(|file| copy.disk.lose(&file));
         copy
     }
@@ -190,7 +195,7 @@ fn the_index_of_a_history_that_a_restore_ended_is_cut_back_to_what_both_share() 
     for more in [0, 20, 40] {
         restored.write(more, 3, small());
         restored.put(&ended, &BOTH);
-        let cold = restored.only(20..restored.size());
+        let cold = restored.only(15..restored.size());
         assert!(cold.proves(Entry(25)) && cold.proves(Entry(cold.size() - 1)), "{more}");
         assert!(!cold.update().is_contradictory(), "{more}");
         assert!(cold.only(25..26).proves(Entry(25)), "{more}");
@@ -208,7 +213,8 @@ fn an_index_that_cannot_be_compared_with_the_log_is_found_wrong_by_the_applied_t
     log.write(30, 3, small());
     let indexed = LogTree::open(&other.index, other.history(), 40).stored_frontier().size();
     let cold = log.only(indexed..70);
-    assert!(!cold.proves(Entry(69)) && cold.update().is_contradictory());
+    assert!(!cold.proves(Entry(69)));
+    assert!(cold.update().is_contradictory());
 }
 
 #[test]
@@ -234,11 +240,12 @@ fn with_old_segments_in_cold_storage_new_entries_are_proven_and_old_ones_once_th
     let mut log = whole.only(0..0);
     let mut writer = log.update();
     assert_eq!(writer.first_hole(), Some((0, 39)));
-    log.write(30, 1, small());
-    writer.extend(&mut log.history(), 70, &mut || true).unwrap();
-    assert!(log.proves(Entry(40)) && log.proves(Growth(40)) && !log.proves(Entry(3)));
-
     whole.write(30, 1, small());
+    log.put(&whole.only(39..70), &[LOG_DIR]);
+    log.trees.clone_from(&whole.trees);
+    writer.extend(&mut log.history(), 70, &mut || true).unwrap();
+    assert!(log.proves(Entry(40)) && log.proves(Growth(41)) && !log.proves(Entry(3)));
+
     whole.put(&log, &BOTH);
     let writer = whole.update();
     assert!(writer.first_hole().is_none() && !writer.is_contradictory());
