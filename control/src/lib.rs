@@ -27,3 +27,9 @@ pub mod top;
 pub mod unfinished;
 pub mod unknown_kinds;
 pub mod views;
+
+/// The allocator of `muster` and of the benchmarks, configured in `.cargo/config.toml`. It stands here because every
+/// allocation runs through its crate, and a release build does not optimise `ops`.
+#[cfg(feature = "jemalloc")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -28,6 +28,7 @@ use edge_agent::machine::Settings;
 use edge_agent::platform::clock::Clock;
 use events::identity::lot::LotFirmware;
 use events::keyring::ClusterPublic;
+use futures::future::BoxFuture;
 use schedule::Schedule;
 use std::future::Future;
 use std::net::IpAddr;
@@ -63,11 +64,23 @@ pub struct FleetOptions {
 pub async fn run(
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,
-    stop: impl Future<Output = ()>,
-    progress: impl FnMut(&Counters),
+    stop: impl Future<Output = ()> + Send,
+    mut progress: impl FnMut(&Counters) + Send,
 ) -> Result<FleetReport, FleetError> {
-    let wire = Wire::open(&options.connection).await?;
-    run_on(wire, options, terminals, stop, progress).await
+    run_boxed(options, terminals, Box::pin(stop), &mut progress).await
+}
+
+/// Neither generic nor `async`, so that the fleet is compiled in this crate, with its optimisation.
+fn run_boxed<'a>(
+    options: FleetOptions,
+    terminals: Vec<TerminalSpec>,
+    stop: BoxFuture<'a, ()>,
+    progress: &'a mut (dyn FnMut(&Counters) + Send),
+) -> BoxFuture<'a, Result<FleetReport, FleetError>> {
+    Box::pin(async move {
+        let wire = Wire::open(&options.connection).await?;
+        run_on(wire, options, terminals, stop, progress).await
+    })
 }
 
 /// As [`run`], but each terminal logs in at the gate with the key that the factory burned, over its own connection

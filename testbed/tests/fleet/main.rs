@@ -72,7 +72,11 @@ impl Crowd {
     }
 
     /// Runs until the counters are as `enough` wants them.
-    async fn run_until(&self, options: FleetOptions, enough: impl Fn(&Counters) -> bool) -> FleetReport {
+    async fn run_until(
+        &self,
+        options: FleetOptions,
+        enough: impl Fn(&Counters) -> bool + Send,
+    ) -> FleetReport {
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let mut stop = Some(stop);
         let progress = move |counters: &Counters| {

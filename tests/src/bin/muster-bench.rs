@@ -13,11 +13,6 @@ use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
 use tests::bench::{Plan, alone, back_test, check_connections, detection, judge, replay, respond, run};
 
-/// The same allocator as in `muster`, because this program measures folds.
-#[cfg(feature = "jemalloc")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
 /// Compare muster with a NATS echo and JetStream R3, on this machine, in one interleaved run.
 ///
 /// Takes about five minutes and all cores; other load on the machine makes the results less exact. Exit code 0 means
