@@ -26,7 +26,7 @@ fn a_node_with_another_clusters_keyring_refuses_by_name() {
 }
 
 #[tokio::test]
-async fn a_node_with_another_clusters_data_refuses_by_name() {
+async fn another_clusters_log_is_refused_by_name_by_a_node_a_replay_and_a_verification() {
     let staged = tests::staged(10).await;
     let data = staged.stage.cluster.data_directory(1).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -41,19 +41,13 @@ async fn a_node_with_another_clusters_data_refuses_by_name() {
     assert_ne!(ran.code, 0);
     let theirs = staged.stage.cluster.files.cluster.to_string();
     assert!(ran.stderr.contains(&one) && ran.stderr.contains(&theirs), "{}", ran.stderr);
-}
 
-#[tokio::test]
-async fn another_clusters_log_is_not_replayed_or_verified() {
-    let staged = tests::staged(10).await;
-    let data = staged.stage.cluster.data_directory(1).unwrap().display().to_string();
-    let dir = tempfile::tempdir().unwrap();
-    two_clusters(dir.path());
+    let data = data.display().to_string();
     for command in [&["replay"][..], &["log", "verify"]] {
         let arguments = [command, &["--data", &data, "--keyring", "one/keyring.json"]].concat();
         let ran = muster(dir.path(), &arguments);
         assert_ne!(ran.code, 0, "{}", ran.stdout);
         let said = format!("{}{}", ran.stdout, ran.stderr);
-        assert!(said.contains(&staged.stage.cluster.files.cluster.to_string()), "{said}");
+        assert!(said.contains(&theirs), "{said}");
     }
 }
