@@ -20,6 +20,7 @@ use super::disk::{Disk, DiskLock};
 use super::error::StorageError;
 use super::files::remove_if_there;
 use super::log_reader::EntryPlace;
+use super::retention::MANIFEST_FILE;
 use super::snapshot_cores::on_all_cores;
 use super::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use super::snapshot_on_disk::SnapshotOnDisk;
@@ -204,7 +205,9 @@ impl StartingPoints {
         let Some(spacing) = Spacing::of(&points, through) else { return Ok(()) };
         let (kept, surplus) = spacing.thin(points);
         surplus.iter().try_for_each(|point| self.remove(point))?;
-        let Some(archive) = self.archives.first() else { return Ok(()) };
+        // Without a manifest it is no archive yet, or is not mounted.
+        let is_archive = |dir: &&PathBuf| self.disk.open_read(&dir.with_file_name(MANIFEST_FILE)).is_ok();
+        let Some(archive) = self.archives.first().filter(is_archive) else { return Ok(()) };
         let is_here = |point: &&PointFile| point.path.parent() == Some(&self.options.dir);
         for point in kept.iter().filter(is_here).filter(|point| !spacing.is_recent(point)) {
             let OpenPoint { file, binding } = self.open(point)?;
