@@ -225,5 +225,8 @@ fn a_long_log_gets_its_points_once_and_again_when_they_are_lost() {
     let last = (points[points.len() - 1]["index"].as_u64().unwrap() + 1).to_string();
     assert_eq!(with(&["replay", "at", &last]), with(&["replay", "at", &last, "--from-first-entry"]));
     std::fs::write(points[1]["file"].as_str().unwrap(), b"damaged").unwrap();
-    assert_eq!(with(&["log", "index"])["starting_points"], first["starting_points"]);
+    let again = with(&["log", "index"]);
+    let made = again["starting_points"].as_array().unwrap();
+    assert_eq!((again["removed"].as_array().unwrap().len(), made.len()), (1, points.len()));
+    assert_eq!((&made[0], &made[2..]), (&points[0], &points[2..]), "the new one lies in the same gap");
 }
