@@ -7,6 +7,9 @@ use std::time::Duration;
 use tokio::net::{ToSocketAddrs, lookup_host};
 use tokio::time::sleep;
 
+/// What `muster` and its nodes send as `User-Agent`.
+pub const USER_AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));
+
 /// Each address is tried this long after the one before it. A connection to a peer has less than a second in all.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(100);
 

@@ -36,8 +36,7 @@
 
 #![warn(clippy::print_stderr, reason = "it panics on a full disk, and the exit code says nothing")]
 
-/// What `muster` and its nodes send as `User-Agent`.
-pub const USER_AGENT: &str = concat!("muster/", env!("CARGO_PKG_VERSION"));
+pub use dial::USER_AGENT;
 
 pub mod api;
 pub mod applied_tree;

@@ -8,5 +8,6 @@ mod factory_vectors;
 mod golden;
 mod hpke_cross;
 mod protocol_document;
+mod samples;
 mod update_vectors;
 mod wycheproof;

@@ -56,7 +56,7 @@ impl Receiver {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
-            .user_agent(crate::USER_AGENT)
+            .user_agent(crate::dial::USER_AGENT)
             .timeout(Duration::from_millis(hook.timeout_ms))
             // The addresses of a name share this time, so that a dead one does not use all of it.
             .connect_timeout(Duration::from_millis(hook.timeout_ms))

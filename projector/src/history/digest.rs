@@ -131,6 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_state_has_no_field_that_the_digest_leaves_out() {
+        let text = format!("{:#?}", State::default());
+        let is_field =
+            |line: &&str| line.strip_prefix("    ").is_some_and(|it| it.starts_with(char::is_lowercase));
+        assert_eq!(text.lines().filter(is_field).count(), 38, "a new field belongs into `Additions`");
+    }
+
+    #[test]
     fn a_larger_fleet_is_hashed_less_often() {
         let intervals = [0, 1, 32_767, 32_768, 100_000, 1_000_000].map(interval);
         assert_eq!(intervals, [64, 64, 64, 128, 512, 4096]);

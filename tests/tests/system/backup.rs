@@ -33,7 +33,7 @@ fn run(dir: &Path, script: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause() {
     let mut staged = tests::staged(3).await;
-    let (dir, cluster) = (staged.dir.path(), &mut staged.stage.cluster);
+    let (dir, cluster) = (&staged.dir.path().join("cluster"), &mut staged.stage.cluster);
     // A start ends the first segment.
     cluster.stop(1).await.unwrap();
     cluster.launch().await.unwrap();

@@ -98,7 +98,7 @@ impl Life {
     fn back_up(&mut self) {
         self.backup = Some((Instant::now(), self.cluster.ordered.len()));
         for node in self.nodes() {
-            self.run(&format!("cluster backup --config nodes/{node}/node.toml --to backups"));
+            self.run(&format!("cluster backup --config cluster/nodes/{node}/node.toml --to backups"));
         }
     }
 
@@ -115,7 +115,7 @@ impl Life {
         }
         std::fs::remove_dir_all(self.archive(2)).unwrap();
         for node in self.nodes() {
-            self.run(&format!("cluster restore --config nodes/{node}/node.toml --from backups"));
+            self.run(&format!("cluster restore --config cluster/nodes/{node}/node.toml --from backups"));
         }
         self.rolled_back = Some(began..Instant::now());
         self.cluster.ordered.truncate(orders);
@@ -133,11 +133,13 @@ impl Life {
         self.cluster.staged.stage.cluster.forget(3);
         let ports = testbed::ports::free(2).unwrap();
         let (peers, api) = (ports[0].port(), ports[1].port());
-        self.run(&format!("cluster extend --dir . --host 127.0.0.1 --peers-port {peers} --api-port {api}"));
-        let config = self.cluster.staged.dir.path().join("nodes/4/node.toml");
+        self.run(&format!(
+            "cluster extend --dir cluster --host 127.0.0.1 --peers-port {peers} --api-port {api}"
+        ));
+        let config = self.cluster.staged.dir.path().join("cluster/nodes/4/node.toml");
         self.cluster.staged.stage.cluster.adopt(4, &config).unwrap();
         self.cluster.start_as(4, &self.programs).await;
-        self.run("member add nodes/4/node.toml --reason replaces-3");
+        self.run("member add cluster/nodes/4/node.toml --reason replaces-3");
         self.run("member remove 3 --reason lost");
         until("three voters", || {
             let members: Vec<Value> = serde_json::from_str(&self.run("member list --json")).unwrap();

@@ -1,0 +1,379 @@
+//! One sample of each kind of event.
+
+use events::ids::*;
+use events::time::Timestamp;
+use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
+use events::vocabulary::license::Plan;
+use events::vocabulary::naming::UnitLabel;
+use events::vocabulary::operation::{Cause, Settlement};
+use events::vocabulary::policy::Decision;
+use events::vocabulary::provisioning::{ComponentDigest, RewrappedDevice, RewrappedLot};
+use events::vocabulary::rejection::{RejectionCount, RejectionReason, TamperReason};
+use events::vocabulary::rollout::{FirstPhase, RolloutPlan, UpdateWindow};
+use events::vocabulary::shared::{ComponentKind, DirectiveId, Factor, OperationKind, Suite, Wrapped};
+use events::vocabulary::signal::RefusedCode;
+use events::vocabulary::update::{RolloutPhase, RolloutRules};
+use events::vocabulary::*;
+
+fn device() -> DeviceId {
+    DeviceId::from_bytes(std::array::from_fn(|i| i as u8))
+}
+
+fn source() -> SourceId {
+    "shop-7".parse().unwrap()
+}
+
+fn wrapped(byte: u8) -> Wrapped {
+    Wrapped { key: 3, salt: [byte; 16], sealed: vec![byte ^ 0xff; 64] }
+}
+
+fn at(millis: u64) -> Timestamp {
+    Timestamp::from_millis(1_790_000_000_000 + millis)
+}
+
+pub fn samples() -> Vec<Event> {
+    let lot = LotId::from_bytes([1, 2, 3, 4]);
+    let station = StationId::from_bytes([5, 6, 7, 8]);
+    let record = RecordDigest::from_bytes([9; 16]);
+    let code = CodeDigest::from_bytes([10; 16]);
+    let license = LicenseId::from_bytes([29; 16]);
+    let flag = FlagId::from_bytes([11; 8]);
+    let rollout = RolloutId::from_bytes([33; 16]);
+    let obeyed = DirectiveId { generation: 1, index: 55, ordinal: 2 };
+    vec![
+        ClusterCreated { cluster: ClusterId::from_bytes([12; 16]), generation: 1, heartbeat_millis: 60_000 }
+            .into(),
+        Tick {}.into(),
+        events::vocabulary::LevelRaised { level: 11 }.into(),
+        CheckpointSigned { generation: 1, size: 4711, root: [34; 32], signature: vec![35; 107] }.into(),
+        MemberAdded {
+            node: 4,
+            place: MemberPlace {
+                name: "node-4".into(),
+                region: "eu".parse().unwrap(),
+                address: "n4.example:7400".into(),
+                votes: true,
+            },
+            by: "kim".into(),
+            reason: "for node 2, whose disk is gone".into(),
+        }
+        .into(),
+        MemberRemoved { node: 2, by: "kim".into(), reason: "its disk is gone".into() }.into(),
+        LotCreated {
+            lot,
+            sku: "box-4k".into(),
+            required: vec![ComponentKind::SocSerial],
+            optional: vec![ComponentKind::EmmcCid, ComponentKind::MacAddress],
+            threshold: 1,
+            tamper_key: wrapped(13),
+        }
+        .into(),
+        StationCertified {
+            station,
+            lot,
+            public_key: vec![4; 97],
+            quota: 1000,
+            until: at(1),
+            certificate: vec![14; 120],
+        }
+        .into(),
+        StationRevoked { station, reason: "stolen".into() }.into(),
+        DeviceProvisioned {
+            device: device(),
+            lot,
+            station,
+            unit: 17,
+            public_key: vec![4; 97],
+            pre_shared_key: wrapped(15),
+            nats_key: [16; 32],
+            components: vec![ComponentDigest { kind: ComponentKind::SocSerial, digest: [17; 8] }],
+            record,
+            burned_at: at(2),
+        }
+        .into(),
+        SecretsRewrapped {
+            devices: vec![RewrappedDevice { device: device(), pre_shared_key: wrapped(36) }],
+            lots: vec![RewrappedLot { lot, tamper_key: wrapped(37) }],
+        }
+        .into(),
+        UnitsLabelled {
+            labels: vec![UnitLabel { device: device(), label: "SN 0017-A".into() }],
+            by: "kim".into(),
+        }
+        .into(),
+        CodesIssued {
+            batch: CodeBatchId::from_bytes([18; 8]),
+            plan: Plan {
+                name: "gold".into(),
+                entitlements: vec!["4k".into(), "sports".into()],
+                term_seconds: 31_536_000,
+                lease_seconds: 259_200,
+            },
+            reseller: "north".into(),
+            codes: vec![code, CodeDigest::from_bytes([19; 16])],
+        }
+        .into(),
+        CodeVoided { code, reason: "refunded".into() }.into(),
+        LicenseTransferred {
+            license,
+            from: device(),
+            to: DeviceId::from_bytes([30; 16]),
+            by: "kim".into(),
+            reason: "broken board".into(),
+        }
+        .into(),
+        LicenseRenewed { license, expires: at(6), by: "kim".into(), reason: "paid".into() }.into(),
+        LicenseSuspended { license, by: "kim".into(), reason: "chargeback".into() }.into(),
+        LicenseResumed { license, by: "kim".into(), reason: "settled".into() }.into(),
+        LicenseReissued { license, code, by: "kim".into(), reason: "lost its state".into() }.into(),
+        ReferenceSet { codes: vec![code], reference: "order 4711".into(), by: "kim".into() }.into(),
+        DeviceActivated {
+            device: device(),
+            code: Some(code),
+            transcript: vec![20; 300],
+            signature: vec![21; 96],
+            mismatched: vec![ComponentKind::MacAddress],
+            ticket_generation: 1,
+            ticket_applied: 41,
+            boot: BootId::from_bytes([22; 16]),
+            boot_count: 3,
+            firmware: 10_200,
+            suite: Suite::Aes256Gcm,
+            epoch: 1,
+            epoch_claimed: 0,
+            server_nonce: [23; 32],
+            resumption: wrapped(24),
+            source: source(),
+        }
+        .into(),
+        LicenseTokenRecalled { license, device: device(), by: "kim".into(), reason: "exchange".into() }
+            .into(),
+        SessionResumed {
+            device: device(),
+            from_epoch: 1,
+            epoch: 2,
+            client_nonce: [25; 16],
+            server_nonce: [26; 32],
+            ticket_generation: 1,
+            ticket_applied: 42,
+            boot: BootId::from_bytes([27; 16]),
+            boot_count: 4,
+            firmware: 10_200,
+            suite: Suite::ChaCha20Poly1305,
+            resumption: wrapped(28),
+            source: source(),
+        }
+        .into(),
+        AbilitiesSeen {
+            device: device(),
+            boot: BootId::from_bytes([41; 16]),
+            abilities: challenge::abilities::ANSWERS_CHALLENGES,
+            signed_ticket: true,
+        }
+        .into(),
+        ChallengeOrdered {
+            device: device(),
+            factors: vec![Factor::Otp, Factor::Signature],
+            expires: at(9),
+            by: "kim".into(),
+            reason: "seen in two towns".into(),
+        }
+        .into(),
+        HeartbeatObserved {
+            device: device(),
+            epoch: 2,
+            sequence: 1,
+            seen: 43,
+            acked: 0,
+            digest: 0xdead_beef,
+            source: source(),
+            body: HeartbeatBody {
+                number: 1,
+                uptime_seconds: 12,
+                firmware: 10_200,
+                condition: condition::CLOCK_ROLLBACK,
+                obeyed,
+            },
+        }
+        .into(),
+        SpoolDrained {
+            heartbeat: HeartbeatObserved {
+                device: device(),
+                epoch: 2,
+                sequence: 1,
+                seen: 43,
+                acked: 0,
+                digest: 0xdead_beef,
+                source: source(),
+                body: HeartbeatBody {
+                    number: 1,
+                    uptime_seconds: 12,
+                    firmware: 10_200,
+                    condition: condition::SPOOL_DROPPED,
+                    obeyed,
+                },
+            },
+            spooled: vec![SpooledBody {
+                boot_count: 3,
+                number: 77,
+                uptime_seconds: 4_620,
+                firmware: 10_100,
+                made: at(7),
+                condition: condition::CLOCK_ROLLBACK,
+            }],
+        }
+        .into(),
+        RejectionSummary {
+            node: 2,
+            from: at(3),
+            until: at(4),
+            entries: vec![RejectionCount {
+                source: source(),
+                reason: RejectionReason::CodeRefused,
+                device: Some(device()),
+                count: 6,
+            }],
+            overflow: 9,
+        }
+        .into(),
+        TamperReported {
+            lot,
+            record,
+            reason: TamperReason::RequiredHardware,
+            mismatched: 2,
+            source: source(),
+        }
+        .into(),
+        CodesRefused {
+            node: 2,
+            entries: vec![RefusedCode { code, device: device(), source: source(), count: 3 }],
+            overflow: 1,
+        }
+        .into(),
+        ConnectionSeen { device: device(), source: source(), network: [38; 8] }.into(),
+        FlagCleared { flag, by: "kim".into(), reason: "proof of purchase".into() }.into(),
+        FlagConfirmed { flag, by: "kim".into(), reason: "copies on a market".into() }.into(),
+        ConfirmationWithdrawn { flag, by: "kim".into(), reason: "another flag was meant".into() }.into(),
+        ScenariosAdopted {
+            text: "[scenario.a]\n".into(),
+            by: "kim".into(),
+            reason: "tried on last year".into(),
+        }
+        .into(),
+        SubjectAllowed {
+            subject: "source shop-7".into(),
+            until: at(8),
+            by: "kim".into(),
+            reason: "our test bench".into(),
+        }
+        .into(),
+        AllowanceEnded {
+            subject: "source shop-7".into(),
+            by: "kim".into(),
+            reason: "the bench is gone".into(),
+        }
+        .into(),
+        PoliciesAdopted {
+            text: "[policy.clone]".into(),
+            by: "kim".into(),
+            reason: "tried on last year".into(),
+        }
+        .into(),
+        CaseDecided {
+            case: 7,
+            decision: Decision::Reversed,
+            by: "kim".into(),
+            reason: "proof of purchase".into(),
+        }
+        .into(),
+        StepApproved {
+            case: 7,
+            approver: "kim".into(),
+            by: "operator kim".into(),
+            reason: "seen in two towns".into(),
+        }
+        .into(),
+        StepRejected { case: 7, by: "operator kim".into(), reason: "a spare board".into() }.into(),
+        HeldStepAllowed {
+            flag: FlagId::from_bytes([8; FlagId::BYTES]),
+            policy: Some("clone".into()),
+            by: "kim".into(),
+            reason: "the copies are sold in one market".into(),
+        }
+        .into(),
+        HeldStepDropped { flag, by: "kim".into(), reason: "a demonstration of two boards".into() }.into(),
+        OperationOrdered {
+            kind: OperationKind::Restrict,
+            device: device(),
+            cause: Cause::Operator { name: "kim".into(), reason: "stolen truck".into() },
+            expires: at(5),
+        }
+        .into(),
+        OperationSettled { device: device(), ordered: 55, settlement: Settlement::Obeyed }.into(),
+        BreakerReset { by: "kim".into(), reason: "one bad batch".into() }.into(),
+        BreakerTripped { by: "kim".into(), reason: "half of a region is flagged".into() }.into(),
+        SourceBanned {
+            source: source(),
+            until: at(9),
+            cause: Cause::Operator { name: "kim".into(), reason: "guesses codes".into() },
+        }
+        .into(),
+        SourceUnbanned { source: source(), by: "kim".into(), reason: "a new owner".into() }.into(),
+        UpdateCreated {
+            offer: vec![31; 300],
+            rules: RolloutRules {
+                phases: vec![
+                    RolloutPhase { permille: 10, seconds: 3_600 },
+                    RolloutPhase { permille: 1_000, seconds: 0 },
+                ],
+                success_permille: 800,
+                failure_permille: 50,
+                sample_min: 20,
+                per_minute_max: 1_000,
+            },
+            by: "kim".into(),
+            reason: "security".into(),
+        }
+        .into(),
+        UpdatePaused { rollout, by: "kim".into(), reason: "look".into() }.into(),
+        UpdateResumed { rollout, by: "kim".into(), reason: "fine".into() }.into(),
+        UpdateAborted { rollout, by: "kim".into(), reason: "not fine".into() }.into(),
+        RequestKeyed { key: [31; 16], content: [32; 16] }.into(),
+        WriteKeyed { caller: [36; 8], key: [37; 16], content: [38; 16], bytes: [39; 16] }.into(),
+        WriteConditioned { subject: WriteSubject::License(license), unchanged_since: 4_711 }.into(),
+        UpdatePlanned {
+            offer: vec![31; 300],
+            rules: RolloutRules {
+                phases: vec![RolloutPhase { permille: 1_000, seconds: 0 }],
+                success_permille: 800,
+                failure_permille: 50,
+                sample_min: 20,
+                per_minute_max: 1_000,
+            },
+            plan: RolloutPlan {
+                first: Some(FirstPhase {
+                    devices: vec![device()],
+                    group: Some("lab".into()),
+                    seconds: 3_600,
+                }),
+                not_before: at(7),
+                windows: vec![UpdateWindow { from_minute: 120, until_minute: 300, days: 0b001_1111 }],
+                utc_offset_minutes: Some(60),
+            },
+            by: "kim".into(),
+            reason: "security".into(),
+        }
+        .into(),
+        UpdateReported { device: device(), rollout, attempt: 1, result: 6, words: "no space".into() }.into(),
+        UpdateRetried { rollout, attempt: 2, by: "kim".into(), reason: "space was made".into() }.into(),
+        UpdatePushed { rollout, phase: 2, by: "kim".into(), reason: "it is fine".into() }.into(),
+        DeviceGroupChanged {
+            group: "lab".into(),
+            joined: vec![device()],
+            left: vec![],
+            by: "kim".into(),
+            reason: "new boards".into(),
+        }
+        .into(),
+    ]
+}
