@@ -40,7 +40,7 @@ mod tree_indexer;
 pub use check::check;
 pub use error::NodeError;
 pub use keyring::load_segment_keys;
-pub use restore_check::working_leader;
+pub use restore_check::{RunningLeader, running_leader};
 pub use running::{Node, NodeDeps};
 
 use crate::config::NodeConfig;

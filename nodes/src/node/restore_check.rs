@@ -13,8 +13,19 @@ use std::time::Duration;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
-/// The leader, if a majority of the voters in the backup answers and follows one.
-pub async fn working_leader(config: &NodeConfig, backup: &Backup) -> Result<Option<NodeId>, NodeError> {
+/// A member that leads.
+pub struct RunningLeader {
+    pub node: NodeId,
+    /// Without a majority the cluster does not work. But the leader remembers how long the log of this node was, and would
+    /// halt at a shorter one.
+    pub has_majority: bool,
+}
+
+/// Asks the members that the backup names.
+pub async fn running_leader(
+    config: &NodeConfig,
+    backup: &Backup,
+) -> Result<Option<RunningLeader>, NodeError> {
     let in_backup = NodeConfig { data_directory: backup.data_directory(), ..config.clone() };
     let roster = Roster::open(&in_backup, Arc::new(OsDisk));
     let tls = PeerTls::load(&config.peers)?;
@@ -32,5 +43,7 @@ pub async fn working_leader(config: &NodeConfig, backup: &Backup) -> Result<Opti
     let followers =
         |leader| answers.clone().filter(|(node, its)| voters.contains(node) && *its == leader).count();
     let leaders = answers.clone().filter(|(node, leader)| node == leader).map(|(node, _)| *node);
-    Ok(leaders.into_iter().find(|leader| 2 * followers(*leader) > voters.len()))
+    let leaders =
+        leaders.map(|node| RunningLeader { node, has_majority: 2 * followers(node) > voters.len() });
+    Ok(leaders.max_by_key(|leader| leader.has_majority))
 }

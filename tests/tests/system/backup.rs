@@ -71,7 +71,13 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
     assert_refused(dir, &restore("backups"), 4, "the cluster works");
+    if cluster.leader().await != Some(3) {
+        muster_json(dir, &["cluster", "transfer-leader", "--to", "3", "--context", "context.json"]);
+    }
     cluster.kill(2).unwrap();
+    assert_refused(dir, &restore("backups"), 4, "node 3 still leads");
+    let held = cluster.statuses().await[0].applied;
+    cluster.kill(3).unwrap();
     assert_refused(dir, &restore("backups"), 2, "is not empty");
     assert_refused(
         dir,
@@ -104,11 +110,10 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
     assert_refused(dir, "node --config nodes/1/node.toml", 1, "run `muster cluster restore` again");
 
     // Node 2 never comes back. Node 3 has the longer log, so nothing that it holds is lost.
-    let held = cluster.statuses().await[0].applied;
     muster_json(dir, &restore("backups").split(' ').collect::<Vec<_>>());
     muster_json(dir, &restore("backups --without 2").split(' ').collect::<Vec<_>>());
     cluster.forget(2);
-    cluster.start(1).unwrap();
+    cluster.launch().await.unwrap();
     let note = dir.join("nodes/1/data/restored.json");
     crate::update::until("the new generation", || (!note.exists()).then_some(())).await;
     assert!(cluster.settle().await.unwrap().iter().all(|status| status.applied > held));

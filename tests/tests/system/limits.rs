@@ -36,18 +36,18 @@ const CONSTANTS: &[(&str, &str)] = &[
     (EVENTS, "UPDATE_LOTS_MAX"),
     (EVENTS, "UPDATE_URLS_MAX"),
     (EVENTS, "UPDATE_URL_BYTES_MAX"),
-    ("projector/src/scenario/mod.rs", "SCENARIOS_MAX"),
+    ("projector/src/rules/scenario/mod.rs", "SCENARIOS_MAX"),
     (EVENTS, "SCENARIOS_BYTES_MAX"),
-    ("projector/src/policy/mod.rs", "POLICIES_MAX"),
-    ("projector/src/policy/mod.rs", "TEXT_BYTES_MAX"),
-    ("projector/src/policy/mod.rs", "STEPS_MAX"),
+    ("projector/src/rules/policy/mod.rs", "POLICIES_MAX"),
+    ("projector/src/rules/policy/mod.rs", "TEXT_BYTES_MAX"),
+    ("projector/src/rules/policy/mod.rs", "STEPS_MAX"),
     (EVENTS, "ALLOWANCES_MAX"),
     ("projector/src/state/bans.rs", "BANS_MAX"),
     ("nodes/src/config/check.rs", "MEMBERS_MAX"),
     ("nodes/src/config/webhooks.rs", "WEBHOOKS_MAX"),
     ("testbed/src/generated/mod.rs", "DEVICES_MAX"),
     ("testbed/src/generated/mod.rs", "HEARTBEATS_MAX"),
-    ("control/src/offline/export/commas.rs", "CELL_LENGTH_MAX"),
+    ("control/src/offline/export/csv_sheet.rs", "CELL_LENGTH_MAX"),
 ];
 
 /// The value of `64 * 1_024`, or of `64 KiB`.

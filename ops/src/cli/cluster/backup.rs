@@ -10,6 +10,7 @@ use events::ids::{ClusterId, LogIndex, NodeId};
 use events::log::keys::SegmentKeys;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
+use nodes::node::{RunningLeader, running_leader};
 use nodes::storage::backup::{self, Backup, BackupError, ReportProgress, RestoreOutcome};
 use nodes::storage::error::StorageError;
 use serde::Serialize;
@@ -34,7 +35,7 @@ pub(crate) struct BackupArguments {
 ///
 /// Run it on the machine of each lost node, then start all nodes in any order. They continue the longest log, and start a new
 /// generation by themselves. Nothing is overwritten. Exit code 2: the backup is of another cluster or node, or the directory
-/// is not empty. 4: the cluster still works. 5: the backup is cut off or damaged.
+/// is not empty. 4: a member still leads. 5: the backup is cut off or damaged.
 #[derive(Args)]
 pub(crate) struct RestoreArguments {
     /// The node's configuration (TOML)
@@ -79,12 +80,17 @@ pub(super) async fn run_restore(global: &Global, arguments: RestoreArguments) ->
         return print(global, &backup, None, "every file is as it was backed up");
     }
     control::tls::install_provider();
-    if let Some(leader) = nodes::node::working_leader(&config, &backup).await? {
-        let why = format!(
-            "the cluster works, and node {leader} leads it. A node with older data must not join it. Replace this node \
-             instead: `muster cluster extend`, `muster member add`, `muster member remove {}`",
-            config.node
-        );
+    if let Some(RunningLeader { node, has_majority }) = running_leader(&config, &backup).await? {
+        let why = match has_majority {
+            true => format!(
+                "the cluster works, and node {node} leads it. A node with older data must not join it. Replace this node \
+                 instead: `muster cluster extend`, `muster member add`, `muster member remove {}`",
+                config.node
+            ),
+            false => format!(
+                "node {node} still leads, without a majority. Stop it, restore, and then start all nodes"
+            ),
+        };
         return Err(coded(REFUSED, why));
     }
     let now = SystemClock::new().now();
