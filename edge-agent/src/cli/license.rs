@@ -17,7 +17,7 @@ pub fn show(wanted: &LicenseArgs, config_file: &Path, output: Output) -> Result<
     let socket = wanted.socket.clone().unwrap_or_else(|| socket_of(config_file));
     let answer = client::ask(&socket, &wanted.app, nonce).map_err(|error| {
         let code = match error {
-            ClientError::Refused { .. } => REFUSED,
+            ClientError::Refused { .. } | ClientError::Mistyped(_) => REFUSED,
             ClientError::Socket { .. } => UNREACHABLE,
             ClientError::Answer(_) | ClientError::Proof(_) => FAILED,
         };

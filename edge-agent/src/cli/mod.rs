@@ -107,7 +107,9 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
     let outcome =
         activate(config, code, Duration::from_secs(wanted.timeout)).await.map_err(|error| match error {
             ActivateError::Code(_) => Failure::new(exit::USAGE, error),
-            ActivateError::NoAnswer(_) | ActivateError::Control(ControlError::NoAnswer) => {
+            ActivateError::NoAnswer(_)
+            | ActivateError::NotSent(_)
+            | ActivateError::Control(ControlError::NoAnswer | ControlError::Dropped) => {
                 Failure::new(exit::UNREACHABLE, error)
             }
             ActivateError::Agent(error) => agent_failure(error),

@@ -40,7 +40,7 @@ pub fn examine(
 }
 
 pub fn socket(config: &Config, report: &mut Report) {
-    if config.license.apps.is_empty() {
+    if !config.license.is_used() {
         return;
     }
     let folder = config.license.socket.parent().unwrap_or(Path::new("/"));

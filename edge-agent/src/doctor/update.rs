@@ -31,12 +31,14 @@ pub async fn examine(config: &Config, clock: &CertificateClock, report: &mut Rep
             report.add(UpdateHookUnusable, format!("{kind}: `{}` {why}", hook.program().display()));
         }
     }
-    let http = HttpClient::new(update.ca_file.as_deref(), clock.clone());
+    let http = update.http(clock.clone());
     // An image that somebody built by hand often has no certificates.
     if let Err(error) = http.read_roots() {
         report.add(UpdateCertificates, error);
     }
-    if let Some(why) = offer_in_the_way(update, http).await {
+    if let Err(error) = http.proxy() {
+        report.add(UpdateOfferUnreachable, error);
+    } else if let Some(why) = offer_in_the_way(update, http).await {
         report.add(UpdateOfferUnreachable, why);
     }
     if report.findings.len() == before {

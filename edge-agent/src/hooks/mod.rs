@@ -15,6 +15,6 @@ mod queue;
 mod runner;
 
 pub use config::{HookCommand, HooksConfig};
-pub use occasion::{Occasion, TerminalStanding};
+pub use occasion::{Notice, Occasion, TerminalStanding};
 pub use queue::HookQueue;
 pub use runner::{HookEnd, HookOutcome, run_hook, run_hook_with};

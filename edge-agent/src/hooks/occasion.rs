@@ -27,10 +27,19 @@ pub struct TerminalStanding {
 pub enum Occasion {
     /// `full` or `restricted`: at each start, and when it changes.
     Standing(TerminalStanding),
-    /// The cluster offers an update under this id. The hook gets only the id; the agent fetches and checks the offer
-    /// itself.
-    Update(DirectiveId),
-    Notify(DirectiveId),
+    /// The cluster offers an update under this id. These variables describe the offer, if a pinned key signed it.
+    Update(DirectiveId, Vec<(&'static str, String)>),
+    Notify(Notice),
+}
+
+/// What the cluster has to tell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// The screen should show this case.
+    Case(ShownCase),
+    /// The screen should ask for the activation code.
+    Code,
+    Directive(DirectiveId),
 }
 
 impl Occasion {
@@ -39,7 +48,7 @@ impl Occasion {
         match self {
             Occasion::Standing(TerminalStanding { standing: Standing::Full, .. }) => "full",
             Occasion::Standing(TerminalStanding { standing: Standing::Restricted, .. }) => "restricted",
-            Occasion::Update(_) => "update",
+            Occasion::Update(..) => "update",
             Occasion::Notify(_) => "notify",
         }
     }
@@ -52,7 +61,7 @@ impl Occasion {
             Occasion::Standing(TerminalStanding { standing: Standing::Restricted, .. }) => {
                 hooks.restricted.as_ref()
             }
-            Occasion::Update(_) => hooks.update.as_ref(),
+            Occasion::Update(..) => hooks.update.as_ref(),
             Occasion::Notify(_) => hooks.notify.as_ref(),
         }
     }
@@ -71,11 +80,21 @@ impl Occasion {
                 variables.extend(standing.reason.map(|reason| ("MUSTER_REASON", reason.to_string())));
                 variables.extend(standing.case.as_ref().map(|case| ("MUSTER_CASE", case.number.to_string())));
             }
-            Occasion::Update(id) | Occasion::Notify(id) => {
-                let DirectiveId { generation, index, ordinal } = id;
-                variables.push(("MUSTER_DIRECTIVE", format!("{generation}.{index}.{ordinal}")));
+            Occasion::Update(id, offer) => variables.extend([&[directive(*id)], &offer[..]].concat()),
+            Occasion::Notify(Notice::Case(case)) => variables.extend([
+                ("MUSTER_NOTICE", "case".to_owned()),
+                ("MUSTER_CASE", case.number.to_string()),
+                ("MUSTER_CASE_REASON", case.reason.clone()),
+            ]),
+            Occasion::Notify(Notice::Code) => variables.push(("MUSTER_NOTICE", "code".to_owned())),
+            Occasion::Notify(Notice::Directive(id)) => {
+                variables.extend([("MUSTER_NOTICE", "directive".to_owned()), directive(*id)]);
             }
         }
         variables
     }
+}
+
+fn directive(DirectiveId { generation, index, ordinal }: DirectiveId) -> (&'static str, String) {
+    ("MUSTER_DIRECTIVE", format!("{generation}.{index}.{ordinal}"))
 }

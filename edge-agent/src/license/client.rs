@@ -1,14 +1,21 @@
-//! The client: `muster-agent license` uses it, and apps in other languages can follow it.
+//! The client in Rust. `examples/c/` has the same one in C.
 
-use super::wire::{ANSWER_BYTES_MAX, Answer, Nonce, Question, Reply};
+use super::TerminalState;
+use super::wire::{
+    ANSWER_BYTES_MAX, Answer, CODE_MISTYPED, Nonce, QUESTION_BYTES_MAX, Question, Reply, StateQuestion,
+    StateReply,
+};
 use events::ids::AppName;
 use events::license::LicenseRefusal;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use zeroize::Zeroizing;
 
-/// An exchange takes a few milliseconds, and a busy agent refuses at once.
+/// An exchange takes a few milliseconds, and a busy agent refuses within 2 s.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Debug, thiserror::Error)]
@@ -21,29 +28,89 @@ pub enum ClientError {
     Proof(PathBuf),
     #[error("{refused}: {explained}")]
     Refused { refused: LicenseRefusal, explained: String },
+    #[error("{CODE_MISTYPED}: {0}")]
+    Mistyped(String),
 }
 
-/// Asks for the token of `app`, with a nonce that was never used before, and checks the proof.
+/// Each call is a connection of its own.
+pub struct Client<'a> {
+    pub socket: &'a Path,
+    /// For the whole answer.
+    pub time_limit: Duration,
+}
+
+/// [`Client::token`] with the usual time limit.
 pub fn ask(socket: &Path, app: &AppName, nonce: Nonce) -> Result<Answer, ClientError> {
-    let failed = |source| ClientError::Socket { path: socket.to_owned(), source };
-    let line = exchange(socket, &Question { app: app.clone(), nonce }).map_err(failed)?;
-    match serde_json::from_slice(&line) {
-        Ok(Reply::Handed(answer)) if answer.proves(app, nonce) => Ok(answer),
-        Ok(Reply::Handed(_)) => Err(ClientError::Proof(socket.to_owned())),
-        Ok(Reply::Refused { refused, explained }) => Err(ClientError::Refused { refused, explained }),
-        Err(_) => Err(ClientError::Answer(socket.to_owned())),
-    }
+    Client::new(socket).token(app, nonce)
 }
 
-fn exchange(socket: &Path, question: &Question) -> io::Result<Vec<u8>> {
-    let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    let mut line = serde_json::to_vec(question).map_err(io::Error::other)?;
-    line.push(b'\n');
-    // An agent that refuses may close the connection before it reads the question. Its answer can still be read.
-    let _hung_up = stream.write_all(&line);
-    let mut answer = Vec::with_capacity(ANSWER_BYTES_MAX);
-    BufReader::new(stream.take(ANSWER_BYTES_MAX as u64)).read_until(b'\n', &mut answer)?;
-    Ok(answer)
+impl<'a> Client<'a> {
+    #[must_use]
+    pub fn new(socket: &'a Path) -> Self {
+        Client { socket, time_limit: TIMEOUT }
+    }
+
+    /// Whether the terminal may play, and what its screen shows.
+    pub fn state(&self) -> Result<TerminalState, ClientError> {
+        self.ask_state(&StateQuestion::State {})
+    }
+
+    /// Hands over the code that the customer typed. Ask for the state until `code_pending` is false.
+    pub fn activate(&self, code: &str) -> Result<TerminalState, ClientError> {
+        self.ask_state(&StateQuestion::Activate { code: Zeroizing::new(code.to_owned()) })
+    }
+
+    /// Asks for the token of `app`, with a nonce that was never used before, and checks the proof.
+    pub fn token(&self, app: &AppName, nonce: Nonce) -> Result<Answer, ClientError> {
+        match self.exchange(&Question { app: app.clone(), nonce })? {
+            Reply::Handed(answer) if answer.proves(app, nonce) => Ok(answer),
+            Reply::Handed(_) => Err(ClientError::Proof(self.socket.to_owned())),
+            Reply::Refused { refused, explained } => Err(ClientError::Refused { refused, explained }),
+        }
+    }
+
+    fn ask_state(&self, question: &StateQuestion) -> Result<TerminalState, ClientError> {
+        let (name, explained) = match self.exchange(question)? {
+            StateReply::State(state) => return Ok(state),
+            StateReply::Refused { refused, explained } => (refused, explained),
+        };
+        Err(match LicenseRefusal::ALL.iter().find(|known| known.as_str() == name) {
+            Some(&refused) => ClientError::Refused { refused, explained },
+            None if name == CODE_MISTYPED => ClientError::Mistyped(explained),
+            None => ClientError::Answer(self.socket.to_owned()),
+        })
+    }
+
+    fn exchange<T: DeserializeOwned>(&self, question: &impl Serialize) -> Result<T, ClientError> {
+        let mut line = Zeroizing::new([b'\n'; QUESTION_BYTES_MAX]);
+        let mut room = &mut line[..QUESTION_BYTES_MAX - 1];
+        // Only a code can be too long.
+        serde_json::to_writer(&mut room, question)
+            .map_err(|_| ClientError::Mistyped("this is too long for an activation code".to_owned()))?;
+        let length = QUESTION_BYTES_MAX - room.len();
+        let answer = self.send(&line[..length]);
+        let answer = answer.map_err(|source| ClientError::Socket { path: self.socket.to_owned(), source })?;
+        serde_json::from_slice(&answer).map_err(|_| ClientError::Answer(self.socket.to_owned()))
+    }
+
+    fn send(&self, line: &[u8]) -> io::Result<Vec<u8>> {
+        let until = Instant::now() + self.time_limit;
+        let mut stream = UnixStream::connect(self.socket)?;
+        // An agent that refuses may close the connection before it reads the question. Its answer can still be read.
+        let _hung_up = stream.write_all(line);
+        let (mut answer, mut length) = (vec![0; ANSWER_BYTES_MAX], 0);
+        while length < ANSWER_BYTES_MAX && !answer[..length].contains(&b'\n') {
+            let left = until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
+            stream.set_read_timeout(Some(left.ok_or(ErrorKind::TimedOut)?))?;
+            match stream.read(&mut answer[length..]) {
+                Ok(0) if length == 0 => return Err(ErrorKind::UnexpectedEof.into()),
+                Ok(0) => break,
+                Ok(read) => length += read,
+                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        answer.truncate(length);
+        Ok(answer)
+    }
 }

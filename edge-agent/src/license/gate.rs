@@ -1,67 +1,110 @@
-//! Decides who may ask for the license token, and how often. Pure: user id and time are arguments.
+//! Decides who may ask what, and how often. Pure: client and time are arguments.
 //!
 //! Invariants:
-//! - The gate stores nothing for a user id that no app lists, so the config bounds its memory.
-//! - One user id holds at most [`CONNECTIONS_PER_UID_MAX`] connections and gets at most its bucket's worth of signatures, so
-//!   a faulty app does not affect the others.
+//! - The gate stores nothing for a user id that the config does not list, so the config bounds its memory.
+//! - A process that hangs cannot take all connections of its user, and a user takes nothing from another one.
+//! - A user gets at most its buckets' worth of signatures and of codes.
 
+use super::LicenseConfig;
 use events::ids::AppName;
 use events::license::LicenseRefusal;
 use std::collections::BTreeMap;
 
-/// Connections of one user id at a time.
-const CONNECTIONS_PER_UID_MAX: u32 = 4;
-/// Answers without a pause.
+/// Connections at a time.
+const CONNECTIONS_PER_PROCESS_MAX: usize = 4;
+const CONNECTIONS_PER_UID_MAX: usize = 12;
+/// Tokens, and codes, without a pause.
 const BURST: u64 = 4;
-/// The time after which one more answer is allowed.
+/// The time after which one more token is allowed.
 const REFILL_MILLIS: u64 = 1_000;
+/// The same for a code. Each is written to flash, and a wrong one counts against the terminal.
+const CODE_REFILL_MILLIS: u64 = 10_000;
 
-pub struct Gate {
-    apps: BTreeMap<AppName, Vec<u32>>,
-    askers: BTreeMap<u32, UserQuota>,
+/// A client, as the kernel names it.
+#[derive(Clone, Copy)]
+pub struct Peer {
+    pub uid: u32,
+    pub pid: i32,
 }
 
-#[derive(Clone, Copy)]
+pub struct Gate {
+    config: LicenseConfig,
+    users: BTreeMap<u32, UserQuota>,
+}
+
+#[derive(Default)]
 struct UserQuota {
-    connections: u32,
-    answers_left: u64,
-    /// The time up to which the bucket was refilled.
+    /// The process of each connection.
+    connections: Vec<i32>,
+    tokens: Bucket,
+    codes: Bucket,
+}
+
+#[derive(Default)]
+struct Bucket {
+    taken: u64,
+    /// The time up to which it was refilled.
     filled: u64,
 }
 
 impl Gate {
-    pub fn new(apps: BTreeMap<AppName, Vec<u32>>) -> Self {
-        let asker = UserQuota { connections: 0, answers_left: BURST, filled: 0 };
-        let askers = apps.values().flatten().map(|uid| (*uid, asker)).collect();
-        Gate { apps, askers }
+    pub fn new(config: LicenseConfig) -> Self {
+        let listed = config.apps.values().flatten().chain(&config.may_activate);
+        let users = listed.map(|uid| (*uid, UserQuota::default())).collect();
+        Gate { config, users }
     }
 
-    /// A client connected. If this returns true, the caller must call `leave` later.
-    pub fn enter(&mut self, uid: u32) -> Result<(), LicenseRefusal> {
-        let asker = self.askers.get_mut(&uid).ok_or(LicenseRefusal::NotAllowed)?;
-        if asker.connections >= CONNECTIONS_PER_UID_MAX {
+    /// A client connected. It may ask for the state. If this succeeds, the caller must call `leave` later.
+    pub fn enter(&mut self, peer: Peer) -> Result<(), LicenseRefusal> {
+        let connections = &mut self.user(peer.uid)?.connections;
+        let own = connections.iter().filter(|pid| **pid == peer.pid).count();
+        if own >= CONNECTIONS_PER_PROCESS_MAX || connections.len() >= CONNECTIONS_PER_UID_MAX {
             return Err(LicenseRefusal::Unavailable);
         }
-        asker.connections += 1;
+        connections.push(peer.pid);
         Ok(())
     }
 
-    pub fn leave(&mut self, uid: u32) {
-        if let Some(asker) = self.askers.get_mut(&uid) {
-            asker.connections = asker.connections.saturating_sub(1);
+    pub fn leave(&mut self, peer: Peer) {
+        if let Ok(user) = self.user(peer.uid)
+            && let Some(at) = user.connections.iter().position(|pid| *pid == peer.pid)
+        {
+            user.connections.swap_remove(at);
         }
     }
 
-    /// A question of `uid` for `app` at `now`, monotonic milliseconds. A question for an app of another user costs as
-    /// much as one for an own app.
+    /// A question of `uid` for the token of `app` at `now`, monotonic milliseconds. A question for an app of another
+    /// user costs as much as one for an own app.
     pub fn ask(&mut self, uid: u32, app: &AppName, now: u64) -> Result<(), LicenseRefusal> {
-        let asker = self.askers.get_mut(&uid).ok_or(LicenseRefusal::NotAllowed)?;
-        let refills = now.saturating_sub(asker.filled) / REFILL_MILLIS;
-        asker.answers_left = (asker.answers_left + refills).min(BURST);
-        asker.filled += refills * REFILL_MILLIS;
-        asker.answers_left = asker.answers_left.checked_sub(1).ok_or(LicenseRefusal::RateExceeded)?;
-        let listed = self.apps.get(app).is_some_and(|uids| uids.contains(&uid));
+        self.user(uid)?.tokens.take(now, REFILL_MILLIS)?;
+        let listed = self.config.apps.get(app).is_some_and(|uids| uids.contains(&uid));
         if listed { Ok(()) } else { Err(LicenseRefusal::NotAllowed) }
+    }
+
+    pub fn may_activate(&self, uid: u32) -> Result<(), LicenseRefusal> {
+        if self.config.may_activate.contains(&uid) { Ok(()) } else { Err(LicenseRefusal::NotAllowed) }
+    }
+
+    /// `uid` hands over a code without a typing mistake.
+    pub fn give_code(&mut self, uid: u32, now: u64) -> Result<(), LicenseRefusal> {
+        self.user(uid)?.codes.take(now, CODE_REFILL_MILLIS)
+    }
+
+    fn user(&mut self, uid: u32) -> Result<&mut UserQuota, LicenseRefusal> {
+        self.users.get_mut(&uid).ok_or(LicenseRefusal::NotAllowed)
+    }
+}
+
+impl Bucket {
+    fn take(&mut self, now: u64, refill_millis: u64) -> Result<(), LicenseRefusal> {
+        let refills = now.saturating_sub(self.filled) / refill_millis;
+        self.filled += refills * refill_millis;
+        self.taken = self.taken.saturating_sub(refills);
+        if self.taken >= BURST {
+            return Err(LicenseRefusal::RateExceeded);
+        }
+        self.taken += 1;
+        Ok(())
     }
 }
 
@@ -70,9 +113,12 @@ mod tests {
     use super::*;
 
     fn gate() -> Gate {
-        Gate::new(
-            [("player".parse().unwrap(), vec![1000, 1001]), ("radio".parse().unwrap(), vec![1002])].into(),
-        )
+        let apps = [(app("player"), vec![1000, 1001]), (app("radio"), vec![1002])].into();
+        Gate::new(LicenseConfig { apps, may_activate: vec![1003], ..LicenseConfig::default() })
+    }
+
+    fn peer(uid: u32, pid: i32) -> Peer {
+        Peer { uid, pid }
     }
 
     fn app(name: &str) -> AppName {
@@ -82,8 +128,8 @@ mod tests {
     #[test]
     fn an_app_is_who_the_kernel_says_and_nobody_else() {
         let mut gate = gate();
-        assert_eq!(gate.enter(0), Err(LicenseRefusal::NotAllowed), "not even root");
-        assert_eq!(gate.enter(1000), Ok(()));
+        assert_eq!(gate.enter(peer(0, 1)), Err(LicenseRefusal::NotAllowed), "not even root");
+        assert_eq!(gate.enter(peer(1000, 1)), Ok(()));
         assert_eq!(gate.ask(1000, &app("player"), 0), Ok(()));
         assert_eq!(gate.ask(1000, &app("radio"), 0), Err(LicenseRefusal::NotAllowed));
         assert_eq!(gate.ask(1000, &app("nobody"), 0), Err(LicenseRefusal::NotAllowed));
@@ -109,14 +155,23 @@ mod tests {
     }
 
     #[test]
-    fn seats_are_bounded_and_given_back() {
+    fn connections_are_bounded_for_each_process_and_each_user_and_given_back() {
         let mut gate = gate();
-        for _ in 0..CONNECTIONS_PER_UID_MAX {
-            assert_eq!(gate.enter(1000), Ok(()));
-        }
-        assert_eq!(gate.enter(1000), Err(LicenseRefusal::Unavailable));
-        assert_eq!(gate.enter(1001), Ok(()));
-        gate.leave(1000);
-        assert_eq!(gate.enter(1000), Ok(()));
+        let mut entered = |uid, pid| (0..100).filter(|_| gate.enter(peer(uid, pid)).is_ok()).count();
+        assert_eq!([1, 2, 3, 4].map(|pid| entered(1000, pid)), [4, 4, 4, 0]);
+        assert_eq!(entered(1001, 5), 4);
+        assert_eq!(gate.enter(peer(1000, 4)), Err(LicenseRefusal::Unavailable));
+        gate.leave(peer(1000, 1));
+        assert_eq!(gate.enter(peer(1000, 4)), Ok(()));
+    }
+
+    #[test]
+    fn the_right_to_a_token_and_the_right_to_activate_are_separate_and_codes_are_few() {
+        let mut gate = gate();
+        assert_eq!(gate.may_activate(1000), Err(LicenseRefusal::NotAllowed));
+        assert_eq!((gate.enter(peer(1003, 1)), gate.may_activate(1003)), (Ok(()), Ok(())));
+        assert_eq!(gate.ask(1003, &app("player"), 0), Err(LicenseRefusal::NotAllowed));
+        let in_a_minute = (0..60_000).filter(|now| gate.give_code(1003, *now).is_ok()).count();
+        assert_eq!(in_a_minute, 9);
     }
 }

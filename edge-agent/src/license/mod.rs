@@ -1,8 +1,8 @@
-//! Gives apps on the terminal the license token: over a Unix socket, with one question and one answer per connection
-//! (`docs/protocol.md` 6.3).
+//! The socket for the terminal's other programs: they get the terminal's state and the license token, and hand over
+//! the activation code. A connection has one question and one answer (`docs/middleware.md`).
 //!
 //! ```text
-//!   app ──▶ socket.rs ──▶ gate.rs (uid, app, rate) ──▶ the agent's loop ──▶ Machine::hand_out_license
+//!   app ──▶ socket.rs ──▶ gate.rs (uid, app, rate) ──▶ the agent's loop ──▶ the machine
 //!                 ◀── wire.rs (JSON lines)                                  judges and signs
 //! ```
 
@@ -10,6 +10,8 @@ pub mod client;
 mod config;
 mod gate;
 pub mod socket;
+mod state;
 pub mod wire;
 
 pub use config::{LICENSE_SOCKET, LicenseConfig};
+pub use state::TerminalState;

@@ -1,29 +1,28 @@
 //! The server of the license socket. Connections, bytes, time and signatures are all bounded.
 
-use super::LicenseConfig;
-use super::gate::Gate;
-use super::wire::{QUESTION_BYTES_MAX, Question, Reply};
+use super::gate::{Gate, Peer};
+use super::wire::{CODE_MISTYPED, QUESTION_BYTES_MAX, Question, Reply, StateQuestion, StateReply};
+use super::{LicenseConfig, TerminalState};
 use crate::machine::HandedLicense;
 use crate::platform::clock::Clock;
 use events::ids::AppName;
-use events::license::LicenseRefusal;
 use events::license::proof::NONCE_BYTES;
+use events::license::{ActivationCode, LicenseRefusal};
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
+use zeroize::Zeroizing;
 
-/// Connections at one time; the others wait in the kernel's queue.
-const CONNECTIONS_MAX: usize = 16;
 /// Questions that wait for the agent's loop.
 const WAITING_MAX: usize = 8;
-/// The time limit for a client that connects and does not write or read.
+/// The time limit for a client that connects and does not write or read, and for the agent's loop.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after `accept` failed, for example because there are no free file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -36,11 +35,13 @@ pub struct LicenseSocketError {
 }
 
 /// A question that passed the gate, and the channel for its answer.
-pub struct LicenseRequest {
-    pub app: AppName,
-    pub nonce: [u8; NONCE_BYTES],
-    pub answer: oneshot::Sender<Result<HandedLicense, LicenseRefusal>>,
+pub enum LicenseRequest {
+    Token { app: AppName, nonce: [u8; NONCE_BYTES], answer: Answering<HandedLicense> },
+    State(Answering<TerminalState>),
+    Activate(ActivationCode, Answering<TerminalState>),
 }
+
+type Answering<T> = oneshot::Sender<Result<T, LicenseRefusal>>;
 
 /// The running agent's socket. Dropping it closes and removes it.
 pub struct LicenseSocket {
@@ -50,16 +51,16 @@ pub struct LicenseSocket {
 }
 
 impl LicenseSocket {
-    /// None if the config lists no app. The caller must have the instance lock, because this removes the socket file
+    /// None if the config lists nobody. The caller must have the instance lock, because this removes the socket file
     /// of an agent that crashed.
     pub fn listen(config: &LicenseConfig) -> Result<Option<Self>, LicenseSocketError> {
-        if config.apps.is_empty() {
+        if !config.is_used() {
             return Ok(None);
         }
         let path = config.socket.clone();
         let listener = bind(&path).map_err(|source| LicenseSocketError { path: path.clone(), source })?;
         let (sender, questions) = mpsc::channel(WAITING_MAX);
-        let gate = Arc::new(Mutex::new(Gate::new(config.apps.clone())));
+        let gate = Arc::new(Mutex::new(Gate::new(config.clone())));
         let listening =
             tokio::spawn(accept(listener, ConnectionHandler { gate, sender, clock: Clock::start() }));
         Ok(Some(LicenseSocket { path, questions, listening }))
@@ -96,9 +97,9 @@ struct ConnectionHandler {
     clock: Clock,
 }
 
+/// The gate decides before the next connection is accepted, so it bounds the open files and the tasks.
 async fn accept(listener: UnixListener, handler: ConnectionHandler) {
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    while let Ok(slot) = connections.clone().acquire_owned().await {
+    loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
@@ -107,23 +108,18 @@ async fn accept(listener: UnixListener, handler: ConnectionHandler) {
                 continue;
             }
         };
-        let handler = handler.clone();
-        tokio::spawn(async move {
-            handler.serve(stream).await;
-            drop(slot);
-        });
-    }
-}
-
-/// A connection that counts against one user id.
-struct ConnectionSlot<'a> {
-    gate: &'a Mutex<Gate>,
-    uid: u32,
-}
-
-impl Drop for ConnectionSlot<'_> {
-    fn drop(&mut self) {
-        locked(self.gate).leave(self.uid);
+        let Ok(credentials) = stream.peer_cred() else { continue };
+        let peer = Peer { uid: credentials.uid(), pid: credentials.pid().unwrap_or(0) };
+        let entered = locked(&handler.gate).enter(peer);
+        match entered {
+            Ok(()) => drop(tokio::spawn(handler.clone().serve(stream, peer))),
+            Err(refused) => {
+                tracing::debug!(uid = peer.uid, %refused, "a connection to the license socket was refused");
+                // The buffer of a new connection takes the whole line at once.
+                let line = line_of(&Reply::from(Err(refused)));
+                let _gone = stream.into_std().and_then(|mut stream| io::Write::write(&mut stream, &line));
+            }
+        }
     }
 }
 
@@ -134,38 +130,79 @@ fn locked(gate: &Mutex<Gate>) -> std::sync::MutexGuard<'_, Gate> {
 
 impl ConnectionHandler {
     /// One question, one answer.
-    async fn serve(&self, mut stream: UnixStream) {
-        let Ok(peer) = stream.peer_cred() else { return };
-        let reply = Reply::from(self.judge(&mut stream, peer.uid()).await);
-        if let Reply::Refused { refused, .. } = &reply {
-            tracing::debug!(uid = peer.uid(), %refused, "a license question was refused");
-        }
-        let Ok(mut line) = serde_json::to_string(&reply) else { return };
-        line.push('\n');
-        let _gone = timeout(TIMEOUT, stream.write_all(line.as_bytes())).await;
+    async fn serve(self, mut stream: UnixStream, peer: Peer) {
+        let question = timeout(TIMEOUT, read_line(&mut stream)).await.ok().flatten().unwrap_or_default();
+        let answer = self.answer(&question, peer.uid).await;
+        let _gone = timeout(TIMEOUT, stream.write_all(&answer)).await;
+        locked(&self.gate).leave(peer);
     }
 
-    async fn judge(&self, stream: &mut UnixStream, uid: u32) -> Result<HandedLicense, LicenseRefusal> {
-        locked(&self.gate).enter(uid)?;
-        let _slot = ConnectionSlot { gate: &self.gate, uid };
-        let question = timeout(TIMEOUT, read_question(stream)).await.ok().flatten();
-        let question = question.ok_or(LicenseRefusal::Malformed)?;
-        locked(&self.gate).ask(uid, &question.app, self.clock.now().monotonic_millis)?;
+    async fn answer(&self, question: &[u8], uid: u32) -> Vec<u8> {
+        if let Ok(question) = serde_json::from_slice(question) {
+            return line_of(&Reply::from(self.token(question, uid).await));
+        }
+        line_of(&match serde_json::from_slice(question) {
+            Ok(StateQuestion::State {}) => self.ask_the_loop(LicenseRequest::State).await.into(),
+            Ok(StateQuestion::Activate { code }) => {
+                self.activate(&code, uid).await.unwrap_or_else(|refused| Err(refused).into())
+            }
+            Err(_) => StateReply::from(Err(LicenseRefusal::Malformed)),
+        })
+    }
+
+    async fn token(&self, question: Question, uid: u32) -> Result<HandedLicense, LicenseRefusal> {
+        let Question { app, nonce } = question;
+        locked(&self.gate).ask(uid, &app, self.clock.now().monotonic_millis)?;
+        self.ask_the_loop(|answer| LicenseRequest::Token { app, nonce: nonce.0, answer }).await
+    }
+
+    /// A typing mistake does not count against the client, and does not reach the cluster.
+    async fn activate(&self, code: &str, uid: u32) -> Result<StateReply, LicenseRefusal> {
+        locked(&self.gate).may_activate(uid)?;
+        let code = match code.parse::<ActivationCode>() {
+            Ok(code) => code,
+            Err(why) => {
+                return Ok(StateReply::Refused {
+                    refused: CODE_MISTYPED.to_owned(),
+                    explained: why.to_string(),
+                });
+            }
+        };
+        locked(&self.gate).give_code(uid, self.clock.now().monotonic_millis)?;
+        self.ask_the_loop(|answer| LicenseRequest::Activate(code, answer)).await.map(StateReply::State)
+    }
+
+    /// Questions wait in the order in which they came.
+    async fn ask_the_loop<T>(
+        &self,
+        request: impl FnOnce(Answering<T>) -> LicenseRequest,
+    ) -> Result<T, LicenseRefusal> {
         let (answer, judged) = oneshot::channel();
-        let asked = LicenseRequest { app: question.app, nonce: question.nonce.0, answer };
-        self.sender.try_send(asked).map_err(|_| LicenseRefusal::Unavailable)?;
-        match timeout(TIMEOUT, judged).await {
-            Ok(Ok(judged)) => judged,
-            Ok(Err(_)) | Err(_) => Err(LicenseRefusal::Unavailable),
+        let asked = async {
+            self.sender.send(request(answer)).await.ok()?;
+            judged.await.ok()
+        };
+        timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or(Err(LicenseRefusal::Unavailable))
+    }
+}
+
+/// The first line, without its line feed; none if it is too long or does not end. It may hold an activation code.
+async fn read_line(stream: &mut UnixStream) -> Option<Zeroizing<Vec<u8>>> {
+    let (mut line, mut length) = (Zeroizing::new(vec![0; QUESTION_BYTES_MAX]), 0);
+    loop {
+        length += stream.read(&mut line[length..]).await.ok().filter(|read| *read > 0)?;
+        if let Some(end) = line[..length].iter().position(|byte| *byte == b'\n') {
+            line.truncate(end);
+            return Some(line);
+        }
+        if length == QUESTION_BYTES_MAX {
+            return None;
         }
     }
 }
 
-/// None if the bytes are not a question.
-async fn read_question(stream: &mut UnixStream) -> Option<Question> {
-    let mut line = Vec::with_capacity(QUESTION_BYTES_MAX);
-    let mut reader = BufReader::with_capacity(QUESTION_BYTES_MAX, stream.take(QUESTION_BYTES_MAX as u64));
-    reader.read_until(b'\n', &mut line).await.ok()?;
-    line.pop_if(|last| *last == b'\n')?;
-    serde_json::from_slice(&line).ok()
+fn line_of(reply: &impl serde::Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(reply).unwrap_or_default();
+    line.push(b'\n');
+    line
 }

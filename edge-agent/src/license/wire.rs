@@ -1,5 +1,6 @@
 //! The lines of the license socket.
 
+use super::TerminalState;
 use crate::machine::HandedLicense;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use events::identity::key::{PublicKey, Signature};
@@ -8,13 +9,33 @@ use events::license::proof::NONCE_BYTES;
 use events::license::{LicenseRefusal, ProofStatement};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 /// The longest question, with its line feed.
 pub const QUESTION_BYTES_MAX: usize = 256;
 /// The longest answer or refusal, with its line feed: a token of 1536 bytes and the other fields.
 pub const ANSWER_BYTES_MAX: usize = 4096;
 
-/// What an app asks.
+/// The refusal of a code whose check character does not fit. It is no `LicenseRefusal`, which is a closed list.
+pub const CODE_MISTYPED: &str = "CODE_MISTYPED";
+
+/// The questions that are answered with the terminal's state.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum StateQuestion {
+    State {},
+    Activate { code: Zeroizing<String> },
+}
+
+/// The answer to a [`StateQuestion`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum StateReply {
+    State(TerminalState),
+    Refused { refused: String, explained: String },
+}
+
+/// The question for the token.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Question {
@@ -77,17 +98,31 @@ impl From<Result<HandedLicense, LicenseRefusal>> for Reply {
     }
 }
 
+impl From<Result<TerminalState, LicenseRefusal>> for StateReply {
+    fn from(judged: Result<TerminalState, LicenseRefusal>) -> Self {
+        let refusal = |refused: LicenseRefusal| StateReply::Refused {
+            refused: refused.as_str().to_owned(),
+            explained: explain(refused).to_owned(),
+        };
+        judged.map_or_else(refusal, StateReply::State)
+    }
+}
+
 /// What the developer of the app or of the terminal should do.
 #[must_use]
 pub fn explain(refused: LicenseRefusal) -> &'static str {
     match refused {
         LicenseRefusal::Malformed => {
-            "expected one line {\"app\":\"<name>\",\"nonce\":\"<64 hexadecimal digits>\"} of at most 256 bytes"
+            "expected one line of at most 256 bytes within 2 s: {\"app\":\"<name>\",\"nonce\":\"<64 hexadecimal digits>\"}, \
+             {\"ask\":\"state\"} or {\"ask\":\"activate\",\"code\":\"<code>\"}"
         }
         LicenseRefusal::NotAllowed => {
-            "list this app and its user id under [license.apps] of the agent's config"
+            "list this app and its user id under [license.apps] of the agent's config; to hand over a code, list the \
+             user id in [license] may_activate"
         }
-        LicenseRefusal::RateExceeded => "keep the answer and ask once per start; try again in a few seconds",
+        LicenseRefusal::RateExceeded => {
+            "too many tokens or codes: keep the token, and try again in a few seconds"
+        }
         LicenseRefusal::Restricted => {
             "this terminal is restricted to software update; see `muster-agent status`"
         }
@@ -159,7 +194,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_line_panics_the_parser(line: String) {
-            let _ = serde_json::from_str::<Question>(&line);
+            let _ = (serde_json::from_str::<Question>(&line), serde_json::from_str::<StateQuestion>(&line));
         }
     }
 }

@@ -36,6 +36,10 @@ impl Hello {
         Hello { purpose, exchange }
     }
 
+    pub fn has_code(&self) -> bool {
+        matches!(self.purpose, Purpose::Activate(_))
+    }
+
     pub fn due(&self) -> u64 {
         self.exchange.due()
     }

@@ -43,6 +43,7 @@ mod proving;
 mod reporting;
 mod resuming;
 mod saved;
+mod screen;
 mod session;
 mod settings;
 mod spool;
@@ -57,6 +58,7 @@ pub use effects::{
 pub use license::HandedLicense;
 pub use now::Now;
 pub use saved::{SavedError, ShownCase, StateSummary};
+pub use screen::{PendingCode, WhyNot};
 pub use settings::{CLOCK_SLACK_MILLIS, Settings};
 pub use unread::HardwareSource;
 pub use update_event::UpdateEvent;

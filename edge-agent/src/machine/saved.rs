@@ -177,7 +177,7 @@ impl SavedState {
 }
 
 /// The case that a terminal shows to its customer while automation restricts it or its license.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShownCase {
     pub number: CaseNumber,
     pub reason: String,

@@ -7,7 +7,7 @@ use super::config::Config;
 use super::control::{self, ActivationOutcome, ControlError};
 use super::lock::{InstanceLock, LockError};
 use super::run::outcome_of;
-use crate::machine::Command;
+use crate::machine::{Command, PendingCode};
 use events::license::ActivationCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -22,10 +22,15 @@ pub enum ActivateError {
     #[error("this is not an activation code: {0}")]
     Code(String),
     #[error(
-        "no sealed answer within {0} s: `muster-agent doctor` finds out why. If the activation was sealed, the next `run` or \
-         `activate` goes on with it"
+        "no sealed answer within {0} s: `muster-agent doctor` finds out why. The sealed code is on flash, and the next \
+         `run` goes on with it"
     )]
     NoAnswer(u64),
+    #[error(
+        "the cluster was not reached within {0} s: `muster-agent doctor` finds out why. The code was neither used nor \
+         stored: give it again"
+    )]
+    NotSent(u64),
     #[error(transparent)]
     Agent(AgentError),
     #[error(transparent)]
@@ -48,11 +53,7 @@ pub async fn activate(
     let until = Instant::now() + STARTS_WITHIN.min(time_limit);
     loop {
         let error = match Agent::boot(config).await {
-            Ok(agent) => {
-                let redeemed = tokio::time::timeout(time_limit, redeem(agent, parsed)).await;
-                let outcome = redeemed.map_err(|_elapsed| ActivateError::NoAnswer(time_limit.as_secs()))?;
-                return outcome.map_err(ActivateError::Agent);
-            }
+            Ok(agent) => return redeem_within(agent, parsed, time_limit).await,
             Err(error) => error,
         };
         // A running agent has its lock and its state already, so this command must create no files.
@@ -72,13 +73,28 @@ pub async fn activate(
     }
 }
 
-async fn redeem(mut agent: Agent, code: ActivationCode) -> Result<ActivationOutcome, AgentError> {
+async fn redeem_within(
+    mut agent: Agent,
+    code: ActivationCode,
+    time_limit: Duration,
+) -> Result<ActivationOutcome, ActivateError> {
+    let Ok(outcome) = tokio::time::timeout(time_limit, redeem(&mut agent, code)).await else {
+        return Err(match agent.machine().pending_code() {
+            Some(PendingCode::OnFlash) => ActivateError::NoAnswer(time_limit.as_secs()),
+            Some(PendingCode::InMemory) | None => ActivateError::NotSent(time_limit.as_secs()),
+        });
+    };
+    let outcome = outcome.map_err(ActivateError::Agent)?;
+    agent.stop().await.map_err(ActivateError::Agent)?;
+    Ok(outcome)
+}
+
+async fn redeem(agent: &mut Agent, code: ActivationCode) -> Result<ActivationOutcome, AgentError> {
     // The events of the start do not concern this code.
     drop(agent.start().await?);
     let mut told = agent.command(Command::Activate(code)).await?;
     loop {
         if let Some(outcome) = told.iter().find_map(outcome_of) {
-            agent.stop().await?;
             return Ok(outcome);
         }
         agent.wait().await?;

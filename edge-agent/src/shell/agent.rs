@@ -22,6 +22,7 @@ use events::ids::AppName;
 use events::keyring::ClusterPublic;
 use events::license::LicenseRefusal;
 use events::license::proof::NONCE_BYTES;
+use events::time::Timestamp;
 use events::update::UpdateFailure;
 use std::io;
 use std::path::PathBuf;
@@ -273,6 +274,16 @@ impl Agent {
             reason: self.machine.boot_check().reason,
             case: self.machine.shown_case(),
         }
+    }
+
+    #[must_use]
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// The end of the lease, if the stored token is valid now.
+    pub fn lease(&self) -> Result<Timestamp, LicenseRefusal> {
+        self.machine.license(self.clock.now()).map(|claims| claims.expires)
     }
 
     /// The license token, for an app whose identity the caller has checked.

@@ -1,8 +1,10 @@
 //! Reports what the terminal may do to the standing file and the vendor's hooks, once per change.
 
 use super::config::Config;
-use crate::hooks::{HookQueue, Occasion, TerminalStanding};
-use crate::machine::AgentEvent;
+use crate::hooks::{HookQueue, Notice, Occasion, TerminalStanding};
+use crate::machine::{AgentEvent, Machine, ShownCase};
+use crate::update::{Updater, offer_variables};
+use events::update::Offer;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use fileio::atomic_file::replace;
 use std::io;
@@ -14,13 +16,27 @@ pub struct Announcer {
     standing_file: Option<PathBuf>,
     told: Option<TerminalStanding>,
     offered: Option<DirectiveId>,
+    has_update_hook: bool,
+    /// The version that runs.
+    firmware: u32,
+    case: Option<ShownCase>,
+    wants_code: bool,
 }
 
 impl Announcer {
     #[must_use]
     pub fn open(config: &Config) -> Self {
         let hooks = HookQueue::open(config.hooks.clone());
-        Announcer { hooks, standing_file: config.standing_file.clone(), told: None, offered: None }
+        Announcer {
+            hooks,
+            standing_file: config.standing_file.clone(),
+            told: None,
+            offered: None,
+            has_update_hook: config.hooks.update.is_some(),
+            firmware: config.firmware,
+            case: None,
+            wants_code: false,
+        }
     }
 
     /// Reports what the terminal may do now. The first call after a start always reports.
@@ -37,16 +53,36 @@ impl Announcer {
         self.told = Some(standing);
     }
 
-    /// Runs the vendor's hook for an event that has one.
-    pub fn event(&mut self, event: &AgentEvent) {
+    /// Runs the hook `notify` if the screen has something new to show.
+    pub fn screen(&mut self, machine: &Machine) {
+        let (case, wants_code) = (machine.shown_case(), machine.wants_code());
+        if let Some(case) = case.as_ref().filter(|_| case != self.case) {
+            self.hooks.tell(Occasion::Notify(Notice::Case(case.clone())));
+        }
+        if wants_code && !self.wants_code {
+            self.hooks.tell(Occasion::Notify(Notice::Code));
+        }
+        (self.case, self.wants_code) = (case, wants_code);
+    }
+
+    /// Runs the hook `update`.
+    pub fn offer(&self, id: DirectiveId, offer: Option<&Offer>) {
+        let variables = offer.map(|offer| offer_variables(offer, self.firmware));
+        self.hooks.tell(Occasion::Update(id, variables.unwrap_or_default()));
+    }
+
+    /// Runs the vendor's hook for an event that has one. For an offer, `updates` first asks what it is.
+    pub fn event(&mut self, event: &AgentEvent, updates: &Updater) {
         match event {
             // Every verdict names the offer until the cluster knows the result, but the hook runs only once.
-            AgentEvent::UpdateOffered { id } if self.offered != Some(*id) => {
+            AgentEvent::UpdateOffered { id } if self.has_update_hook && self.offered != Some(*id) => {
                 self.offered = Some(*id);
-                self.hooks.tell(Occasion::Update(*id));
+                if !updates.describe(*id) {
+                    self.offer(*id, None);
+                }
             }
             AgentEvent::DirectiveObeyed { id, kind: OperationKind::Notify, .. } => {
-                self.hooks.tell(Occasion::Notify(*id));
+                self.hooks.tell(Occasion::Notify(Notice::Directive(*id)));
             }
             _ => {}
         }

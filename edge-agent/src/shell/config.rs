@@ -160,6 +160,7 @@ impl Config {
             return Err("table `[components]`: expected at least one `kind = \"path\"`");
         }
         self.nats.check()?;
+        self.update.check()?;
         if self.nats.user.is_some() && self.source.is_none() {
             return Err("field `source`: expected the name of the source that `[nats] user` is, got none");
         }
@@ -183,6 +184,7 @@ impl Config {
             .chain(&mut self.nats.password_file)
             .chain(&mut self.nats.ca_file)
             .chain(&mut self.update.ca_file)
+            .chain(&mut self.update.proxy_file)
             .chain(self.components.values_mut());
         for path in paths {
             *path = folder.join(&*path);

@@ -92,7 +92,9 @@ impl Connector {
 
 /// TLS that checks certificates against the time that the agent knows. None if no server needs TLS.
 fn tls_by(clock: &CertificateClock, nats: &NatsConfig) -> Option<ClientConfig> {
-    if nats.ca_file.is_none() && !nats.url.as_slice().iter().any(|server| server.tls_required()) {
+    if nats.ca_file.is_none()
+        && !nats.url.as_slice().iter().any(|server| server.tls_required() || server.is_websocket())
+    {
         return None;
     }
     // The client reads them, too, and refuses this configuration if it cannot read one of them.

@@ -42,9 +42,15 @@ pub enum ControlError {
     Io { path: PathBuf, source: io::Error },
     #[error(
         "the running agent has no answer of the cluster yet; it keeps trying while it runs, see `muster-agent status`. \
-         After many refused codes the next one waits for some minutes"
+         After many refused codes the next one waits for some minutes. If the agent ends before it reaches the cluster, \
+         give the code again"
     )]
     NoAnswer,
+    #[error(
+        "the agent ended, or got another code, before the cluster answered. Give this code again, unless `muster-agent \
+         status` shows a license or a pending activation"
+    )]
+    Dropped,
 }
 
 /// A request.
@@ -244,8 +250,8 @@ pub async fn hand_over(
     let mut line = String::new();
     let mut reader = BufReader::new(stream);
     match tokio::time::timeout(time_limit, reader.read_line(&mut line)).await {
-        Ok(Ok(read)) if read > 0 => serde_json::from_str(&line).map_err(|_| ControlError::NoAnswer),
-        _ => Err(ControlError::NoAnswer),
+        Ok(_ended_or_read) => serde_json::from_str(&line).map_err(|_| ControlError::Dropped),
+        Err(_elapsed) => Err(ControlError::NoAnswer),
     }
 }
 
@@ -306,6 +312,6 @@ mod tests {
         let caller = hand_over(folder.path(), &code, Duration::from_secs(10));
         let agent = async { drop(socket.next().await.unwrap()) };
         let (outcome, ()) = tokio::join!(caller, agent);
-        assert!(matches!(outcome, Err(ControlError::NoAnswer)));
+        assert!(matches!(outcome, Err(ControlError::Dropped)));
     }
 }

@@ -10,6 +10,7 @@
 pub mod activate;
 pub mod agent;
 pub mod announcer;
+mod apps;
 pub mod boot;
 pub mod bus;
 pub mod config;

@@ -2,6 +2,7 @@
 
 use super::agent::{Agent, AgentError};
 use super::announcer::Announcer;
+use super::apps::AppAnswers;
 use super::boot;
 use super::config::Config;
 use super::control::{ActivationOutcome, CodeRequest, ControlError, ControlSocket, LoopRequest};
@@ -9,7 +10,7 @@ use super::supervisor::Supervisor;
 use crate::license::socket::{LicenseRequest, LicenseSocket, LicenseSocketError};
 use crate::machine::{AgentEvent, Command, SessionOrigin};
 use crate::update::{JournalError, UpdateEffect, Updater};
-use events::license::ActivationCode;
+use events::license::{ActivationCode, LicenseRefusal};
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -92,7 +93,7 @@ async fn live(
     let mut announcer = Announcer::open(config);
     let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
     tokio::pin!(hardware);
-    let mut waiting = None;
+    let (mut waiting, mut apps) = (None, AppAnswers::default());
     let mut told = agent.start().await?;
     // The time floor is known only now. Before, an offer on flash would be checked against a clock without a battery.
     let mut updates = open_updates(config, &agent)?;
@@ -101,7 +102,8 @@ async fn live(
         for event in told.drain(..) {
             report(&event);
             answer_waiting(&event, &mut waiting);
-            announcer.event(&event);
+            apps.event(&event);
+            announcer.event(&event, &updates);
             updates.event(&event, agent.offer_time());
         }
         for answer in agent.take_update_answers() {
@@ -113,6 +115,7 @@ async fn live(
         updates.time(agent.offer_time());
         agent.tell_update_failure(updates.failure());
         announcer.standing(agent.standing());
+        announcer.screen(agent.machine());
         tokio::select! {
             woken = agent.wait() => woken?,
             wanted = updates.next() => match wanted? {
@@ -122,12 +125,28 @@ async fn live(
                     }
                 }
                 UpdateEffect::Report(report) => agent.report_update(&report).await,
+                UpdateEffect::Described(id, offer) => announcer.offer(id, offer.as_deref()),
                 UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
             },
             () = supervisor.due() => supervisor.alive(),
-            Some(asked) = next_question(&mut licenses) => {
-                let _gone = asked.answer.send(agent.hand_out_license(&asked.app, asked.nonce));
-            }
+            Some(asked) = next_question(&mut licenses) => match asked {
+                LicenseRequest::Token { app, nonce, answer } => {
+                    let _gone = answer.send(agent.hand_out_license(&app, nonce));
+                }
+                LicenseRequest::State(answer) => {
+                    let _gone = answer.send(Ok(apps.state(&agent)));
+                }
+                // The client was told that the agent is busy, so its code must have no effect.
+                LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
+                LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
+                    let _gone = answer.send(Err(LicenseRefusal::Restricted));
+                }
+                LicenseRequest::Activate(code, answer) => {
+                    waiting = None;
+                    told = agent.command(Command::Activate(code)).await?;
+                    let _gone = answer.send(Ok(apps.state(&agent)));
+                }
+            },
             Some(handed) = control.next() => match handed {
                 LoopRequest::Alive(answer) => {
                     let _gone = answer.send(());

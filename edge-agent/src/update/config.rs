@@ -1,8 +1,10 @@
 //! `[update]`: the keys that sign this terminal's offers, and how it fetches and installs them.
 
-use super::http;
+use super::http::{self, HttpClient};
+use super::proxy::{Proxy, ProxySetting};
 use crate::hooks::HookCommand;
 use crate::platform::Millis;
+use crate::platform::certificate_clock::CertificateClock;
 use events::identity::key::PublicKey;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -17,6 +19,8 @@ pub struct UpdateConfig {
     pub keys: Vec<PublicKey>,
     /// Kind of artifact → the vendor's program that installs it, as a list of absolute path and arguments.
     pub install: BTreeMap<String, HookCommand>,
+    /// Kind of artifact → how its program gets it [default: as a file].
+    pub delivery: BTreeMap<String, Delivery>,
     /// The agent kills a hook that takes longer, with every process that it started [default: 30 minutes].
     pub install_timeout_ms: Option<Millis>,
     /// The agent runs a hook that answered "not now" again after this [default: 15 minutes].
@@ -30,9 +34,50 @@ pub struct UpdateConfig {
     /// First pause between attempts of a download. It doubles up to 300 times the first one, at most 5 minutes
     /// [default: 1 s].
     pub retry_first_ms: Option<Millis>,
+    /// The HTTP proxy for offers and artifacts.
+    pub proxy: Option<Proxy>,
+    /// Instead of `proxy`: a file that holds it.
+    pub proxy_file: Option<PathBuf>,
+}
+
+/// How the vendor's program gets an artifact.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Delivery {
+    /// A checked file in the state folder.
+    #[default]
+    File,
+    /// Checked bytes through a named pipe.
+    Stream,
+    /// The program downloads and checks it by itself.
+    Url,
 }
 
 impl UpdateConfig {
+    /// Checks that concern several fields.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        if self.proxy.is_some() && self.proxy_file.is_some() {
+            return Err("table `[update]`: expected `proxy` or `proxy_file`, got both");
+        }
+        if self.delivery.keys().any(|kind| !self.install.contains_key(kind)) {
+            return Err("table `[update.delivery]`: expected only kinds that `[update.install]` has");
+        }
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn delivery_of(&self, kind: &str) -> Delivery {
+        self.delivery.get(kind).copied().unwrap_or_default()
+    }
+
+    /// The client for offers and artifacts. Certificates are checked against `clock`.
+    #[must_use]
+    pub fn http(&self, clock: CertificateClock) -> HttpClient {
+        let proxy = self.proxy.clone().map(ProxySetting::Fixed);
+        let proxy = proxy.or_else(|| self.proxy_file.clone().map(ProxySetting::File));
+        HttpClient::new(self.ca_file.as_deref(), clock).through(proxy)
+    }
+
     #[must_use]
     pub fn install_timeout(&self) -> Duration {
         self.install_timeout_ms.map_or(Duration::from_secs(30 * 60), Millis::as_duration)

@@ -1,4 +1,4 @@
-//! Downloads an artifact to flash. It resumes an interrupted download, writes at most the offer's size, and checks
+//! Downloads an artifact into a store. It resumes an interrupted download, writes at most the offer's size, and checks
 //! the whole file at the end. It does not trust the server.
 //!
 //! Invariants:
@@ -8,17 +8,15 @@
 //! - The download waits while a server is overloaded or the disk is full. Such a failure is not a verdict on the
 //!   image.
 
-use super::free_space::{FreeSpace, delete_artifact_if_full, room_for};
+use super::free_space::{FreeSpace, delete_artifact_if_full};
 use super::http::{HttpClient, HttpError, Response, host_of};
 use super::mirrors::{AttemptResult, Mirrors};
 use super::pace::{PACE_BYTES_MIN, Pace};
-use super::sink::{Sink, run_blocking};
+use super::store::{ArtifactFile, Store};
 use crate::platform::entropy::jitter;
 use events::update::{Offer, UpdateFailure};
-use sha2::{Digest, Sha384};
-use std::fs::{self, File};
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -36,13 +34,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 const OTHER_SIZE: &str = "the file has another size than the artifact";
 
-/// The file in the folder of updates.
-const ARTIFACT: &str = "artifact";
-
 /// One artifact and where it goes.
 pub struct Download<'a> {
     offer: &'a Offer,
-    file: PathBuf,
     folder: &'a Path,
     retry_first: Duration,
     fault: watch::Sender<Option<String>>,
@@ -51,7 +45,7 @@ pub struct Download<'a> {
 /// The result of a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DownloadOutcome {
-    /// The whole artifact is on flash, with the right size and digest.
+    /// The store has the whole artifact, with the right size and digest.
     Whole,
     Failed(UpdateFailure),
 }
@@ -77,7 +71,7 @@ enum Assembly {
 impl<'a> Download<'a> {
     #[must_use]
     pub fn new(offer: &'a Offer, folder: &'a Path, retry_first: Duration) -> Self {
-        Download { offer, file: artifact(folder), folder, retry_first, fault: watch::Sender::new(None) }
+        Download { offer, folder, retry_first, fault: watch::Sender::new(None) }
     }
 
     /// Why the download does not get on, in words that follow "cannot download"; none while bytes come.
@@ -86,7 +80,7 @@ impl<'a> Download<'a> {
         self.fault.subscribe()
     }
 
-    fn set_fault(&self, fault: Option<String>) {
+    pub(super) fn set_fault(&self, fault: Option<String>) {
         self.fault.send_if_modified(|known| std::mem::replace(known, fault) != *known);
     }
 
@@ -98,18 +92,22 @@ impl<'a> Download<'a> {
         self.set_fault(Some(format!("{beyond}from {}: {why}", host_of(url))));
     }
 
-    /// Downloads the missing part. Safe to call again after any interruption.
+    /// Downloads the missing part of the file. Safe to call again after any interruption.
     pub async fn fetch(&self, http: &mut HttpClient) -> DownloadOutcome {
+        self.fetch_into(&mut ArtifactFile::new(self.offer, self.folder), http).await
+    }
+
+    pub(super) async fn fetch_into(&self, store: &mut impl Store, http: &mut HttpClient) -> DownloadOutcome {
         let (mut received, mut mirrors) = (0, Mirrors::new(self.offer.urls.len()));
         for _round in 0..ROUNDS_MAX + self.offer.urls.len() {
-            let came = match self.round(http, &mut mirrors, &mut received).await {
+            let came = match self.round(store, http, &mut mirrors, &mut received).await {
                 Ok(came) => came,
-                Err(failure) => return self.discard(failure).await,
+                Err(failure) => return give_up(store, failure).await,
             };
-            match self.verify().await {
+            match store.verify().await {
                 Ok(true) => return DownloadOutcome::Whole,
                 Ok(false) => {}
-                Err(error) => return self.discard(storage(&error)).await,
+                Err(error) => return give_up(store, storage(&error)).await,
             }
             match came {
                 Assembly::From(place) => {
@@ -124,28 +122,29 @@ impl<'a> Download<'a> {
                     mirrors.turn();
                 }
             }
-            if let Err(error) = self.remove().await {
-                return self.discard(storage(&error)).await;
+            if let Err(error) = store.remove().await {
+                return give_up(store, storage(&error)).await;
             }
         }
-        self.discard(UpdateFailure::Digest).await
+        give_up(store, UpdateFailure::Digest).await
     }
 
     /// Completes the file.
     async fn round(
         &self,
+        store: &mut impl Store,
         http: &mut HttpClient,
         mirrors: &mut Mirrors,
         received: &mut u64,
     ) -> Result<Assembly, UpdateFailure> {
         let (mut in_parts, mut full) = (false, 0_u32);
         loop {
-            let have = self.have().map_err(|error| storage(&error))?;
+            let have = store.have().map_err(|error| storage(&error))?;
             if have == self.offer.size {
                 return Ok(Assembly::InParts);
             }
             in_parts |= have > 0;
-            match room_for(self.folder, self.offer.size - have) {
+            match store.room_for(self.offer.size - have) {
                 Ok(FreeSpace::Enough) => {}
                 Ok(FreeSpace::NotNow) => {
                     self.wait_for_room(&mut full).await?;
@@ -160,7 +159,7 @@ impl<'a> Download<'a> {
             if let Some(until) = until {
                 sleep_until(until).await;
             }
-            let met = match self.attempt(http, &self.offer.urls[place], have, received).await {
+            let met = match self.attempt(store, http, &self.offer.urls[place], have, received).await {
                 AttemptEnd::Complete if in_parts => return Ok(Assembly::InParts),
                 AttemptEnd::Complete => return Ok(Assembly::From(place)),
                 AttemptEnd::TooMuch => return Err(UpdateFailure::Download),
@@ -194,32 +193,47 @@ impl<'a> Download<'a> {
         Ok(())
     }
 
-    async fn attempt(&self, http: &mut HttpClient, url: &str, have: u64, received: &mut u64) -> AttemptEnd {
+    async fn attempt(
+        &self,
+        store: &mut impl Store,
+        http: &mut HttpClient,
+        url: &str,
+        have: u64,
+        received: &mut u64,
+    ) -> AttemptEnd {
         let error = match http.get(url, have).await {
-            Ok(response) => return self.receive(url, response, have, received).await,
+            Ok(response) => return self.receive(store, url, response, have, received).await,
             Err(error) => error,
         };
         self.interrupted(url, have, &error);
         AttemptEnd::Incomplete(match error {
             // A server or proxy that restarts accepts connections and closes them without an answer.
             HttpError::Connect(_) | HttpError::Silence | HttpError::Transfer(_) => AttemptResult::Away(None),
+            // A proxy that refuses says nothing about the image.
+            HttpError::Proxy(_) => AttemptResult::Away(None),
             HttpError::Later { after, .. } => AttemptResult::Away(after),
             _ => AttemptResult::Nothing,
         })
     }
 
     /// Writes the bytes that arrive, and makes them durable however the attempt ends.
-    async fn receive(&self, url: &str, mut response: Response, have: u64, received: &mut u64) -> AttemptEnd {
+    async fn receive(
+        &self,
+        store: &mut impl Store,
+        url: &str,
+        mut response: Response,
+        have: u64,
+        received: &mut u64,
+    ) -> AttemptEnd {
         let promised =
             response.total.map(|total| if response.from == 0 { total } else { total.max(response.from) });
         if promised.is_some_and(|total| total != self.offer.size) {
             self.interrupted(url, have, OTHER_SIZE);
             return AttemptEnd::Incomplete(AttemptResult::OtherSize);
         }
-        let mut sink = match Sink::open(self.file.clone(), have).await {
-            Ok(sink) => sink,
-            Err(error) => return AttemptEnd::Disk(error),
-        };
+        if let Err(error) = store.begin(have).await {
+            return AttemptEnd::Disk(error);
+        }
         let most = self.offer.size.saturating_mul(RECEIVED_MAX).saturating_add(RECEIVED_EXTRA_BYTES);
         let (mut at, mut pace) = (response.from, Pace::default());
         let brought = |at: u64| match at.saturating_sub(have) {
@@ -247,8 +261,13 @@ impl<'a> Download<'a> {
                     }
                     // A server without range requests starts at 0, so the bytes that are on flash are skipped.
                     let known = have.saturating_sub(at).min(piece.len() as u64) as usize;
-                    if let Err(error) = sink.write(&piece[known..]).await {
-                        return AttemptEnd::Disk(error);
+                    match store.write(&piece[known..]).await {
+                        Ok(()) => {}
+                        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                            self.interrupted(url, at.max(have), error);
+                            break AttemptEnd::Incomplete(AttemptResult::Nothing);
+                        }
+                        Err(error) => return AttemptEnd::Disk(error),
                     }
                     at = after;
                     if at.saturating_sub(have) >= PACE_BYTES_MIN {
@@ -272,27 +291,15 @@ impl<'a> Download<'a> {
                 }
             }
         };
-        match sink.finish(self.folder).await {
+        match store.finish().await {
             Ok(()) => ended,
             Err(error) => AttemptEnd::Disk(error),
         }
     }
 
-    /// The length of the file. A file that is too long is not this artifact.
-    fn have(&self) -> io::Result<u64> {
-        match fs::metadata(&self.file) {
-            Ok(found) if found.len() <= self.offer.size => Ok(found.len()),
-            Ok(_) => discard(self.folder).map(|()| 0),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Whether the file on flash is the offered artifact. This runs outside the agent's loop, because it may take a
-    /// while.
+    /// Whether the file on flash is the offered artifact.
     pub async fn verify(&self) -> io::Result<bool> {
-        let (file, size, digest) = (self.file.clone(), self.offer.size, self.offer.digest);
-        run_blocking(move || holds(&file, size, &digest)).await
+        ArtifactFile::new(self.offer, self.folder).verify().await
     }
 
     fn pause(&self, failed_attempts: u32) -> Duration {
@@ -300,18 +307,13 @@ impl<'a> Download<'a> {
         let bound = self.retry_first.saturating_mul(1 << failed_attempts.min(16)).min(most);
         jitter(bound)
     }
+}
 
-    async fn discard(&self, failure: UpdateFailure) -> DownloadOutcome {
-        if let Err(error) = self.remove().await {
-            tracing::error!(%error, "the artifact cannot be removed");
-        }
-        DownloadOutcome::Failed(failure)
+async fn give_up(store: &mut impl Store, failure: UpdateFailure) -> DownloadOutcome {
+    if let Err(error) = store.remove().await {
+        tracing::error!(%error, "the artifact cannot be removed");
     }
-
-    async fn remove(&self) -> io::Result<()> {
-        let folder = self.folder.to_owned();
-        run_blocking(move || discard(&folder)).await
-    }
+    DownloadOutcome::Failed(failure)
 }
 
 fn storage(error: &io::Error) -> UpdateFailure {
@@ -322,42 +324,6 @@ fn storage(error: &io::Error) -> UpdateFailure {
 /// Whether the disk or the user's quota is full.
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
-
-/// The path of the artifact.
-#[must_use]
-pub(super) fn artifact(folder: &Path) -> PathBuf {
-    folder.join(ARTIFACT)
-}
-
-pub(super) fn discard(folder: &Path) -> io::Result<()> {
-    match fs::remove_file(artifact(folder)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => File::open(folder)?.sync_all(),
-    }
-}
-
-/// Whether the file must be downloaded again, because it is missing or belongs to another user. An updater that was
-/// killed may have changed the owner, as RAUC does.
-const fn is_lost(kind: io::ErrorKind) -> bool {
-    matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
-}
-
-fn holds(file: &Path, size: u64, digest: &[u8; 48]) -> io::Result<bool> {
-    let mut file = match File::open(file) {
-        Err(error) if is_lost(error.kind()) => return Ok(false),
-        opened => opened?,
-    };
-    if file.metadata()?.len() != size {
-        return Ok(false);
-    }
-    let (mut hash, mut buffer) = (Sha384::new(), vec![0; 64 * 1024]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(hash.finalize().as_slice() == digest),
-            read => hash.update(&buffer[..read]),
-        }
-    }
 }
 
 #[cfg(test)]

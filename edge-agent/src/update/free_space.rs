@@ -1,6 +1,6 @@
 //! Deletes the artifact on a full disk. It can be downloaded again, while the agent must be able to write its state.
 
-use super::download::{artifact, discard};
+use super::store::{artifact, discard};
 use super::updater::folder;
 use rustix::fs::statvfs;
 use std::io;

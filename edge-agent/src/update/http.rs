@@ -1,7 +1,8 @@
 //! The HTTP(S) client for updates: a GET request, perhaps for a range, with a streamed body. It has no cookies and no
 //! compression. The caller checks the body against a signed offer, so it need not trust the server; TLS only hides
-//! what the terminal fetches. It follows a few redirects (`redirect.rs`).
+//! what the terminal fetches. It follows a few redirects (`redirect.rs`), and may use a proxy (`proxy.rs`).
 
+use super::proxy::{Proxy, ProxySetting, refusal};
 use super::redirect::{Reach, place_beside};
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
@@ -11,8 +12,8 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::header::{
-    CONTENT_LENGTH, CONTENT_RANGE, DATE, HOST, HeaderMap, HeaderName, LOCATION, RANGE, RETRY_AFTER,
-    USER_AGENT,
+    CONTENT_LENGTH, CONTENT_RANGE, DATE, HOST, HeaderMap, HeaderName, LOCATION, PROXY_AUTHORIZATION, RANGE,
+    RETRY_AFTER, USER_AGENT,
 };
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
@@ -48,6 +49,8 @@ pub enum HttpError {
     NoRoots,
     #[error("cannot connect: {0}")]
     Connect(io::Error),
+    #[error("cannot use the proxy {0}")]
+    Proxy(String),
     #[error("the transfer broke: {0}")]
     Transfer(String),
     #[error("no answer for {} s", TIMEOUT.as_secs())]
@@ -69,6 +72,7 @@ pub enum HttpError {
 pub struct HttpClient {
     ca_file: Option<std::path::PathBuf>,
     clock: CertificateClock,
+    proxy: Option<ProxySetting>,
 }
 
 /// The head of an answer.
@@ -100,7 +104,17 @@ impl HttpClient {
     /// Certificates are checked against `clock`.
     #[must_use]
     pub fn new(ca_file: Option<&Path>, clock: CertificateClock) -> Self {
-        HttpClient { ca_file: ca_file.map(Path::to_owned), clock }
+        HttpClient { ca_file: ca_file.map(Path::to_owned), clock, proxy: None }
+    }
+
+    #[must_use]
+    pub fn through(self, proxy: Option<ProxySetting>) -> Self {
+        HttpClient { proxy, ..self }
+    }
+
+    /// The proxy of this moment.
+    pub fn proxy(&self) -> Result<Option<Proxy>, HttpError> {
+        self.proxy.as_ref().map_or(Ok(None), ProxySetting::current).map_err(HttpError::Proxy)
     }
 
     /// Requests everything from byte `from` on. The answer may still begin at 0.
@@ -128,27 +142,32 @@ impl HttpClient {
         from: u64,
         reach: Option<Reach>,
     ) -> Result<(Answer, Reach), HttpError> {
-        let found = timeout(TIMEOUT, lookup_host((place.host.as_str(), place.port))).await;
-        let found =
-            found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(HttpError::Connect)?;
-        let mut addresses: Vec<SocketAddr> = found.collect();
-        if let Some(reach) = reach {
-            addresses.retain(|address| Reach::of(address.ip()) <= reach);
-            if addresses.is_empty() {
+        let named = Reach::of_name(&place.host);
+        // A proxy cannot reach a server on this terminal.
+        let proxy = if named == Reach::Link { None } else { self.proxy()? };
+        let (stream, reached) = match &proxy {
+            None => connect_within(place, reach).await?,
+            Some(_) if reach.is_some_and(|reach| named > reach) => {
                 return Err(HttpError::Redirect(place.uri.to_string()));
             }
-        }
-        let stream = connect_to_any(addresses, TIMEOUT).await.map_err(HttpError::Connect)?;
-        let reached = Reach::of(stream.peer_addr().map_err(HttpError::Connect)?.ip());
+            Some(proxy) => (connect_through(proxy, place).await.map_err(|why| of_proxy(proxy, why))?, named),
+        };
         let Some(name) = place.tls.clone() else {
-            return Ok((self.exchange(stream, &place.uri, from).await?, reached));
+            return Ok((self.exchange(stream, &place.uri, from, proxy.as_ref()).await?, reached));
         };
         let connector = self.connector()?;
         let stream = within(connector.connect(name, stream)).await?.map_err(HttpError::Connect)?;
-        Ok((self.exchange(stream, &place.uri, from).await?, reached))
+        Ok((self.exchange(stream, &place.uri, from, None).await?, reached))
     }
 
-    async fn exchange<S>(&self, stream: S, uri: &Uri, from: u64) -> Result<Answer, HttpError>
+    /// `proxy` is who reads the request, if that is not the server.
+    async fn exchange<S>(
+        &self,
+        stream: S,
+        uri: &Uri,
+        from: u64,
+        proxy: Option<&Proxy>,
+    ) -> Result<Answer, HttpError>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
@@ -161,13 +180,21 @@ impl HttpClient {
         }));
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let host = uri.authority().map_or("", |authority| authority.as_str());
-        let mut request = Request::get(path).header(HOST, host).header(USER_AGENT, AGENT);
+        let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
+        let mut request = Request::get(target).header(HOST, host).header(USER_AGENT, AGENT);
+        if let Some(login) = proxy.and_then(|proxy| proxy.login.as_ref()) {
+            request = request.header(PROXY_AUTHORIZATION, login.as_str());
+        }
         if from > 0 {
             request = request.header(RANGE, format!("bytes={from}-"));
         }
         let request = request.body(Empty::<Bytes>::new()).map_err(|e| HttpError::Url(e.to_string()))?;
         let response = within(sender.send_request(request)).await?.map_err(broke)?;
         let headers = response.headers();
+        // A proxy that filters by host answers 403 in the server's place.
+        if let (Some(proxy), status @ (403 | 407)) = (proxy, response.status().as_u16()) {
+            return Err(of_proxy(proxy, refusal(status)));
+        }
         let (starts, total) = match response.status() {
             StatusCode::OK => (0, text(headers, CONTENT_LENGTH).and_then(|length| length.parse().ok())),
             StatusCode::PARTIAL_CONTENT => {
@@ -242,6 +269,38 @@ impl Response {
             }
         }
     }
+}
+
+/// A direct connection, to an address that is not further inside a private network than `reach`.
+async fn connect_within(place: &Endpoint, reach: Option<Reach>) -> Result<(TcpStream, Reach), HttpError> {
+    let mut addresses = resolve(&place.host, place.port).await.map_err(HttpError::Connect)?;
+    if let Some(reach) = reach {
+        addresses.retain(|address| Reach::of(address.ip()) <= reach);
+        if addresses.is_empty() {
+            return Err(HttpError::Redirect(place.uri.to_string()));
+        }
+    }
+    let stream = connect_to_any(addresses, TIMEOUT).await.map_err(HttpError::Connect)?;
+    let reached = Reach::of(stream.peer_addr().map_err(HttpError::Connect)?.ip());
+    Ok((stream, reached))
+}
+
+/// A connection to the proxy, and for HTTPS a tunnel through it. The proxy resolves the server's name.
+async fn connect_through(proxy: &Proxy, place: &Endpoint) -> io::Result<TcpStream> {
+    let mut stream = connect_to_any(resolve(&proxy.host, proxy.port).await?, TIMEOUT).await?;
+    if place.tls.is_some() {
+        let target = format!("{}:{}", place.uri.host().unwrap_or_default(), place.port);
+        timeout(TIMEOUT, proxy.tunnel(&mut stream, &target, AGENT)).await??;
+    }
+    Ok(stream)
+}
+
+fn of_proxy(proxy: &Proxy, why: impl std::fmt::Display) -> HttpError {
+    HttpError::Proxy(format!("{proxy:?}: {why}"))
+}
+
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    Ok(timeout(TIMEOUT, lookup_host((host, port))).await??.collect())
 }
 
 /// The first connection to one of the addresses. No attempt waits for the end of another, so that a dead address does

@@ -10,7 +10,7 @@ const HOOK_TRIES_MAX: u8 = 3;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     Downloading,
-    /// The file has the right size and digest.
+    /// The artifact has the right size and digest, or the hook will download it by itself.
     Verified,
     /// The hook may have started this many times, so it must be idempotent.
     Installing {

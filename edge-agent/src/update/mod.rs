@@ -7,11 +7,12 @@
 //!         failure_report.rs: for heartbeats             refused: not reported           consent.rs: is it still offered?
 //! ```
 //!
-//! `sink.rs` writes the download outside the agent's loop. If the agent's state needs the disk space, `free_space.rs`
-//! deletes the artifact.
+//! A download goes into a file (`store.rs`, `sink.rs`), or through a pipe to the hook (`stream.rs`). If the agent's
+//! state needs the disk space, `free_space.rs` deletes the file.
 //!
 //! Invariants:
-//! - The hook only gets a file with the size and digest of an offer that a pinned key signed.
+//! - The hook only gets bytes of an artifact with the size and digest of an offer that a pinned key signed. A hook
+//!   that downloads by itself gets that size and digest, and must compare them.
 //! - An update that the cluster withdrew before the hook began is not installed until the cluster offers it again,
 //!   provided that the terminal could ask.
 //! - The agent drops no job because of a clock that no sealed time of this boot confirmed.
@@ -31,13 +32,17 @@ mod local_time;
 mod mirrors;
 mod offer_time;
 mod pace;
+mod proxy;
 mod redirect;
 mod sink;
+mod store;
+mod stream;
 mod updater;
+mod variables;
 mod worker;
 
 pub use crate::machine::UpdateEvent;
-pub use config::{OfferUrl, UpdateConfig};
+pub use config::{Delivery, OfferUrl, UpdateConfig};
 pub use download::{Download, DownloadOutcome};
 pub use free_space::free_space_for_state;
 pub use http::{HttpClient, HttpError};
@@ -48,4 +53,6 @@ pub use journal::{
 pub use judge::{Target, judge};
 pub use local_time::time_zone;
 pub use offer_time::OfferTime;
+pub use proxy::{Proxy, ProxySetting};
 pub use updater::{UpdateEffect, UpdateIdentity, Updater, folder};
+pub use variables::offer_variables;

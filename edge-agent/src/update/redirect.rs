@@ -18,6 +18,19 @@ pub(super) enum Reach {
 }
 
 impl Reach {
+    /// What a host's name alone says. Behind a proxy the terminal does not learn its address.
+    pub fn of_name(host: &str) -> Self {
+        let name = host.trim_end_matches('.').to_ascii_lowercase();
+        let last = name.rsplit('.').next().unwrap_or_default();
+        match name.parse() {
+            Ok(address) => Reach::of(address),
+            // Resolvers also read `127.1` and `0x7f000001` as addresses.
+            Err(_) if last == "localhost" || last.starts_with(|c: char| c.is_ascii_digit()) => Reach::Link,
+            Err(_) if last == name || ["local", "lan", "internal", "arpa"].contains(&last) => Reach::Site,
+            Err(_) => Reach::Everywhere,
+        }
+    }
+
     pub fn of(address: IpAddr) -> Self {
         match address.to_canonical() {
             IpAddr::V4(v4) => {
@@ -94,5 +107,16 @@ mod tests {
             assert_eq!(reach(everywhere), Reach::Everywhere, "{everywhere}");
         }
         assert!(Reach::Everywhere < Reach::Site && Reach::Site < Reach::Link);
+    }
+
+    #[test]
+    fn a_name_says_how_far_inwards_it_is_also_without_a_resolver() {
+        for (names, reach) in [
+            (&["localhost", "A.Localhost.", "127.0.0.1", "127.1", "0x7f000001", "::1"][..], Reach::Link),
+            (&["10.0.0.1", "router", "till.shop.local"], Reach::Site),
+            (&["files.example.net", "3.example.net", "192.0.2.1"], Reach::Everywhere),
+        ] {
+            assert!(names.iter().all(|name| Reach::of_name(name) == reach), "{names:?}");
+        }
     }
 }

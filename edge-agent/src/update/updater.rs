@@ -2,7 +2,6 @@
 //! send.
 
 use super::config::UpdateConfig;
-use super::http::HttpClient;
 use super::journal::{Journal, JournalError};
 use super::offer_time::OfferTime;
 use super::worker::{Input, Worker};
@@ -13,7 +12,8 @@ use crate::platform::flash::{Flash, FolderFlash};
 use bytes::Bytes;
 use events::envelope::UpdateReport;
 use events::ids::{DeviceId, LotId, RecordDigest};
-use events::update::UpdateFailure;
+use events::update::{Offer, UpdateFailure};
+use events::vocabulary::shared::DirectiveId;
 use std::path::{Path, PathBuf};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -46,6 +46,8 @@ pub enum UpdateEffect {
     Tell(UpdateEvent),
     /// Seal this and publish it as an update request.
     Report(UpdateReport),
+    /// The answer to [`Updater::describe`]; without an offer if none verified.
+    Described(DirectiveId, Option<Box<Offer>>),
 }
 
 /// Dropping it ends the worker. The next start continues from the state on flash.
@@ -85,7 +87,7 @@ impl Updater {
         let journal = Journal::open(flash)?;
         let (inputs, heard) = mpsc::channel(WAITING_MAX);
         let (wants, wanted) = mpsc::channel(WAITING_MAX);
-        let http = HttpClient::new(config.ca_file.as_deref(), clock);
+        let http = config.http(clock);
         let (worker, failure) = Worker::new(config.clone(), identity, folder, journal, http, (heard, wants));
         let worker = tokio::spawn(worker.work(time));
         Ok(Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) })
@@ -111,6 +113,12 @@ impl Updater {
             _ => return,
         };
         let _full = self.inputs.try_send(input);
+    }
+
+    /// Asks which signed offer a directive means. False if the worker is too busy to answer.
+    #[must_use]
+    pub fn describe(&self, id: DirectiveId) -> bool {
+        self.inputs.try_send(Input::Describe(id)).is_ok()
     }
 
     /// An answer to an update request came. It may be anything.

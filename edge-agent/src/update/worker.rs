@@ -1,19 +1,22 @@
 //! Runs an update in a task beside the agent's loop, one step after the other. Each step is on flash before the next
 //! begins.
 
-use super::config::UpdateConfig;
+use super::config::{Delivery, UpdateConfig};
 use super::consent::{Consent, TIMEOUT};
-use super::download::{Download, DownloadOutcome, discard};
+use super::download::{Download, DownloadOutcome};
 use super::failure_report::FailureReport;
 use super::http::HttpClient;
 use super::job::{Job, Source, Step};
 use super::journal::{Journal, JournalError};
 use super::offer_time::OfferTime;
+use super::store::discard;
+use super::stream::Digester;
 use super::updater::{UpdateEffect, UpdateIdentity};
 use crate::machine::UpdateEvent;
 use crate::platform::entropy::jitter;
 use crate::platform::flash::Flash;
 use bytes::Bytes;
+use describing::Undescribed;
 use download_notes::{DownloadNotes, words_of};
 use events::ids::RolloutId;
 use events::limits::UPDATE_OFFER_BYTES_MAX;
@@ -29,6 +32,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
+mod describing;
 mod download_notes;
 mod installer;
 mod installing;
@@ -53,6 +57,8 @@ const KERNEL_BOOT: &str = "/proc/sys/kernel/random/boot_id";
 pub(super) enum Input {
     /// A verdict named an offer.
     Named(DirectiveId),
+    /// The hook `update` needs the offer of this directive.
+    Describe(DirectiveId),
     Answer {
         bytes: Bytes,
         time: OfferTime,
@@ -104,6 +110,7 @@ pub(super) struct Worker {
     notes: DownloadNotes,
     /// When a failed rollout was last accepted again.
     retried: Option<Instant>,
+    undescribed: Option<Undescribed>,
 }
 
 impl Worker {
@@ -145,6 +152,7 @@ impl Worker {
             reporting: ReportBackoff::default(),
             notes,
             retried: None,
+            undescribed: None,
         };
         (worker, told)
     }
@@ -203,6 +211,7 @@ impl Worker {
             },
             () = sleep_until(self.ask_at), if may_ask => self.ask().await?,
             () = due(consent_due) => self.ask_consent(),
+            () = due(self.undescribed.map(|wanted| wanted.due)) => self.ask_description(),
             // `next_work` decides what this means for the job.
             () = due(ends) => {}
             () = due(opens) => {}
@@ -267,11 +276,16 @@ impl Worker {
                 }
                 Ok(())
             }
+            Input::Describe(id) => {
+                self.describe(id);
+                Ok(())
+            }
             Input::Answer { bytes, .. } if bytes == REPORT_ACKNOWLEDGEMENT => self.report_heard(),
             Input::Answer { bytes, time } => {
                 self.know(time);
                 let Ok(answer) = UpdateAnswer::parse(&bytes) else { return Ok(()) };
                 self.ask_later();
+                self.find_description(&answer.offer);
                 self.answered(&answer.offer, answer.plan)
             }
             Input::Handed(offer) => self.consider(&offer, Source::Hand, None),
@@ -304,7 +318,8 @@ impl Worker {
                 }
             }
         }
-        if offer.is_empty() { Ok(()) } else { self.consider(offer, Source::Cluster, plan) }
+        let is_wanted = !offer.is_empty() && !self.config.install.is_empty();
+        if is_wanted { self.consider(offer, Source::Cluster, plan) } else { Ok(()) }
     }
 
     fn ask_consent(&mut self) {
@@ -356,9 +371,18 @@ impl Worker {
 
     /// Downloads, and handles inputs meanwhile, which may end or replace the job. False if the updater is gone.
     async fn download(&mut self, offer: &Offer) -> Result<bool, JournalError> {
+        let delivery = self.config.delivery_of(&offer.kind);
+        if delivery == Delivery::Url {
+            return self.journal.advance(Step::Verified).map(|()| true);
+        }
         let (folder, mut http) = (self.folder.clone(), self.http.clone());
         let download = Download::new(offer, &folder, self.config.retry_first());
-        let fetching = download.fetch(&mut http);
+        let fetching = async {
+            match delivery {
+                Delivery::Stream => download.fetch_into(&mut Digester::new(offer, &folder), &mut http).await,
+                Delivery::File | Delivery::Url => download.fetch(&mut http).await,
+            }
+        };
         tokio::pin!(fetching);
         let mut fault = download.fault();
         loop {

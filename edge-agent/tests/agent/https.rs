@@ -16,20 +16,20 @@ use tempfile::TempDir;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
-fn authority() -> Authority {
+pub fn authority() -> Authority {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
-struct Server {
-    address: SocketAddr,
+pub struct Server {
+    pub address: SocketAddr,
     /// Requests that came through TLS.
     asked: Arc<AtomicUsize>,
 }
 
 /// Serves `artifact` from the byte that is asked for on, under a certificate of `authority` for `name`.
-fn serve(authority: &Authority, name: &str, artifact: Vec<u8>) -> Server {
+pub fn serve(authority: &Authority, name: &str, artifact: Vec<u8>) -> Server {
     serve_since(1975, authority, name, artifact)
 }
 
@@ -114,7 +114,7 @@ impl Terminal {
     }
 }
 
-fn artifact() -> Vec<u8> {
+pub fn artifact() -> Vec<u8> {
     (0..50_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 

@@ -7,6 +7,7 @@ mod failing_flash;
 mod https;
 mod machine;
 mod process;
+mod proxy;
 mod purity;
 mod support;
 mod systemd;

@@ -100,13 +100,14 @@ impl<'de> Visitor<'de> for Servers {
 
 /// The error does not repeat the text, which may contain a password.
 fn server(text: &str) -> Result<ServerAddr, String> {
-    let refused = |why: &str| format!("`[nats] url`: expected nats://host:port or tls://host:port: {why}");
+    let refused =
+        |why: &str| format!("`[nats] url`: expected nats://host:port, tls://host:port or wss://host: {why}");
     let server: ServerAddr = text.parse().map_err(|error: std::io::Error| refused(&error.to_string()))?;
     if server.has_user_pass() || server.password().is_some() {
         return Err("`[nats] url`: URLs are logged; give the login as `user` and `password_file`".to_owned());
     }
-    if server.is_websocket() {
-        return Err(refused("WebSockets are not supported"));
+    if server.scheme() == "ws" {
+        return Err(refused("a WebSocket must be encrypted"));
     }
     if server.host().is_empty() {
         return Err(refused("it names no host"));

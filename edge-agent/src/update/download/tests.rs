@@ -1,6 +1,7 @@
 //! Tests downloads against a local server that interrupts, sends wrong bytes, repeats itself or has nothing.
 
 use super::super::mirrors::EMPTY_TRIES_MAX;
+use super::super::store::{artifact, is_lost};
 use super::*;
 use crate::platform::certificate_clock::CertificateClock;
 use crate::update::HttpClient;
@@ -8,6 +9,8 @@ use ServerAction::{Cut, Firewall, HangsUp, Says, Serve, Status, Whole, WholeCut}
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
 use events::update::UpdateScope;
+use sha2::{Digest, Sha384};
+use std::fs::{self, File};
 use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,21 +1,34 @@
 //! The last step: runs the vendor's hook at an allowed time, and handles its result.
 
+use super::download_notes::words_of;
 use super::{Worker, installer, kernel_boot};
 use crate::hooks::{HookEnd, HookOutcome, run_hook_with};
 use crate::machine::UpdateEvent;
+use crate::update::config::Delivery;
 use crate::update::consent::Consent;
-use crate::update::download::{Download, artifact};
+use crate::update::download::{Download, DownloadOutcome};
 use crate::update::job::{Job, Step};
 use crate::update::journal::JournalError;
 use crate::update::local_time::local_minutes;
-use data_encoding::HEXLOWER;
+use crate::update::store::{ArtifactFile, Store, artifact};
+use crate::update::stream::Feeder;
+use crate::update::variables::offer_variables;
 use events::ids::RolloutId;
 use events::update::{Offer, UpdateFailure, minutes_until_open};
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Exit code of a hook that wants to run again later: `EX_TEMPFAIL` of sysexits.h.
 const EXIT_TRY_LATER: i32 = 75;
+
+/// The artifact, as the hook gets it.
+enum Prepared<'a> {
+    File,
+    Stream(Box<Feeder<'a>>),
+    Url,
+}
 
 impl Worker {
     /// When the hook may run, if an operator set time windows or the hook answered "not now". None for at once.
@@ -29,12 +42,21 @@ impl Worker {
         opens.max(self.not_before.filter(|at| *at > now))
     }
 
-    /// Checks the file again, because it may be from before a power cut.
+    /// Checks what is on flash again, because it may be from before a power cut. None if it has changed.
+    async fn prepare<'a>(&mut self, offer: &'a Offer) -> io::Result<Option<Prepared<'a>>> {
+        Ok(match self.config.delivery_of(&offer.kind) {
+            Delivery::File => {
+                ArtifactFile::new(offer, &self.folder).verify().await?.then_some(Prepared::File)
+            }
+            Delivery::Stream => Feeder::open(offer, &self.folder)?.map(Box::new).map(Prepared::Stream),
+            Delivery::Url => Some(Prepared::Url),
+        })
+    }
+
     pub(super) async fn install(&mut self, offer: &Offer, tries: u8) -> Result<(), JournalError> {
-        let download = Download::new(offer, &self.folder, self.config.retry_first());
-        match download.verify().await {
-            Ok(true) => {}
-            Ok(false) => {
+        let prepared = match self.prepare(offer).await {
+            Ok(Some(prepared)) => prepared,
+            Ok(None) => {
                 tracing::warn!("the artifact has changed: downloading it again");
                 self.remove_artifact();
                 return self.journal.advance(Step::Downloading);
@@ -43,7 +65,7 @@ impl Worker {
                 tracing::error!(%error, "the artifact cannot be read");
                 return self.fail(UpdateFailure::Storage, &error.to_string());
             }
-        }
+        };
         let Some(command) = self.config.install.get(&offer.kind).cloned() else {
             return self.fail(UpdateFailure::HookFailed, "no hook for this kind");
         };
@@ -56,8 +78,53 @@ impl Worker {
             }
         };
         self.journal.advance(Step::Installing { tries: tries.saturating_add(1) })?;
-        let outcome = run_hook_with(&command, &self.environment(offer), limit, Some(place)).await;
-        self.judge_hook(offer, outcome)
+        let environment = self.environment(offer, &prepared);
+        let hook = run_hook_with(&command, &environment, limit, Some(place));
+        match prepared {
+            Prepared::Stream(mut feeder) => self.feed(offer, &mut feeder, hook).await,
+            Prepared::File | Prepared::Url => self.judge_hook(offer, hook.await),
+        }
+    }
+
+    /// Downloads into the pipe while the hook runs. If the download fails, the hook is killed before the pipe closes.
+    async fn feed(
+        &mut self,
+        offer: &Offer,
+        feeder: &mut Feeder<'_>,
+        hook: impl Future<Output = HookOutcome>,
+    ) -> Result<(), JournalError> {
+        let (folder, mut http) = (self.folder.clone(), self.http.clone());
+        let download = Download::new(offer, &folder, self.config.retry_first());
+        let failure = async {
+            match download.fetch_into(feeder, &mut http).await {
+                DownloadOutcome::Failed(failure) => failure,
+                DownloadOutcome::Whole => {
+                    download.set_fault(None);
+                    std::future::pending().await
+                }
+            }
+        };
+        let ended = tokio::select! {
+            outcome = hook => Ok(outcome),
+            failure = failure => Err(failure),
+        };
+        let fault = download.fault().borrow().as_deref().map(words_of);
+        match (ended, fault) {
+            (Err(failure), fault) => self.fail(failure, &fault.unwrap_or_default()),
+            // The hook waited in vain for the network. That is no verdict on the image.
+            (Ok(outcome), Some(fault)) if outcome.end != HookEnd::Done => self.install_later(offer, fault),
+            (Ok(outcome), _) => self.judge_hook(offer, outcome),
+        }
+    }
+
+    fn install_later(&mut self, offer: &Offer, words: String) -> Result<(), JournalError> {
+        self.not_before = Some(Instant::now() + self.config.not_now());
+        // The cluster may withdraw the rollout meanwhile.
+        self.consent = Consent::default();
+        self.journal.advance(Step::Verified)?;
+        self.report(0, &words)?;
+        self.tell(UpdateEvent::NotNow { rollout: offer.rollout, words });
+        Ok(())
     }
 
     fn judge_hook(&mut self, offer: &Offer, outcome: HookOutcome) -> Result<(), JournalError> {
@@ -73,13 +140,7 @@ impl Worker {
             }
             HookEnd::Failed(Some(EXIT_TRY_LATER)) => {
                 tracing::info!(output, again = ?self.config.not_now(), "the update hook answered: not now");
-                self.not_before = Some(Instant::now() + self.config.not_now());
-                // The cluster may withdraw the rollout meanwhile.
-                self.consent = Consent::default();
-                self.journal.advance(Step::Verified)?;
-                self.report(0, &last_words)?;
-                self.tell(UpdateEvent::NotNow { rollout: offer.rollout, words: last_words });
-                Ok(())
+                self.install_later(offer, last_words)
             }
             HookEnd::TimedOut => {
                 tracing::error!(output, "the update hook took too long and was killed");
@@ -92,17 +153,20 @@ impl Worker {
         }
     }
 
-    fn environment(&self, offer: &Offer) -> Vec<(&'static str, String)> {
-        vec![
-            ("MUSTER_HOOK", "update".to_owned()),
-            ("MUSTER_UPDATE_FILE", artifact(&self.folder).display().to_string()),
-            ("MUSTER_UPDATE_KIND", offer.kind.clone()),
-            ("MUSTER_UPDATE_FIRMWARE", offer.firmware.to_string()),
-            ("MUSTER_UPDATE_RUNNING", self.identity.firmware.to_string()),
-            ("MUSTER_UPDATE_ROLLOUT", offer.rollout.to_string()),
-            ("MUSTER_UPDATE_SIZE", offer.size.to_string()),
-            ("MUSTER_UPDATE_SHA384", HEXLOWER.encode(&offer.digest)),
-        ]
+    fn environment(&self, offer: &Offer, prepared: &Prepared<'_>) -> Vec<(&'static str, String)> {
+        let mut variables = offer_variables(offer, self.identity.firmware);
+        variables.push(("MUSTER_HOOK", "update".to_owned()));
+        let file = |path: &Path| ("MUSTER_UPDATE_FILE", path.display().to_string());
+        match prepared {
+            Prepared::File => variables.push(file(&artifact(&self.folder))),
+            Prepared::Stream(feeder) => variables.push(file(feeder.path())),
+            Prepared::Url => {
+                if let Ok(Some(proxy)) = self.http.proxy() {
+                    variables.extend(["http_proxy", "https_proxy"].map(|name| (name, proxy.url.to_string())));
+                }
+            }
+        }
+        variables
     }
 
     /// `words` has details besides the reason.

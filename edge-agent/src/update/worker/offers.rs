@@ -112,7 +112,7 @@ impl Worker {
         self.tell(UpdateEvent::Refused { reason });
     }
 
-    fn target(&self) -> Target<'_> {
+    pub(super) fn target(&self) -> Target<'_> {
         Target {
             keys: &self.config.keys,
             lot: self.identity.lot,

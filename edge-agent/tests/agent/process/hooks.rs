@@ -11,18 +11,26 @@ use std::path::Path;
 
 /// Hooks that append what they are told to `told`.
 fn with_hooks(terminal: &Terminal) {
-    let told = terminal.path("told");
-    rustix::fs::mkfifoat(rustix::fs::CWD, &told, rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR).unwrap();
-    let script = format!("echo $MUSTER_HOOK $MUSTER_LEGITIMACY$MUSTER_DIRECTIVE $0 > {}", told.display());
+    let [told, heard] = ["told", "heard"].map(|name| terminal.path(name));
+    for pipe in [&told, &heard] {
+        rustix::fs::mkfifoat(rustix::fs::CWD, pipe, rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR).unwrap();
+    }
+    let script = format!(
+        "echo $MUSTER_HOOK $MUSTER_LEGITIMACY$MUSTER_DIRECTIVE$MUSTER_NOTICE $0 > {}; cat {}",
+        told.display(),
+        heard.display()
+    );
     let hook = |name: &str| format!("{name} = [\"/bin/sh\", \"-c\", \"{script}\", \"the {name} hook\"]\n");
     let hooks: String = ["full", "restricted", "update", "notify"].map(hook).concat();
     terminal.configure(&format!("[hooks]\n{hooks}"));
     terminal.configure_top("standing_file = \"standing.json\"");
 }
 
-/// What the next hook says: reading a pipe waits for its writer.
+/// What the next hook says: reading a pipe waits for its writer. The hook ends only after it was heard.
 async fn next_told(terminal: &Terminal) -> String {
-    tokio::fs::read_to_string(terminal.path("told")).await.unwrap()
+    let told = tokio::fs::read_to_string(terminal.path("told")).await.unwrap();
+    tokio::fs::write(terminal.path("heard"), "").await.unwrap();
+    told
 }
 
 fn standing(file: &Path) -> serde_json::Value {
@@ -63,11 +71,24 @@ async fn hooks_and_standing_file_say_what_the_terminal_may_do_and_what_the_clust
         cluster.device_mut(terminal.device).directive = None;
     }
     assert_eq!(next_told(&terminal).await, "restricted restricted the restricted hook\n");
+    assert_eq!(next_told(&terminal).await, "notify case the notify hook\n");
     assert_eq!(standing(&file)["case"]["number"], notice.case.to_string());
     running.terminate().await;
 
     // The next boot tells it again before anybody was asked.
     let running = terminal.run();
     assert_eq!(next_told(&terminal).await, "restricted restricted the restricted hook\n");
+    assert_eq!(next_told(&terminal).await, "notify case the notify hook\n");
+    running.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_hook_notify_says_when_the_screen_must_ask_for_the_code() {
+    let bus = Bus::start(24).await;
+    let terminal = Terminal::new(&bus, 24);
+    with_hooks(&terminal);
+    let running = terminal.run();
+    assert!(next_told(&terminal).await.starts_with("full "));
+    assert_eq!(next_told(&terminal).await, "notify code the notify hook\n");
     running.terminate().await;
 }

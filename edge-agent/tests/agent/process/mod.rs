@@ -5,6 +5,7 @@ mod bus;
 mod doctor;
 mod hooks;
 mod license;
+mod middleware;
 mod other_region;
 mod outage;
 mod power_cuts;

@@ -93,3 +93,38 @@ async fn a_login_inside_a_url_is_refused_with_file_line_and_field_and_never_show
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn activate_says_whether_a_code_without_an_answer_is_kept_or_must_be_given_again() {
+    let mut bus = Bus::start(68).await;
+    let terminal = Terminal::new(&bus, 68);
+    let code = bus.cluster.lock().unwrap().issue_code().to_string();
+    let activate = async |seconds| {
+        let output = terminal.command(&["activate", "--code", &code, "--timeout", seconds]).await;
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    bus.cluster.lock().unwrap().opens_activations = false;
+    let said = activate("3").await;
+    let is_kept = terminal.status().await["state"]["activation_pending"] == true;
+    assert_eq!(said.contains("The sealed code is on flash"), is_kept, "{said}");
+
+    bus.stop_server();
+    std::fs::remove_dir_all(terminal.path("state")).unwrap();
+    let said = activate("1").await;
+    assert!(said.contains("neither used nor stored: give it again"), "{said}");
+
+    let uid = rustix::process::getuid().as_raw();
+    terminal.configure(&format!("[license]\nsocket = \"license.sock\"\nmay_activate = [{uid}]\n"));
+    let mut running = terminal.run();
+    running.until("started").await;
+    let end_the_agent = async {
+        let socket = terminal.path("license.sock");
+        while !edge_agent::license::client::Client::new(&socket).state().unwrap().code_pending {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        running.terminate().await;
+    };
+    let (said, ()) = tokio::join!(activate("60"), end_the_agent);
+    assert!(said.contains("Give this code again") && !said.contains("keeps trying"), "{said}");
+}

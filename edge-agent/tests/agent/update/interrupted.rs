@@ -222,7 +222,7 @@ async fn silence_installs_only_after_questions_that_left_on_a_connection() {
     loop {
         match updater.next().await.unwrap() {
             UpdateEffect::Ask(_) => updater.question_left(),
-            UpdateEffect::Report(_) => {}
+            UpdateEffect::Report(_) | UpdateEffect::Described(..) => {}
             UpdateEffect::Tell(event) => {
                 assert_eq!(event, UpdateEvent::Installed { rollout, firmware: 8 });
                 break;

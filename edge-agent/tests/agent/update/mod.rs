@@ -54,6 +54,7 @@ fn verdict(updater: &Updater, at: Timestamp) {
 
 mod interrupted;
 mod planned;
+mod streamed;
 
 struct Bench {
     dir: TempDir,
@@ -179,7 +180,7 @@ impl Bench {
             match wanted.expect("nothing is told").unwrap() {
                 UpdateEffect::Tell(event) => return event,
                 UpdateEffect::Ask(_) => self.answer(updater),
-                UpdateEffect::Report(_) => {}
+                UpdateEffect::Report(_) | UpdateEffect::Described(..) => {}
             }
         }
     }
@@ -255,7 +256,7 @@ async fn killed_after_any_step_it_goes_on_and_the_hook_sees_nothing_but_the_whol
                         panic!("after {steps} steps: {reason}");
                     }
                     Ok(Ok(UpdateEffect::Ask(_))) => bench.answer(&updater),
-                    Ok(Ok(UpdateEffect::Tell(_) | UpdateEffect::Report(_))) | Err(_) => {}
+                    Ok(Ok(_)) | Err(_) => {}
                     Ok(Err(error)) => panic!("after {steps} steps: {error}"),
                 }
             }
@@ -290,7 +291,7 @@ async fn one_life() {
         match updater.next().await.unwrap() {
             UpdateEffect::Tell(event) => assert!(!matches!(event, UpdateEvent::Failed { .. }), "{event:?}"),
             UpdateEffect::Ask(_) => updater.answered(answer(), sealed(NOW)),
-            UpdateEffect::Report(_) => {}
+            UpdateEffect::Report(_) | UpdateEffect::Described(..) => {}
         }
     }
 }

@@ -151,3 +151,18 @@ async fn an_artifact_is_fetched_at_any_hour_and_installed_only_while_a_window_is
     bench.give_planned(&updater, 1, &[]);
     assert_eq!(bench.told(&mut updater, 1, &[]).await, UpdateEvent::Installed { rollout, firmware: 8 });
 }
+
+#[tokio::test]
+async fn the_hook_update_is_told_of_an_offer_only_if_a_pinned_key_signed_it() {
+    let mut bench = Bench::new(GOOD_HOOK, artifact());
+    bench.config.install.clear();
+    let (mut updater, id) = (bench.start(7), DirectiveId { generation: 1, index: 9, ordinal: 0 });
+    assert!(updater.describe(id));
+    assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+    let forged = Offer { firmware: 9, ..bench.offer() }.sign(&SigningKey::from_bytes(&[2; 48]).unwrap());
+    bench.give_bytes(&updater, forged.unwrap().encode());
+    bench.give(&updater, Offer { firmware: 7, floor: 7, ..bench.offer() });
+    bench.give(&updater, bench.offer());
+    assert_eq!(updater.next().await.unwrap(), UpdateEffect::Described(id, Some(Box::new(bench.offer()))));
+    assert_eq!(bench.kept().job, None, "the agent installs nothing");
+}

@@ -1,0 +1,27 @@
+#!/bin/sh
+# Writes a raw image into the slot that does not run, while the agent downloads it. The state partition needs no room for it.
+#
+# agent.toml:   [update.install]
+#               raw = ["/usr/lib/muster/raw-stream.sh", "/dev/spare-slot", "/usr/lib/vendor/boot-spare-slot"]
+#               [update.delivery]
+#               raw = "stream"
+#
+# The first argument is the block device of the slot. The others are the command that tells the boot loader to try it. User
+# muster must be allowed to use both.
+#
+# MUSTER_UPDATE_FILE is a named pipe. The agent has checked each byte in it against the signed offer.
+set -eu
+
+slot=$1
+shift
+
+# The pipe ends early if the agent is killed, so count the bytes. If `tee` cannot write, its word spoils the count.
+count=$({ { tee "$slot" <"$MUSTER_UPDATE_FILE" || echo failed >&3; } | wc -c; } 3>&1)
+if [ "$count" != "$MUSTER_UPDATE_SIZE" ]; then
+    echo "$slot did not get the whole image" >&2
+    exit 1
+fi
+sync
+"$@"
+
+touch /run/muster/restart-wanted || echo "installed; restart the terminal by hand" >&2

@@ -1,0 +1,82 @@
+//! What the terminal's screen needs to know: why the terminal may not play, and what becomes of the activation code.
+
+use super::Machine;
+use super::effects::Standing;
+use super::phase::Phase;
+use events::license::LicenseRefusal;
+use events::vocabulary::shared::Legitimacy;
+use serde::{Deserialize, Serialize};
+
+/// Why the terminal may not play.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum WhyNot {
+    /// The boot check failed.
+    Hardware,
+    Revoked,
+    Restricted,
+    /// The agent has no state, and the cluster has not said yet whether the terminal has a license.
+    Connecting,
+    NotActivated,
+    NoLicense,
+    Expired,
+    NotAuthentic,
+    /// A reason of a newer agent. Only clients read it.
+    #[serde(other)]
+    Other,
+}
+
+/// Where an activation code is that the cluster has not answered yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PendingCode {
+    /// It waits for a ticket, and is lost when the agent ends.
+    InMemory,
+    /// It is sealed, and the next start goes on with it.
+    OnFlash,
+}
+
+impl Machine {
+    /// The reason behind a refusal of [`Machine::license`].
+    #[must_use]
+    pub fn why_not(&self, refused: LicenseRefusal) -> WhyNot {
+        let core = &self.core;
+        match refused {
+            _ if core.check.standing == Standing::Restricted => WhyNot::Hardware,
+            LicenseRefusal::Restricted if core.saved.legitimacy == Legitimacy::Revoked => WhyNot::Revoked,
+            LicenseRefusal::Restricted => WhyNot::Restricted,
+            LicenseRefusal::Expired => WhyNot::Expired,
+            LicenseRefusal::NotAuthentic => WhyNot::NotAuthentic,
+            _ if core.saved.newest_session().is_some() => WhyNot::NoLicense,
+            _ if self.wants_code() || self.pending_code().is_some() => WhyNot::NotActivated,
+            _ => WhyNot::Connecting,
+        }
+    }
+
+    /// Whether the screen should ask for the activation code now.
+    #[must_use]
+    pub fn wants_code(&self) -> bool {
+        let is_wanted = matches!(self.phase, Phase::AwaitingCode) || self.core.saved.code_asked;
+        is_wanted && self.may_redeem() && self.pending_code().is_none()
+    }
+
+    /// Whether the machine would take a code now.
+    #[must_use]
+    pub fn may_redeem(&self) -> bool {
+        self.core.may_redeem()
+    }
+
+    #[must_use]
+    pub fn pending_code(&self) -> Option<PendingCode> {
+        if matches!(&self.phase, Phase::Hello(hello) if hello.has_code()) {
+            return Some(PendingCode::InMemory);
+        }
+        let is_sealed = self.core.saved.activation.as_ref().is_some_and(|activation| activation.has_code);
+        (is_sealed && self.may_redeem()).then_some(PendingCode::OnFlash)
+    }
+
+    /// The stored license token, unchecked.
+    #[must_use]
+    pub fn stored_token(&self) -> Option<&str> {
+        self.core.saved.license_token.as_deref()
+    }
+}

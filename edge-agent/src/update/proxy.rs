@@ -1,0 +1,169 @@
+//! The HTTP proxy of a network that allows no direct connection.
+
+use data_encoding::BASE64;
+use events::text::is_blank;
+use hyper::Uri;
+use serde::Deserialize;
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use zeroize::Zeroizing;
+
+/// The longest answer to `CONNECT`.
+const HEAD_BYTES_MAX: usize = 8192;
+/// It does not repeat the text, which may hold a password.
+const EXPECTED: &str =
+    "expected a proxy such as http://proxy.example.net:3128 or http://user:password@10.0.0.1:8080";
+
+#[derive(Clone, Deserialize)]
+#[serde(try_from = "Zeroizing<String>")]
+pub struct Proxy {
+    pub(super) host: String,
+    pub(super) port: u16,
+    /// The value of `Proxy-Authorization`.
+    pub(super) login: Option<Zeroizing<String>>,
+    /// With its login, for a hook that downloads by itself.
+    pub(super) url: Zeroizing<String>,
+}
+
+/// Where the proxy is named.
+#[derive(Clone, Debug)]
+pub enum ProxySetting {
+    Fixed(Proxy),
+    /// The terminal's network settings write this file, so it is read for each request.
+    File(PathBuf),
+}
+
+impl ProxySetting {
+    /// The proxy of this moment.
+    pub(super) fn current(&self) -> Result<Option<Proxy>, String> {
+        match self {
+            ProxySetting::Fixed(proxy) => Ok(Some(proxy.clone())),
+            ProxySetting::File(file) => read(file).map_err(|why| format!("`{}`: {why}", file.display())),
+        }
+    }
+}
+
+/// None if the file is missing or empty.
+fn read(file: &Path) -> Result<Option<Proxy>, String> {
+    match fileio::text_file::read_text(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error.to_string()),
+        Ok(text) if text.chars().all(is_blank) => Ok(None),
+        Ok(text) => Ok(Some(Proxy::try_from(text)?)),
+    }
+}
+
+impl TryFrom<Zeroizing<String>> for Proxy {
+    type Error = &'static str;
+
+    /// As for curl, `http://` may be left out, and a password may have `%40` for `@`.
+    fn try_from(text: Zeroizing<String>) -> Result<Self, Self::Error> {
+        let text = text.trim_matches(is_blank);
+        let rest = match text.split_once("://") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => rest,
+            Some(_) => return Err(EXPECTED),
+            None => text,
+        };
+        if rest.contains(char::is_control) {
+            return Err(EXPECTED);
+        }
+        let (login, address) = rest.rsplit_once('@').map_or((None, rest), |(login, to)| (Some(login), to));
+        let uri: Uri = format!("http://{address}").parse().map_err(|_| EXPECTED)?;
+        // Programs do not agree on the port of a proxy that names none.
+        let (Some(host), Some(port @ 1..), "/") = (uri.host(), uri.port_u16(), uri.path()) else {
+            return Err(EXPECTED);
+        };
+        let host = Some(host.trim_matches(['[', ']'])).filter(|host| !host.is_empty()).ok_or(EXPECTED)?;
+        Ok(Proxy {
+            host: host.to_owned(),
+            port,
+            login: login.map(basic),
+            url: format!("http://{rest}").into(),
+        })
+    }
+}
+
+fn basic(login: &str) -> Zeroizing<String> {
+    let (mut plain, mut rest) = (Zeroizing::new(Vec::with_capacity(login.len() + 1)), login.as_bytes());
+    while let Some((&first, after)) = rest.split_first() {
+        let digits = after.get(..2).filter(|_| first == b'%');
+        let escaped = digits.and_then(|digits| data_encoding::HEXLOWER_PERMISSIVE.decode(digits).ok());
+        plain.push(escaped.as_ref().map_or(first, |byte| byte[0]));
+        rest = if escaped.is_some() { &after[2..] } else { after };
+    }
+    if !login.contains(':') {
+        plain.push(b':');
+    }
+    let mut header = Zeroizing::new(String::with_capacity(6 + BASE64.encode_len(plain.len())));
+    header.push_str("Basic ");
+    BASE64.encode_append(&plain, &mut header);
+    header
+}
+
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+impl Proxy {
+    /// Asks the proxy at the other end of `stream` for a tunnel to `target`, which is `host:port`.
+    pub(super) async fn tunnel(&self, stream: &mut TcpStream, target: &str, agent: &str) -> io::Result<()> {
+        let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {agent}\r\n");
+        let login = self.login.as_ref().map_or([""; 3], |login| ["Proxy-Authorization: ", login, "\r\n"]);
+        let request = Zeroizing::new([&head, login[0], login[1], login[2], "\r\n"].concat());
+        stream.write_all(request.as_bytes()).await?;
+        // Byte by byte, because what follows the head belongs to TLS.
+        let mut answer = Vec::new();
+        while !answer.ends_with(b"\n\r\n") && !answer.ends_with(b"\n\n") && answer.len() < HEAD_BYTES_MAX {
+            answer.push(stream.read_u8().await?);
+        }
+        let answer = String::from_utf8_lossy(&answer);
+        let status =
+            answer.strip_prefix("HTTP/1.").and_then(|rest| rest.split_whitespace().nth(1)?.parse().ok());
+        match status {
+            Some(200..=299_u16) if answer.len() < HEAD_BYTES_MAX => Ok(()),
+            Some(status) => Err(io::Error::other(refusal(status))),
+            None => Err(io::Error::other("it is no HTTP proxy")),
+        }
+    }
+}
+
+pub(super) fn refusal(status: u16) -> String {
+    let advice = if status == 407 { ": it wants another login" } else { "" };
+    format!("it answered {status}{advice}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Proxy, &'static str> {
+        Zeroizing::new(text.to_owned()).try_into()
+    }
+
+    #[test]
+    fn a_proxy_is_read_as_people_write_it_and_shown_without_its_login() {
+        for (text, shown, login) in [
+            ("http://proxy.example.net:3128", "proxy.example.net:3128", None),
+            (" HTTP://10.0.0.1:8080/\r\n", "10.0.0.1:8080", None),
+            ("[fd00::1]:80", "fd00::1:80", None),
+            ("http://shop:p%40ss%@proxy:3128", "proxy:3128", Some("shop:p@ss%")),
+            ("shop:p@ss/#@proxy:3128", "proxy:3128", Some("shop:p@ss/#")),
+            ("shop@proxy:3128", "proxy:3128", Some("shop:")),
+        ] {
+            let proxy = parse(text).unwrap();
+            assert_eq!(format!("{proxy:?}"), shown);
+            let login = login.map(|login| format!("Basic {}", BASE64.encode(login.as_bytes())));
+            assert_eq!(proxy.login.as_deref(), login.as_ref(), "{text}");
+        }
+        for wrong in
+            ["", "proxy", "socks5://proxy:1080", "http://proxy:3128/a.pac", ":3128", "a:1\nb@c:2", "a:0"]
+        {
+            assert_eq!(parse(wrong).unwrap_err(), EXPECTED, "{wrong}");
+        }
+    }
+}
