@@ -54,8 +54,10 @@ authorization {{
 
 fn line(region: &str, user: &User, gate: bool) -> String {
     let permissions = permissions(region, &user.may, gate);
+    // The port for WebSockets is open to everybody, and only terminals need it.
+    let websocket = if matches!(user.may, Permissions::Source { .. }) { ", \"WEBSOCKET\"" } else { "" };
     format!(
-        "    {{ user: {}, password: {}, allowed_connection_types: [\"STANDARD\"], permissions: {{ {permissions} }} }}\n",
+        "    {{ user: {}, password: {}, allowed_connection_types: [\"STANDARD\"{websocket}], permissions: {{ {permissions} }} }}\n",
         ConfigString(&user.name),
         ConfigString(&user.password)
     )

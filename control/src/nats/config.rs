@@ -91,6 +91,16 @@ pub fn config_text(
     text
 }
 
+/// The block that opens a second port, for WebSockets. Logins and rights are those of the first one.
+pub(super) fn websocket_text(listen: &str, tls: &ServerTls) -> String {
+    let (certificate, key) = (ConfigString(tls.certificate.display()), ConfigString(tls.key.display()));
+    format!(
+        "websocket {{\n  listen: {}\n  handshake_timeout: \"{TLS_SECONDS}s\"\n  \
+         tls {{\n    cert_file: {certificate}\n    key_file: {key}\n  }}\n}}\n",
+        ConfigString(listen)
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,7 @@
 //! An operator's list of sources: a folder with `sources.json` (with passwords, mode 0600), the `nats.conf` that is
 //! made from it, and a file with each user's password.
 
-use super::config::{Permissions, ServerTls, User, config_text};
+use super::config::{Permissions, ServerTls, User, config_text, websocket_text};
 use crate::exit::usage;
 use crate::files::{create_dir, read_list, write_secret};
 use crate::random::random_text;
@@ -34,6 +34,9 @@ pub struct Registry {
     /// None means no encryption, so that passwords can be read on the network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls: Option<ServerTls>,
+    /// Where the server listens for WebSockets; only with `tls`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    websocket: Option<String>,
     sources: BTreeMap<SourceName, SourceEntry>,
     /// None means that only users in the server's configuration can log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -130,6 +133,7 @@ impl Registry {
             listen: listen.to_owned(),
             nodes_password: nodes_password.to_owned(),
             tls,
+            websocket: None,
             sources: BTreeMap::new(),
             gate: None,
             dir: dir.to_owned(),
@@ -159,6 +163,24 @@ impl Registry {
     /// Gives the server another certificate, or its first.
     pub fn certify(&mut self, tls: ServerTls) -> Result<()> {
         self.tls = Some(tls);
+        self.save()
+    }
+
+    /// Makes the server listen for WebSockets at this `host:port`, or nowhere.
+    pub fn set_websocket(&mut self, listen: Option<String>) -> Result<()> {
+        if let Some(listen) = &listen {
+            check_listen(listen)?;
+            let port = |listen: &str| listen.rsplit(':').next()?.parse::<u16>().ok();
+            if port(listen) == port(&self.listen) {
+                return Err(usage(format!("--listen: the server has this port already, as {}", self.listen)));
+            }
+            if self.tls.is_none() {
+                return Err(usage(
+                    "WebSockets need a certificate; `muster source certify` gives the server one",
+                ));
+            }
+        }
+        self.websocket = listen;
         self.save()
     }
 
@@ -273,7 +295,11 @@ impl Registry {
         let text = serde_json::to_string_pretty(self).context("writing the sources")?;
         write_secret(&self.dir.join(SOURCES_FILE), text.as_bytes())?;
         let gate = self.gate.as_ref().map(|gate| &gate.public);
-        let config = config_text(&self.listen, self.region.as_str(), &self.users(), self.tls.as_ref(), gate);
+        let mut config =
+            config_text(&self.listen, self.region.as_str(), &self.users(), self.tls.as_ref(), gate);
+        if let (Some(listen), Some(tls)) = (&self.websocket, &self.tls) {
+            config.push_str(&websocket_text(listen, tls));
+        }
         write_secret(&self.config_file(), config.as_bytes())
     }
 

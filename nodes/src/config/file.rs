@@ -88,6 +88,7 @@ pub(super) struct WebhookFile {
     #[serde(default)]
     pub(super) events: Vec<String>,
     pub(super) ca_file: Option<PathBuf>,
+    pub(super) proxy: Option<String>,
     #[serde(default, deserialize_with = "span::millis")]
     pub(super) timeout_ms: Option<u64>,
 }

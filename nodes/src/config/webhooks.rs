@@ -24,6 +24,8 @@ pub struct WebhookConfig {
     pub events: Vec<String>,
     /// Certificates that the receiver is checked against; none means those of the system.
     pub ca_file: Option<PathBuf>,
+    /// The HTTP proxy. Never printed: a login may be part of it.
+    pub proxy: Option<Secret>,
     /// An attempt ends within this time, in milliseconds.
     pub timeout_ms: u64,
 }
@@ -66,10 +68,13 @@ impl Checker<'_> {
             let why = format!("expected 1 to {NAME_LENGTH_MAX} of a-z, 0-9 and `-`, got `{name}`");
             return Err(self.refuse("webhooks.name", why));
         }
-        let url = file.url.parse::<reqwest::Url>().ok();
-        if !url.is_some_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host()) {
+        if !is_http(&file.url) {
             let why = format!("expected a URL such as https://hooks.example.net/muster for `{name}`");
             return Err(self.refuse("webhooks.url", why));
+        }
+        if file.proxy.as_deref().is_some_and(|proxy| !is_http(proxy)) {
+            let why = format!("expected a URL such as http://proxy.example.net:3128 for `{name}`");
+            return Err(self.refuse("webhooks.proxy", why));
         }
         let secret = self.secret("webhooks.secret_file", &file.secret_file)?;
         let secret = SigningSecret::parse(secret.expose())
@@ -91,7 +96,12 @@ impl Checker<'_> {
             secret,
             events: file.events,
             ca_file,
+            proxy: file.proxy.map(Secret::new),
             timeout_ms,
         })
     }
+}
+
+fn is_http(url: &str) -> bool {
+    url.parse::<reqwest::Url>().is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
 }

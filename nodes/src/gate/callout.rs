@@ -143,7 +143,7 @@ impl ServerBox {
                     "pub": { "allow": grant.may.publish },
                     "sub": { "allow": grant.may.subscribe },
                     "subs": -1, "data": -1, "payload": -1,
-                    "allowed_connection_types": ["STANDARD"],
+                    "allowed_connection_types": ["STANDARD", "WEBSOCKET"],
                     "type": "user", "version": 2,
                 },
             }),

@@ -42,13 +42,19 @@ pub struct Receiver {
     http: Reloadable<reqwest::Client>,
     url: String,
     secret: SigningSecret,
+    has_proxy: bool,
 }
 
 impl Receiver {
     pub fn open(hook: &WebhookConfig) -> Result<Self, ReceiverError> {
         let own = hook.clone();
         let http = Reloadable::load(hook.ca_file.clone(), move || Receiver::client(&own))?;
-        Ok(Receiver { http, url: hook.url.expose().to_owned(), secret: hook.secret.clone() })
+        Ok(Receiver {
+            http,
+            url: hook.url.expose().to_owned(),
+            secret: hook.secret.clone(),
+            has_proxy: hook.proxy.is_some(),
+        })
     }
 
     fn client(hook: &WebhookConfig) -> Result<reqwest::Client, ReceiverError> {
@@ -62,7 +68,11 @@ impl Receiver {
             .connect_timeout(Duration::from_millis(hook.timeout_ms))
             // Redirects are not followed, so that events go only to the configured URL.
             .redirect(reqwest::redirect::Policy::none())
+            // The environment's proxy does not count.
             .no_proxy();
+        if let Some(proxy) = &hook.proxy {
+            http = http.proxy(reqwest::Proxy::all(proxy.expose()).map_err(|e| refused(root_cause(e)))?);
+        }
         if let Some(file) = &hook.ca_file {
             let pem = read_pem(file)
                 .map_err(|e| refused(format!("`ca_file` {} cannot be read: {e}", file.display())))?;
@@ -93,7 +103,10 @@ impl Receiver {
                 let now = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
                 judge(response.status(), response.headers(), now)
             }
-            Err(error) => Answer::Failed { why: root_cause(error), retry_after: None },
+            Err(error) => {
+                let way = if self.has_proxy { "through the proxy: " } else { "" };
+                Answer::Failed { why: format!("{way}{}", root_cause(error)), retry_after: None }
+            }
         }
     }
 }

@@ -44,6 +44,7 @@ mod tests {
             secret: SigningSecret::parse(&SigningSecret::text(&[7; 32])).unwrap(),
             events: events.iter().map(|&name| name.to_owned()).collect(),
             ca_file: None,
+            proxy: None,
             timeout_ms: 1_000,
         }
     }

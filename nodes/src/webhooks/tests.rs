@@ -58,6 +58,7 @@ fn delivery_worker(
         secret: SigningSecret::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap(),
         events: vec!["device.restricted".to_owned()],
         ca_file: None,
+        proxy: None,
         timeout_ms: 10_000,
     };
     let to = Destination {

@@ -2,6 +2,7 @@
 
 mod bans;
 mod gate;
+mod websocket;
 
 use super::Global;
 use anyhow::{Context as _, Result, bail};
@@ -20,6 +21,7 @@ pub(crate) enum SourceCommand {
     Init(InitArguments),
     Certify(CertifyArguments),
     Gate(gate::GateArguments),
+    Websocket(websocket::WebsocketArguments),
     Add(AddArguments),
     /// Remove a source
     Remove {
@@ -146,6 +148,7 @@ pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
         SourceCommand::Remove { source, place } => remove(global, &source, &place.dir),
         SourceCommand::List(place) => list(global, &place.dir),
         SourceCommand::Gate(arguments) => gate::open(global, arguments),
+        SourceCommand::Websocket(arguments) => websocket::set(global, arguments),
         SourceCommand::Ban(arguments) => bans::ban(global, arguments).await,
         SourceCommand::Unban(arguments) => bans::unban(global, arguments).await,
         SourceCommand::Bans => bans::list(global).await,

@@ -15,6 +15,8 @@ use sha2::Sha256;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
 type Delivery = (HeaderMap, Bytes);
@@ -156,4 +158,45 @@ async fn a_receiver_with_an_untrusted_certificate_gets_nothing_and_the_answer_ha
         "{}",
         ran.stdout
     );
+}
+
+/// A proxy that makes tunnels for the login `node:hunter2`, and reports each.
+async fn proxy() -> (std::net::SocketAddr, mpsc::UnboundedReceiver<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, (report, tunnels)) = (listener.local_addr().unwrap(), mpsc::unbounded_channel());
+    tokio::spawn(async move {
+        loop {
+            let (mut client, mut head) = (listener.accept().await.unwrap().0, String::new());
+            while !head.ends_with("\r\n\r\n") {
+                head.push(client.read_u8().await.unwrap().into());
+            }
+            if !head.contains(&BASE64.encode(b"node:hunter2")) {
+                client.write_all(b"HTTP/1.1 407 Who\r\n\r\n").await.unwrap();
+                continue;
+            }
+            let mut server = TcpStream::connect(head.split(' ').nth(1).unwrap()).await.unwrap();
+            report.send(()).unwrap();
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+    (address, tunnels)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_is_reached_through_its_proxy_whose_login_is_never_shown() {
+    let (mut pager, (proxy, mut tunnels)) = (Pager::start().await, proxy().await);
+    let direct = pager.read();
+    for (url, code, says) in [
+        (format!("node:hunter3@{proxy}"), 2, "webhooks.proxy"),
+        (format!("http://node:hunter3@{proxy}"), 5, "through the proxy"),
+        (format!("http://node:hunter2@{proxy}"), 0, "pager"),
+    ] {
+        assert!(pager.deliveries.try_recv().is_err());
+        pager.write(&format!("{direct}proxy = \"{url}\"\n"));
+        let ran = pager.test().await;
+        let said = ran.stdout + &ran.stderr;
+        assert!(ran.code == code && said.contains(says) && !said.contains("hunter"), "{}: {said}", ran.code);
+    }
+    assert!(tunnels.try_recv().is_ok() && pager.deliveries.try_recv().is_ok());
 }

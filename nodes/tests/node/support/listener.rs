@@ -67,6 +67,7 @@ impl Listener {
             secret: SigningSecret::parse(SECRET).unwrap(),
             events: events.iter().map(|&name| name.to_owned()).collect(),
             ca_file: None,
+            proxy: None,
             timeout_ms: 60_000,
         }
     }

@@ -7,3 +7,4 @@ mod sources;
 mod storm;
 mod support;
 mod terminals;
+mod websocket;
