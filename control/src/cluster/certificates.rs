@@ -24,6 +24,7 @@ pub struct CertificateWithKey {
 
 /// The authority of one cluster, able to sign.
 pub struct Authority {
+    name: String,
     issuer: Issuer<'static, KeyPair>,
     own: CertificateWithKey,
     last_year: i32,
@@ -48,12 +49,10 @@ impl Authority {
 
     fn generate_named(name: String, this_year: i32) -> Result<Self> {
         let last_year = this_year + YEARS;
-        let mut params = params_of(name);
-        params.not_after = rcgen::date_time_ymd(last_year, 12, 31);
         let key = KeyPair::generate().context("generating the cluster's certificate key")?;
-        let certificate = params.self_signed(&key).context("signing the cluster's certificate")?.pem();
+        let certificate = self_signed(name.clone(), &key, last_year)?;
         let own = CertificateWithKey { certificate, key: Zeroizing::new(key.serialize_pem()) };
-        Ok(Authority { issuer: Issuer::new(params, key), own, last_year })
+        Ok(Authority { issuer: Issuer::new(params_of(name.clone()), key), name, own, last_year })
     }
 
     /// The authority of `cluster`, from its stored certificate and key (both PEM).
@@ -76,13 +75,23 @@ impl Authority {
             "the key does not belong to the certificate beside it"
         );
         ensure!(holds(&certificate, name.as_bytes()), "the certificate is not that of `{name}`");
-        Ok(Authority { issuer: Issuer::new(params_of(name), key), own, last_year: this_year + YEARS })
+        Ok(Authority {
+            issuer: Issuer::new(params_of(name.clone()), key),
+            name,
+            own,
+            last_year: this_year + YEARS,
+        })
     }
 
     /// The authority's own certificate and key, to store them.
     #[must_use]
     pub fn own(&self) -> &CertificateWithKey {
         &self.own
+    }
+
+    /// The authority's certificate with a new end. Name and key stay, so all that it signed stays valid.
+    pub fn renewed(&self) -> Result<String> {
+        self_signed(self.name.clone(), self.issuer.key(), self.last_year)
     }
 
     /// A certificate for a client of the API with the role `role`. It ends at the beginning of a day: `(year, month,
@@ -157,6 +166,12 @@ fn params_of(name: String) -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
+}
+
+fn self_signed(name: String, key: &KeyPair, last_year: i32) -> Result<String> {
+    let mut params = params_of(name);
+    params.not_after = rcgen::date_time_ymd(last_year, 12, 31);
+    Ok(params.self_signed(key).context("signing the cluster's certificate")?.pem())
 }
 
 fn holds(certificate: &[u8], part: &[u8]) -> bool {

@@ -1,14 +1,20 @@
 //! `muster cluster certify` and `enrol`: make further certificates with the authority from `cluster init`.
 
 use super::certificates::{Authority, CertificateWithKey};
+use super::nats_servers::certify_region;
+use super::regions::Regions;
 use crate::context::{ClientCertificate, Context};
 use crate::exit::usage;
 use crate::files::{create_dir, read_pem, read_text, write_public, write_secret};
 use anyhow::{Context as _, Result};
-use events::ids::NodeId;
+use events::ids::{NodeId, RegionName};
 use events::time::Timestamp;
 use nodes::config::AccessRole;
 use std::path::{Path, PathBuf};
+
+/// The names of the two authorities' files, without `.pem` and `.key`.
+const OF_MEMBERS: &str = "ca";
+const OF_NATS: &str = "nats-ca";
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// 9999-12-31
@@ -22,9 +28,43 @@ pub fn renew_certificate(
     out: &Path,
     this_year: i32,
 ) -> Result<(PathBuf, PathBuf)> {
-    let (context, authority) = authority_in(dir, this_year)?;
+    let (context, authority) = authority_in(dir, OF_MEMBERS, this_year)?;
     let certified = authority.certify_node(context.cluster, node, host).map_err(usage)?;
     write(&certified, out, "node")
+}
+
+/// As [`renew_certificate`], for `tls.pem` and `tls.key` of the nats-servers of a region.
+pub fn renew_nats_certificate(
+    dir: &Path,
+    region: &RegionName,
+    out: &Path,
+    this_year: i32,
+) -> Result<(PathBuf, PathBuf)> {
+    let regions = Regions::load(dir)?;
+    if !regions.nats_regions().any(|known| known == region) {
+        return Err(usage(format!(
+            "the cluster in {} has no --nats-host in region {region}. If you made the servers' certificate yourself, renew it \
+             in the same way",
+            dir.display()
+        )));
+    }
+    let (context, authority) = authority_in(dir, OF_NATS, this_year)?;
+    write(&certify_region(&authority, context.cluster, &regions, region)?, out, "tls")
+}
+
+/// Writes `ca.pem` with a new end into `out`, and `nats-ca.pem` if its key is in `dir`. Returns their paths.
+pub fn renew_authorities(dir: &Path, out: &Path, this_year: i32) -> Result<Vec<PathBuf>> {
+    let of_nats = dir.join(OF_NATS).with_extension("key").exists().then_some(OF_NATS);
+    let mut written = Vec::new();
+    for name in std::iter::once(OF_MEMBERS).chain(of_nats) {
+        let renewed = authority_in(dir, name, this_year)?.1.renewed()?;
+        let file = out.join(name).with_extension("pem");
+        create_dir(out)?;
+        keep(&file)?;
+        write_public(&file, renewed.as_bytes())?;
+        written.push(file);
+    }
+    Ok(written)
 }
 
 /// Writes everything that a client of the cluster needs into `out`: a certificate with a role, its key, and a
@@ -37,7 +77,7 @@ pub fn enrol(
     out: &Path,
     this_year: i32,
 ) -> Result<PathBuf> {
-    let (context, authority) = authority_in(dir, this_year)?;
+    let (context, authority) = authority_in(dir, OF_MEMBERS, this_year)?;
     let certified =
         authority.certify_operator(context.cluster, role, who, first_day_after(until)?).map_err(usage)?;
     let (certificate, key) = write(&certified, out, "operator")?;
@@ -61,13 +101,14 @@ pub fn enrol(
     Ok(file)
 }
 
-fn authority_in(dir: &Path, this_year: i32) -> Result<(Context, Authority)> {
+fn authority_in(dir: &Path, name: &str, this_year: i32) -> Result<(Context, Authority)> {
     let context = Context::load(Some(&dir.join("context.json")))?;
     let own = CertificateWithKey {
-        certificate: read_pem(&dir.join("ca.pem"))?.to_string(),
-        key: read_pem(&dir.join("ca.key"))?,
+        certificate: read_pem(&dir.join(name).with_extension("pem"))?.to_string(),
+        key: read_pem(&dir.join(name).with_extension("key"))?,
     };
-    let authority = Authority::load(context.cluster, own, this_year)
+    let load = if name == OF_NATS { Authority::load_for_nats } else { Authority::load };
+    let authority = load(context.cluster, own, this_year)
         .with_context(|| format!("the authority in {}", dir.display()))
         .map_err(usage)?;
     Ok((context, authority))

@@ -37,6 +37,8 @@ pub struct ClusterPlan {
     pub heartbeat_millis: u32,
     /// The cluster's regions. If they have NATS servers, their files are written, too, and determine `nats`.
     pub regions: Regions,
+    /// `retention.archive_directory` of every node.
+    pub archive: Option<String>,
 }
 
 /// One node of the plan.
@@ -75,6 +77,11 @@ impl ClusterPlan {
         }
         if self.nats.login.as_ref().is_some_and(|(user, password)| user.is_empty() || password.is_empty()) {
             return Err(usage("the nodes' NATS user or password is empty"));
+        }
+        if let Some(archive) = self.archive.as_ref().filter(|dir| !Path::new(dir).is_absolute()) {
+            return Err(usage(format!(
+                "the archive is an absolute path on the nodes' hosts, got `{archive}`"
+            )));
         }
         for node @ NodePlan { host, .. } in &self.nodes {
             let url = reqwest::Url::parse(&node.api_url());
@@ -241,6 +248,7 @@ pub(super) mod tests {
             terminal_nats: vec![],
             heartbeat_millis: 1000,
             regions: Regions::default(),
+            archive: None,
         }
     }
 
@@ -272,6 +280,7 @@ pub(super) mod tests {
         };
         assert!(refused(|plan| plan.heartbeat_millis = 5).contains("100 to 86400000"));
         assert!(refused(|plan| plan.nats.urls[0] = "http://x".to_owned()).contains("expected nats://"));
+        assert!(refused(|plan| plan.archive = Some("archive".into())).contains("absolute path"));
         assert!(refused(|plan| plan.nodes[2].host = "a b".to_owned()).contains("a b"));
         assert!(refused(|plan| plan.nodes[2].host = "x/y".to_owned()).contains("x/y"));
         assert!(

@@ -46,15 +46,7 @@ pub(super) fn lay_out_region(
     let ServerKeys { cluster, authority, nodes_password, gate } = keys;
     let own = dir.join("nats").join(region.as_str());
     create_dir(&own)?;
-    let servers: Vec<&NatsHost> = regions.nats_servers.iter().filter(|host| host.region == *region).collect();
-    let mut hosts = vec!["localhost".to_owned()];
-    for server in &servers {
-        if !hosts.contains(&server.host) {
-            hosts.push(server.host.clone());
-        }
-    }
-    let CertificateWithKey { certificate, key } =
-        authority.certify_host(format!("nats.{region}.{cluster}.muster"), hosts)?;
+    let CertificateWithKey { certificate, key } = certify_region(authority, *cluster, regions, region)?;
     write_public(&own.join("tls.pem"), certificate.as_bytes())?;
     write_secret(&own.join("tls.key"), key.as_bytes())?;
     write_public(&own.join("ca.pem"), authority.own().certificate.as_bytes())?;
@@ -66,6 +58,22 @@ pub(super) fn lay_out_region(
         registry.open_gate(keyring)?;
     }
     write_servers(dir, regions, region)
+}
+
+/// One certificate for all names of the region's servers.
+pub(super) fn certify_region(
+    authority: &Authority,
+    cluster: ClusterId,
+    regions: &Regions,
+    region: &RegionName,
+) -> Result<CertificateWithKey> {
+    let mut hosts = vec!["localhost".to_owned()];
+    for server in regions.nats_servers.iter().chain(&regions.nats_names) {
+        if server.region == *region && !hosts.contains(&server.host) {
+            hosts.push(server.host.clone());
+        }
+    }
+    authority.certify_host(format!("nats.{region}.{cluster}.muster"), hosts)
 }
 
 /// Writes each server's own configuration, and the file for terminals.
@@ -126,7 +134,7 @@ fn server_text(regions: &Regions, server: &NatsHost, number: usize, beside: &[&N
 }
 
 fn terminals_text(regions: &Regions, region: &RegionName) -> String {
-    let (own, far) = regions.nats_urls(region);
+    let (own, far) = regions.for_terminals().nats_urls(region);
     let urls: Vec<String> = own.iter().chain(&far).map(|url| format!("\"{url}\"")).collect();
     format!(
         "# For `muster-agent` in this region; its own servers first, and other regions' for when these are gone.\n\
@@ -155,6 +163,18 @@ mod tests {
         let second = server_text(&regions, of("ap")[1], 2, &of("ap"));
         assert!(second.contains(r#"routes: ["nats://n-ap:6222"]"#), "{second}");
         assert!(second.contains(r#"advertise: "n-ap2:7222""#), "{second}");
+    }
+
+    #[test]
+    fn terminals_get_the_name_of_a_load_balancer_and_nodes_those_of_the_servers() {
+        let (mut regions, ap) = (three_regions(), "ap".parse::<RegionName>().unwrap());
+        regions.nats_names.push(NatsHost { region: ap.clone(), host: "ap.example".into(), port: 443 });
+        let text = terminals_text(&regions, &ap);
+        assert!(
+            text.contains(r#"["nats://ap.example:443", "nats://n-eu:4222", "nats://n-us:4222"]"#),
+            "{text}"
+        );
+        assert_eq!(regions.nats_urls(&ap).0, ["nats://n-ap:4222", "nats://n-ap2:4222"]);
     }
 
     #[test]

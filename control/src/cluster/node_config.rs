@@ -67,6 +67,9 @@ pub(super) fn node_config_text(
          # A new cluster begins with the shipped policies (`muster policy show`).\nadopt_shipped = true",
         plan.heartbeat_millis
     );
+    if let Some(archive) = &plan.archive {
+        let _ = writeln!(text, "\n[retention]\narchive_directory = {}", quoted(archive));
+    }
     let voters: BTreeSet<RegionName> = plan.nodes.iter().map(|node| node.region.clone()).collect();
     if voters.len() > 1 {
         let (round_trip, _) = plan.regions.longest(&voters);

@@ -23,6 +23,9 @@ pub struct Regions {
     pub order: Vec<RegionName>,
     pub round_trips: Vec<RoundTrip>,
     pub nats_servers: Vec<NatsHost>,
+    /// Where terminals reach the servers of a region, if not at the servers' own names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nats_names: Vec<NatsHost>,
 }
 
 /// The round trip between two regions, in milliseconds.
@@ -111,6 +114,15 @@ impl Regions {
         self.order.iter().filter(has_server)
     }
 
+    /// The regions as terminals see them: a region's `nats_names` take the place of its servers.
+    #[must_use]
+    pub fn for_terminals(&self) -> Regions {
+        let mut seen = self.clone();
+        seen.nats_servers.retain(|server| self.nats_names.iter().all(|name| name.region != server.region));
+        seen.nats_servers.append(&mut seen.nats_names);
+        seen
+    }
+
     /// URLs of the servers for nodes and terminals in `region`: its own first, then those of other regions, the
     /// nearest first. A region without a server uses the nearest region's.
     #[must_use]
@@ -169,7 +181,7 @@ pub(super) mod tests {
         let host =
             |(name, host): (&str, &str)| NatsHost { region: region(name), host: host.into(), port: 4222 };
         let servers = [("eu", "n-eu"), ("us", "n-us"), ("ap", "n-ap"), ("ap", "n-ap2")].map(host);
-        Regions { order, round_trips: trips.into(), nats_servers: servers.into() }
+        Regions { order, round_trips: trips.into(), nats_servers: servers.into(), nats_names: Vec::new() }
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Copies closed segments to the archive, and removes those beyond the configured age or size. It runs only if an
-//! operator configured it.
+//! Copies closed segments to the archive, and removes those beyond the configured age or size, or beyond what the
+//! disk holds. It runs only if an operator configured an archive.
 
 use super::blocking::blocking;
 use crate::clock::Clock;
@@ -12,6 +12,7 @@ use crate::storage::retention::{Holdings, RemovableSegment, Retention};
 use crate::telemetry::measures::{ArchiveReport, Measures};
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -28,6 +29,9 @@ pub struct RetentionTask {
     pub logs: Vec<Arc<Retention>>,
     /// How many fetched entries no checkpoint covers yet. They may be set aside again, so they are not archived.
     pub unproven: watch::Receiver<u64>,
+    pub disk: Arc<dyn Disk>,
+    /// The data directory, and the bytes that must stay free there.
+    pub data: (PathBuf, u64),
     pub clock: Arc<dyn Clock>,
     pub measures: Arc<Measures>,
 }
@@ -53,7 +57,15 @@ impl RetentionTask {
         let logs =
             vec![fetched.clone(), Arc::new(retention(LOG_FOLDER, archive.clone()).with_fetched(fetched))];
         let unproven = gaps.unproven();
-        Some(RetentionTask { config: kept, logs, unproven, clock: clock.clone(), measures: measures.clone() })
+        Some(RetentionTask {
+            config: kept,
+            logs,
+            unproven,
+            disk: disk.clone(),
+            data: (data.clone(), config.limits.disk_reserve_bytes),
+            clock: clock.clone(),
+            measures: measures.clone(),
+        })
     }
 
     pub(super) async fn run(self) {
@@ -99,7 +111,12 @@ impl RetentionTask {
             );
         }
         self.tell(&holdings);
-        let going = too_much(&holdings, &self.config, self.clock.now());
+        let (disk, (data, reserve_bytes)) = (self.disk.clone(), self.data.clone());
+        // If the free space is unknown, only the configured limits count.
+        let free_bytes =
+            tokio::task::spawn_blocking(move || disk.free_bytes(&data).ok()).await.ok().flatten();
+        let limits = within_disk(&self.config, &holdings, free_bytes.unwrap_or(u64::MAX), reserve_bytes);
+        let going = too_much(&holdings, &limits, self.clock.now());
         for (log, through) in self.logs.iter().zip(going) {
             let Some(through) = through else { continue };
             let log = log.clone();
@@ -137,6 +154,14 @@ fn check(logs: &[Arc<Retention>]) -> ArchiveReport {
         }
     }
     report
+}
+
+/// The configured limits, and one more: the log leaves a tenth of its possible space free, for snapshots and for the time
+/// in which somebody mends a failing archive.
+fn within_disk(config: &RetentionConfig, holdings: &[Holdings], free: u64, reserve: u64) -> RetentionConfig {
+    let log_bytes: u64 = holdings.iter().map(|held| held.log_bytes).sum();
+    let fits = log_bytes.saturating_add(free).saturating_sub(reserve) / 10 * 9;
+    RetentionConfig { bytes_max: Some(config.bytes_max.map_or(fits, |max| max.min(fits))), ..config.clone() }
 }
 
 /// The last segment of each log to remove: those that are too old, and the oldest ones until the total size fits.
@@ -187,6 +212,19 @@ mod tests {
     #[test]
     fn without_limits_nothing_is_removed() {
         assert_eq!(too_much(&[holdings(9)], &config(None, None), at(1_000_000)), [None]);
+    }
+
+    #[test]
+    fn archived_segments_make_room_before_the_disk_is_full_whatever_the_limits_allow() {
+        let going = |bytes_max, free| {
+            let held = [holdings(9)];
+            too_much(&held, &within_disk(&config(None, bytes_max), &held, free, 100), at(0))
+        };
+        assert_eq!(going(None, u64::MAX), [None]);
+        assert_eq!(going(None, 230), [None]);
+        assert_eq!(going(None, 200), [Some(1)]);
+        assert_eq!(going(Some(5000), 0), [Some(2)]);
+        assert_eq!(going(Some(850), u64::MAX), [Some(3)]);
     }
 
     #[test]

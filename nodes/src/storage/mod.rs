@@ -65,7 +65,7 @@ pub mod snapshot_cores;
 mod stream;
 mod unreadable;
 
-pub(crate) use segment_file::segment_number_of;
+pub use segment_file::segment_number_of;
 
 /// The log's folder within the data directory.
 pub const LOG_FOLDER: &str = "log";

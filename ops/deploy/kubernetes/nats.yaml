@@ -6,6 +6,8 @@ metadata:
   labels: { app: muster, component: nats }
 spec:
   type: LoadBalancer
+  # Keeps the terminals' addresses. Without it all terminals seem to share a few, and rules that count addresses accuse them.
+  externalTrafficPolicy: Local
   selector: { app: muster, component: nats }
   ports:
     - { name: clients, port: 4222 }

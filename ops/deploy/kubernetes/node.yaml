@@ -1,5 +1,5 @@
 # One node. It has keys, a volume and a life of its own, so each is a StatefulSet of one: put its id in the place of NODE.
-#   sed 's/NODE/1/g' node.yaml | kubectl apply -f -
+# The volumes fit 100,000 terminals for 80 days: docs/planning.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -8,6 +8,15 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   resources: { requests: { storage: 100Gi } }
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: muster-archive-NODE
+  labels: { app: muster, component: node }
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: { requests: { storage: 1Ti } }
 ---
 apiVersion: v1
 kind: Service
@@ -43,12 +52,37 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        # Otherwise each start changes the mode of every file of the log.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { app: muster, component: node } }
+      initContainers:
+        # Waits while the volume is empty. A new node gets its birth file through this container; one that lost its volume
+        # stays here, since it could vote twice.
+        - name: birth
+          image: muster:latest
+          args: [node, birth, --wait, --config, /etc/muster/nodes/NODE/node.toml]
+          resources:
+            requests: { cpu: 100m, memory: 64Mi }
+            limits: { memory: 1Gi }
+          securityContext: &confined
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts: &files
+            - { name: shared, mountPath: /etc/muster/keyring.json, subPath: keyring.json, readOnly: true }
+            - { name: shared, mountPath: /etc/muster/ca.pem, subPath: ca.pem, readOnly: true }
+            - { name: shared, mountPath: /etc/muster/nats-ca.pem, subPath: nats-ca.pem, readOnly: true }
+            - { name: shared, mountPath: /etc/muster/nats.password, subPath: nats.password, readOnly: true }
+            - { name: own, mountPath: /etc/muster/nodes/NODE/node.toml, subPath: node.toml, readOnly: true }
+            - { name: own, mountPath: /etc/muster/nodes/NODE/node.pem, subPath: node.pem, readOnly: true }
+            - { name: own, mountPath: /etc/muster/nodes/NODE/node.key, subPath: node.key, readOnly: true }
+            - { name: data, mountPath: /etc/muster/nodes/NODE/data }
+            - { name: archive, mountPath: /archive }
       containers:
         - name: node
           image: muster:latest
@@ -70,19 +104,8 @@ spec:
           resources:
             requests: { cpu: "1", memory: 2Gi }
             limits: { memory: 4Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: shared, mountPath: /etc/muster/keyring.json, subPath: keyring.json, readOnly: true }
-            - { name: shared, mountPath: /etc/muster/ca.pem, subPath: ca.pem, readOnly: true }
-            - { name: shared, mountPath: /etc/muster/nats-ca.pem, subPath: nats-ca.pem, readOnly: true }
-            - { name: shared, mountPath: /etc/muster/nats.password, subPath: nats.password, readOnly: true }
-            - { name: own, mountPath: /etc/muster/nodes/NODE/node.toml, subPath: node.toml, readOnly: true }
-            - { name: own, mountPath: /etc/muster/nodes/NODE/node.pem, subPath: node.pem, readOnly: true }
-            - { name: own, mountPath: /etc/muster/nodes/NODE/node.key, subPath: node.key, readOnly: true }
-            - { name: data, mountPath: /etc/muster/nodes/NODE/data }
+          securityContext: *confined
+          volumeMounts: *files
       volumes:
         - name: shared
           secret: { secretName: muster-shared, defaultMode: 0440 }
@@ -90,3 +113,5 @@ spec:
           secret: { secretName: muster-node-NODE, defaultMode: 0440 }
         - name: data
           persistentVolumeClaim: { claimName: muster-NODE }
+        - name: archive
+          persistentVolumeClaim: { claimName: muster-archive-NODE }

@@ -15,22 +15,15 @@ metadata:
   labels: { app: muster }
 spec:
   podSelector: { matchLabels: { app: muster, component: node } }
-  policyTypes: [Ingress, Egress]
+  # What nodes call is not limited: DNS, other regions, receivers of webhooks and collectors of traces may be anywhere.
+  policyTypes: [Ingress]
   ingress:
     # Peers prove who they are by certificate. Members in other regions: name their networks here, by ipBlock.
     - from: [{ podSelector: { matchLabels: { app: muster, component: node } } }]
       ports: [{ port: 7400 }]
-    # Operators, from pods with this label.
-    - from: [{ podSelector: { matchLabels: { muster-operator: "true" } } }]
+    # Operators' programs and Prometheus, from pods of any namespace. They need a token or a certificate.
+    - from: [{ namespaceSelector: {} }]
       ports: [{ port: 7500 }]
-  egress:
-    # Members and nats-servers in other regions: name their networks here too, with ports 7400 and 4222.
-    - to: [{ podSelector: { matchLabels: { app: muster, component: node } } }]
-      ports: [{ port: 7400 }]
-    - to: [{ podSelector: { matchLabels: { app: muster, component: nats } } }]
-      ports: [{ port: 4222 }]
-    - to: [{ namespaceSelector: {}, podSelector: { matchLabels: { k8s-app: kube-dns } } }]
-      ports: [{ port: 53, protocol: UDP }, { port: 53, protocol: TCP }]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

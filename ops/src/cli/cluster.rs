@@ -1,6 +1,7 @@
 //! `muster cluster`: creates the files of a cluster, and shows the state of a running one.
 
 mod backup;
+mod certify;
 mod regions;
 mod status;
 mod transfer;
@@ -12,7 +13,7 @@ use clap::{Args, Subcommand};
 use control::cluster::regions::{NatsHost, Regions, round_trip};
 use control::cluster::{
     ClusterFiles, ClusterPlan, Extension, ExtensionFiles, NatsAccess, NodePlan, RegionAdditions, extend,
-    init, node_configs, renew_certificate,
+    init, node_configs,
 };
 use control::exit::usage;
 use control::output::joined;
@@ -40,7 +41,7 @@ pub(crate) enum ClusterCommand {
     /// themselves; for ten minutes refusals do not count as signs of an attack. Run this once, as soon as there is a
     /// leader again. After `muster cluster restore` it is not needed.
     Restored,
-    Certify(CertifyArguments),
+    Certify(certify::CertifyArguments),
     Enrol(super::enrol::EnrolArguments),
     /// Show the state of every node: leader, lag, digests, counts
     ///
@@ -50,29 +51,6 @@ pub(crate) enum ClusterCommand {
     /// harmful rules are reported and do not change the code.
     Status,
     TransferLeader(transfer::TransferArguments),
-}
-
-/// Create a new certificate and key for a member, signed by the cluster's own authority: before the old one ends,
-/// or for another host
-///
-/// The node uses both from its next start; restart one node after the other.
-///
-/// Needs `ca.key`, which must not be on any node. Peers check the name `node-<n>.<cluster>.muster` in the certificate,
-/// operators the host.
-#[derive(Args)]
-pub(crate) struct CertifyArguments {
-    /// Folder with `ca.key`, `ca.pem` and `context.json` of `muster cluster init`
-    #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
-    /// The member's id
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    node: u64,
-    /// Where operators reach it: a host name or an address
-    #[arg(long, value_name = "HOST")]
-    host: String,
-    /// Folder for the new `node.pem` and `node.key`; older ones in it are renamed to `.old`
-    #[arg(long, value_name = "DIR")]
-    out: PathBuf,
 }
 
 /// Create the files of another node: for a region, or to replace a lost one
@@ -149,6 +127,10 @@ pub(crate) struct InitArguments {
     /// is needed
     #[arg(long, value_name = "HOST[@REGION]", conflicts_with_all = ["nats", "nats_user", "nats_ca"])]
     nats_host: Vec<String>,
+    /// The name under which terminals reach a region's nats-servers, if it is not theirs, such as that of a load balancer:
+    /// HOST or HOST@REGION, also HOST:PORT; may be given again
+    #[arg(long, value_name = "HOST[@REGION]", requires = "nats_host", conflicts_with = "nats")]
+    nats_name: Vec<String>,
     /// Round trip in milliseconds between two regions, as ping measures it: REGION:REGION=MS; once per pair. The
     /// longest one between nodes determines the timers
     #[arg(long, value_name = "A:B=MS", value_delimiter = ',')]
@@ -169,6 +151,10 @@ pub(crate) struct InitArguments {
     /// The interval of the devices' heartbeats, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 60_000, value_parser = super::millis::<u32>)]
     heartbeat_ms: u32,
+    /// A folder on each node's host, best on another disk, to which the node copies its log. It removes archived history from
+    /// its own disk before that is full. Without an archive, a node keeps all history until its disk is full
+    #[arg(long, value_name = "DIR")]
+    archive: Option<String>,
 }
 
 pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> {
@@ -181,7 +167,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
             global.print(&done, |done| format!("a new generation began at log index {}", done.index))
         }
-        ClusterCommand::Certify(arguments) => run_certify(global, &arguments),
+        ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::Enrol(arguments) => super::enrol::run(global, &arguments),
         ClusterCommand::Status => status::status(global).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
@@ -250,8 +236,11 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     })?;
     let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
     let home = home.map_err(|error| usage(format!("--host: {error}")))?;
-    let nats_servers =
-        arguments.nats_host.iter().map(|text| nats_host(text, &home)).collect::<Result<_>>()?;
+    let nats_servers = arguments
+        .nats_host
+        .iter()
+        .map(|text| nats_host("--nats-host", text, &home))
+        .collect::<Result<_>>()?;
     let wanted = Extension {
         dir: &arguments.dir,
         like: &like,
@@ -283,13 +272,6 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         .answer(fields! { config, nats_servers, changed, assumed_round_trip_ms: assumed_ms }, &text.concat())
 }
 
-fn run_certify(global: &Global, CertifyArguments { dir, node, host, out }: &CertifyArguments) -> Result<()> {
-    let (certificate, key) = renew_certificate(dir, *node, host, out, this_year())?;
-    let next = "Give the node both, and start it again: one node after the other";
-    let text = format!("node {node}: {} and {}\n{next}", certificate.display(), key.display());
-    global.answer(fields! { node, certificate, key }, &text)
-}
-
 impl InitArguments {
     fn plan(&self) -> Result<ClusterPlan> {
         let hosts: Vec<String> = match self.host.as_slice() {
@@ -317,7 +299,7 @@ impl InitArguments {
         };
         let authority = self.nats_ca.as_deref().map(authority_in).transpose()?;
         let regions = self.regions(&nodes)?;
-        let terminal_nats = match regions.nats_servers.as_slice() {
+        let terminal_nats = match regions.for_terminals().nats_servers.as_slice() {
             [] => self.nats.clone(),
             servers => servers.iter().map(NatsHost::url).collect(),
         };
@@ -327,6 +309,7 @@ impl InitArguments {
             nats: NatsAccess { urls: self.nats.clone(), login, authority, gate: self.gate },
             terminal_nats,
             heartbeat_millis: self.heartbeat_ms,
+            archive: self.archive.clone(),
         })
     }
 
@@ -334,9 +317,19 @@ impl InitArguments {
         let mut regions = Regions::default();
         nodes.iter().for_each(|node| regions.add(&node.region));
         for text in &self.nats_host {
-            let server = nats_host(text, &self.region)?;
+            let server = nats_host("--nats-host", text, &self.region)?;
             regions.add(&server.region);
             regions.nats_servers.push(server);
+        }
+        for text in &self.nats_name {
+            let name = nats_host("--nats-name", text, &self.region)?;
+            if !regions.nats_regions().any(|region| *region == name.region) {
+                return Err(usage(format!(
+                    "--nats-name {text}: no --nats-host is in region {}",
+                    name.region
+                )));
+            }
+            regions.nats_names.push(name);
         }
         for text in &self.round_trip {
             let trip = round_trip(text, &regions.order)?;
@@ -347,8 +340,8 @@ impl InitArguments {
 }
 
 /// HOST, HOST@REGION or HOST:PORT@REGION.
-fn nats_host(text: &str, region: &RegionName) -> Result<NatsHost> {
-    let unfit = |why: &str| usage(format!("--nats-host {text}: {why}"));
+fn nats_host(flag: &str, text: &str, region: &RegionName) -> Result<NatsHost> {
+    let unfit = |why: &str| usage(format!("{flag} {text}: {why}"));
     let (host, named) = host_and_region(text).map_err(|error| unfit(&error.to_string()))?;
     let (host, port) =
         host.rsplit_once(':').map_or((&*host, Ok(NATS_PORT)), |(host, port)| (host, port.parse::<u16>()));

@@ -3,6 +3,7 @@
 mod adoption;
 mod answer;
 mod back_test;
+mod birth;
 mod case;
 mod cluster;
 mod code;

@@ -61,6 +61,7 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         api: bool,
     },
+    Birth(super::birth::BirthArguments),
     /// Print the OpenAPI 3.1 document of the operators' API
     Openapi,
     /// Create a bearer token, and its digest for a node's configuration
@@ -77,6 +78,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             };
             health(global, &read_node_config(&config)?, check).await
         }
+        (Some(NodeCommand::Birth(arguments)), _) => super::birth::run(global, &arguments).await,
         (Some(NodeCommand::Openapi), _) => {
             let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
             control::output::line(&document.context("encoding the document")?)
@@ -94,7 +96,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             }
             nodes::node::run(config).await.map_err(with_code)
         }
-        (None, None) => Err(usage("give --config FILE, or a verb: health, openapi, token")),
+        (None, None) => Err(usage("give --config FILE, or a verb: health, birth, openapi, token")),
     }
 }
 

@@ -63,6 +63,7 @@ impl DevCluster {
                 gate: plan.gate,
             },
             terminal_nats: vec![nats_url],
+            archive: None,
             heartbeat_millis: plan.heartbeat_millis,
             regions: Regions::default(),
         };

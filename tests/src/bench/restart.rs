@@ -204,6 +204,7 @@ fn config(dir: &Path, data: &Path, keyring: &Keyring) -> Result<NodeConfig> {
             gate: false,
         },
         terminal_nats: vec![],
+        archive: None,
         heartbeat_millis: 60_000,
         regions: Regions::default(),
     };

@@ -1,5 +1,4 @@
-//! What the suite asks of the Docker engine beyond what testcontainers offers: networks with fixed addresses, signals,
-//! and cutting a container off.
+//! What the suite asks of the Docker engine: containers, networks with fixed addresses, signals, and cutting a container off.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -12,13 +11,50 @@ pub fn docker(arguments: &[&str]) -> String {
     try_docker(arguments).unwrap_or_else(|said| panic!("docker {}: {said}", arguments.join(" ")))
 }
 
-fn try_docker(arguments: &[&str]) -> Result<String, String> {
+pub fn try_docker(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new("docker").args(arguments).output();
     let output = output.map_err(|error| format!("cannot be started: {error}"))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {
         Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+    }
+}
+
+/// A container, removed when dropped.
+pub struct Container {
+    pub name: String,
+}
+
+impl Container {
+    /// Runs one of the images that `./ops/test containers` built. `options` are those of `docker run`.
+    pub fn run(name: &str, options: &[&str], image: &str, arguments: &[&str]) -> Self {
+        let container = Container { name: name.to_owned() };
+        let tag = std::env::var("MUSTER_IMAGE_TAG").unwrap_or_else(|_| "test".to_owned());
+        let run = ["run", "--detach", "--pull", "never", "--name", name];
+        docker(&[&run, options, &[&format!("{image}:{tag}")], arguments].concat());
+        container
+    }
+
+    /// What its program wrote to standard error.
+    pub fn messages(&self) -> String {
+        let output = Command::new("docker").args(["logs", &self.name]).output().unwrap();
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    /// None while it runs.
+    pub fn exit_code(&self) -> Option<i32> {
+        let format = "{{if not .State.Running}}{{.State.ExitCode}}{{end}}";
+        docker(&["inspect", "--format", format, &self.name]).parse().ok()
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("--- {}\n{}", self.name, self.messages());
+        }
+        let _ = try_docker(&["rm", "--force", &self.name]);
     }
 }
 

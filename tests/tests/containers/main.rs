@@ -13,4 +13,6 @@
 mod bring_up;
 mod docker;
 mod faults;
+mod kubernetes;
+mod pod;
 mod world;

@@ -1,7 +1,7 @@
 //! A whole muster in containers. Everything lies in one folder that is mounted at the same path everywhere, so that
 //! configuration files mean the same inside and outside, and logs can be read from here.
 
-use super::docker::{self, Network};
+use super::docker::{self, Container, Network};
 use control::api::Api;
 use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
 use control::context::Context;
@@ -22,9 +22,6 @@ use testbed::cluster::sources;
 use testbed::cluster::tap::HeartbeatName;
 use testbed::factory::{BurnedLot, burn_lot};
 use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
-use testcontainers::core::{Mount, WaitFor};
-use testcontainers::runners::AsyncRunner;
-use testcontainers::{ContainerAsync, GenericImage, ImageExt};
 use tokio::sync::Mutex;
 use zeroize::Zeroizing;
 
@@ -42,7 +39,7 @@ pub struct World {
     pub crowd: SimulatedFleet,
     pub agents: Vec<Agent>,
     pub nodes: Vec<Node>,
-    pub nats: NamedContainer,
+    pub nats: Container,
     pub peers: Network,
     _terminals: Network,
     _bus: Network,
@@ -53,21 +50,15 @@ pub struct World {
     _dir: TempDir,
 }
 
-/// A container under the name by which `docker` knows it.
-pub struct NamedContainer {
-    pub name: String,
-    _container: ContainerAsync<GenericImage>,
-}
-
 pub struct Node {
     pub id: NodeId,
-    pub running: NamedContainer,
+    pub running: Container,
     data: PathBuf,
 }
 
 pub struct Agent {
     pub device: DeviceId,
-    pub running: NamedContainer,
+    pub running: Container,
 }
 
 impl World {
@@ -91,6 +82,7 @@ impl World {
                 gate: false,
             },
             terminal_nats: vec![nats_url.clone()],
+            archive: None,
             heartbeat_millis: HEARTBEAT_MILLIS,
             regions: Default::default(),
         };
@@ -106,15 +98,13 @@ impl World {
         }
         let config = dir.path().join("nats.conf");
         std::fs::write(&config, config_text("0.0.0.0:4222", region.as_str(), &users, None, None)).unwrap();
-        let nats = GenericImage::new("muster-nats", &tag())
-            .with_wait_for(WaitFor::message_on_stderr("Server is ready"))
-            .with_cmd(["--config".to_owned(), config.display().to_string()]);
-        let nats = NamedContainer::start(nats, &nats_name, &bus, dir.path()).await;
+        let arguments = ["--config", config.to_str().unwrap()];
+        let nats = start("muster-nats", &nats_name, &[], &arguments, &bus, dir.path());
         terminals.connect(&nats.name, 2);
 
         let mut nodes = Vec::new();
         for (number, config) in (0..NODES).zip(&files.node_configs) {
-            nodes.push(Node::start(&run, number, config, &bus, &peers, dir.path()).await);
+            nodes.push(Node::start(&run, number, config, &bus, &peers, dir.path()));
         }
         wait_until_ready(&api).await;
         sales::import(&api, &burned).await.unwrap();
@@ -283,37 +273,26 @@ impl World {
     }
 }
 
-impl NamedContainer {
-    async fn start(
-        request: impl Into<testcontainers::ContainerRequest<GenericImage>>,
-        name: &str,
-        network: &Network,
-        dir: &Path,
-    ) -> Self {
-        let path = dir.display().to_string();
-        // The files are this user's, so the programs run as this user; the images' own user is as unprivileged.
-        let user = docker_user(dir);
-        let container = request
-            .into()
-            .with_container_name(name)
-            .with_network(&network.name)
-            .with_mount(Mount::bind_mount(path.clone(), path))
-            .with_user(user)
-            .with_startup_timeout(PATIENCE)
-            .start()
-            .await;
-        let container = container.unwrap_or_else(|error| panic!("{name} does not start: {error}"));
-        NamedContainer { name: name.to_owned(), _container: container }
-    }
+/// The files are this user's, so the programs run as this user; the images' own user is as unprivileged.
+fn start(
+    image: &str,
+    name: &str,
+    options: &[&str],
+    arguments: &[&str],
+    network: &Network,
+    dir: &Path,
+) -> Container {
+    let (volume, user) = (format!("{0}:{0}", dir.display()), docker_user(dir));
+    let common = ["--network", &network.name, "--volume", &volume, "--user", &user];
+    Container::run(name, &[&common, options].concat(), image, arguments)
 }
 
 impl Node {
-    async fn start(run: &str, number: u8, config: &Path, bus: &Network, peers: &Network, dir: &Path) -> Self {
+    fn start(run: &str, number: u8, config: &Path, bus: &Network, peers: &Network, dir: &Path) -> Self {
         let id = NodeId::from(number) + 1;
-        let image = GenericImage::new("muster", &tag())
-            .with_cmd(["node"])
-            .with_env_var("MUSTER_NODE_CONFIG", config.display().to_string());
-        let running = NamedContainer::start(image, &format!("{run}-node-{id}"), bus, dir).await;
+        let variable = format!("MUSTER_NODE_CONFIG={}", config.display());
+        let running =
+            start("muster", &format!("{run}-node-{id}"), &["--env", &variable], &["node"], bus, dir);
         peers.connect(&running.name, host_number(id));
         let data = config.parent().unwrap().join("data");
         Node { id, running, data }
@@ -330,12 +309,9 @@ impl Agent {
         terminals: &Network,
         dir: &Path,
     ) -> Self {
-        let config = home.config().display().to_string();
-        let image = GenericImage::new("muster-agent", &tag())
-            .with_cmd(["--json".to_owned(), "run".to_owned()])
-            .with_env_var("MUSTER_AGENT_CONFIG", config);
+        let variable = format!("MUSTER_AGENT_CONFIG={}", home.config().display());
         let name = format!("{run}-agent-{number}");
-        let running = NamedContainer::start(image, &name, terminals, dir).await;
+        let running = start("muster-agent", &name, &["--env", &variable], &["--json", "run"], terminals, dir);
         let agent = Agent { device: home.device, running };
         let deadline = Instant::now() + PATIENCE;
         while !agent.said().contains(&ReportedEvent::CodeNeeded) {
@@ -395,11 +371,6 @@ async fn wait_until_ready(api: &Api) {
         assert!(Instant::now() < deadline, "the nodes follow no common leader: {statuses:?}");
         tokio::time::sleep(POLL).await;
     }
-}
-
-/// The images' tag: what `./ops/test containers` built.
-fn tag() -> String {
-    std::env::var("MUSTER_IMAGE_TAG").unwrap_or_else(|_| "test".to_owned())
 }
 
 fn docker_user(dir: &Path) -> String {

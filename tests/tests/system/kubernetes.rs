@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 const FOLDER: &str = "ops/deploy/kubernetes";
-const MANIFESTS: [&str; 4] = ["node.yaml", "birth.yaml", "nats.yaml", "policies.yaml"];
+const MANIFESTS: [&str; 3] = ["node.yaml", "nats.yaml", "policies.yaml"];
 
 fn text(file: &str) -> String {
     std::fs::read_to_string(tests::root().join(FOLDER).join(file)).unwrap()
@@ -60,7 +60,8 @@ fn no_container_may_more_than_it_needs() {
     for (file, pod) in templates {
         assert_eq!(pod["automountServiceAccountToken"], json!(false), "{file}");
         assert_eq!(pod["securityContext"]["runAsNonRoot"], json!(true), "{file}");
-        for container in pod["containers"].as_array().unwrap() {
+        for container in ["initContainers", "containers"].iter().filter_map(|it| pod[it].as_array()).flatten()
+        {
             let context = &container["securityContext"];
             assert_eq!(context["readOnlyRootFilesystem"], json!(true), "{file}");
             assert_eq!(context["capabilities"]["drop"], json!(["ALL"]), "{file}");
@@ -77,4 +78,17 @@ fn kubernetes_restarts_a_node_only_if_it_is_not_live_and_uses_it_only_if_it_is_r
     assert_eq!(node["readinessProbe"]["httpGet"]["path"], json!("/health/ready"));
     let waits = node["livenessProbe"]["timeoutSeconds"].as_u64().unwrap();
     assert!(waits > ops::cli::HEALTH_WITHIN.as_secs());
+}
+
+#[test]
+fn the_load_balancer_keeps_the_addresses_of_terminals() {
+    assert_eq!(objects("nats.yaml")[0]["spec"]["externalTrafficPolicy"], json!("Local"));
+}
+
+#[test]
+fn the_network_policies_let_prometheus_in_and_let_nodes_call_anybody() {
+    let policies = objects("policies.yaml").split_off(1);
+    assert!(policies.iter().all(|policy| policy["spec"]["policyTypes"] == json!(["Ingress"])));
+    let from_any_pod = json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": 7500 }] });
+    assert!(policies[0]["spec"]["ingress"].as_array().unwrap().contains(&from_any_pod));
 }

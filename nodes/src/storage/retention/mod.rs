@@ -1,5 +1,4 @@
-//! Retention: copies closed segments to an archive directory. Only then, and only if an operator configured it, they
-//! are removed from the node.
+//! Retention: copies closed segments to an archive directory. Only then they may be removed from the node.
 //!
 //! ```text
 //!   log/segment-k ─ copied, synced ─▶ archive/segment-k ─▶ a line in archive/manifest.jsonl, synced

@@ -1,0 +1,106 @@
+//! `muster node birth`: brings a new node's birth file to a volume that only a container can reach.
+//!
+//! The file goes from the operator's hand into the volume, and is stored nowhere else. So nothing that starts containers can
+//! let a node begin a second time on an empty volume.
+
+use super::Global;
+use super::answer::fields;
+use super::interrupt::Interrupt;
+use anyhow::{Context as _, Result};
+use clap::Args;
+use control::exit::{REFUSED, coded, usage};
+use control::files::{create_dir, read_node_config};
+use control::output::say;
+use nodes::config::NodeConfig;
+use nodes::storage::backup::RESTORING_FILE;
+use nodes::storage::birth::{BIRTH_FILE, BirthFile};
+use nodes::storage::disk::{Disk as _, OsDisk};
+use nodes::storage::{LOG_FOLDER, segment_number_of};
+use provisioning::files::lock_folder;
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Put a new node's birth file from standard input into its data directory, or wait until somebody has done so
+///
+/// For a data directory that you cannot copy files to, such as a volume of Kubernetes. Delete your own copy of the birth
+/// file afterwards: a node that lost its data must never begin again under its id, because it could vote twice.
+#[derive(Args)]
+pub(crate) struct BirthArguments {
+    /// The node's configuration (TOML)
+    #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
+    config: PathBuf,
+    /// Write nothing, and end once the data directory has a birth file or a log. For an init container
+    #[arg(long)]
+    wait: bool,
+}
+
+pub(super) async fn run(global: &Global, arguments: &BirthArguments) -> Result<()> {
+    let config = read_node_config(&arguments.config)?;
+    match arguments.wait {
+        true => Interrupt::watch("nothing was written")?.or_result_of(wait(&config)).await?,
+        false => give(&config)?,
+    }
+    let (node, data) = (config.node, &config.data_directory);
+    global.answer(fields! { node, data }, &format!("node {node} can start on {}", data.display()))
+}
+
+async fn wait(config: &NodeConfig) -> Result<()> {
+    let data = &config.data_directory;
+    if !can_start(data) {
+        say(&format!(
+            "{} has no log and no birth file: waiting.\nIf node {} is new, give its birth file to `muster node birth`.\nIf it ran \
+             before, its data is lost, and it must not begin again: replace it by `muster cluster extend`.",
+            data.display(),
+            config.node
+        ));
+    }
+    while !can_start(data) {
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    // The end of a container kills its other processes, so this waits for the end of the one that wrote.
+    lock_folder(data)?;
+    Ok(())
+}
+
+fn give(config: &NodeConfig) -> Result<()> {
+    let (node, data) = (config.node, &config.data_directory);
+    let expected = format!("expected nodes/{node}/data/{BIRTH_FILE} on standard input");
+    if std::io::stdin().is_terminal() {
+        return Err(usage(expected));
+    }
+    let text = fileio::text_file::read_from(std::io::stdin()).context("reading standard input")?;
+    let birth: BirthFile = events::json::read(&text).map_err(|why| usage(format!("{expected}: {why}")))?;
+    if (birth.cluster, birth.node) != (config.cluster, node) {
+        let (cluster, other) = (birth.cluster, birth.node);
+        return Err(usage(format!(
+            "{expected}, of cluster {}; got that of node {other} of {cluster}",
+            config.cluster
+        )));
+    }
+    create_dir(data)?;
+    // Locked until this process has ended.
+    std::mem::forget(lock_folder(data)?);
+    if has_log(data) {
+        let why =
+            format!("node {node} has begun already; nothing was written. Delete your copy of its birth file");
+        return Err(coded(REFUSED, why));
+    }
+    let there = std::fs::read_to_string(data.join(BIRTH_FILE)).unwrap_or_default();
+    if events::json::read::<BirthFile>(&there).is_ok_and(|there| there == birth) {
+        return Ok(());
+    }
+    Ok(birth.write_to(&OsDisk, data)?)
+}
+
+/// A restore writes its mark before the first segment, so the mark is looked at last.
+fn can_start(data: &Path) -> bool {
+    (data.join(BIRTH_FILE).exists() || has_log(data)) && !data.join(RESTORING_FILE).exists()
+}
+
+fn has_log(data: &Path) -> bool {
+    let names = OsDisk.list(&data.join(LOG_FOLDER)).unwrap_or_default();
+    names.iter().any(|name| segment_number_of(Path::new(name)).is_some())
+}

@@ -1,0 +1,155 @@
+//! The commands of the Kubernetes guide, as they stand, with containers in the place of pods.
+
+use super::docker::{self, Container, Network, docker, try_docker};
+use super::pod::{Kubelet, Pod, until};
+use std::process::{Child, Command};
+
+/// What the guide asks of `kubectl`: secrets become folders, manifests are collected, and `exec` goes to Docker. `muster` is
+/// that of the image, in the pods' network.
+const STAND_INS: &str = r#"
+registry=registry tag=tag terminals=balancer.example
+muster() { docker run --rm --user 0 --network "$NETWORK" --volume "$PWD:$PWD" --workdir "$PWD" \
+  --env MUSTER_CONTEXT=cluster/context.json "muster:${MUSTER_IMAGE_TAG:-test}" "$@"; }
+kubectl() {
+  case $1 in
+    create)
+      mkdir -p "secrets/$4"
+      for from in "${@:5}"; do find "${from#--from-file=}" -maxdepth 1 -type f -exec cp {} "secrets/$4" \; ; done ;;
+    apply) { echo ---; cat; } >>applied.yaml ;;
+    exec) docker exec -i "$NETWORK-$3-$5" "${@:7}" ;;
+    wait | delete) ;;
+    *) return 1 ;;
+  esac
+}
+"#;
+
+/// A terminal's files, made as in the first guide. It takes the cluster's `terminals.toml`.
+const TERMINAL: &str = r#"
+muster keys create --dir factory
+muster lot create --factory factory --sku BOX-1 --require soc-serial
+lot=$(echo factory/lots/*)
+muster station create --dir station
+muster station certify --factory factory --lot "$lot" --station station/station.pub --quota 1 --until 90d
+muster station equip --dir station --firmware "$lot/lot.firmware.json" --cluster cluster/cluster.public.json
+mkdir -m 700 state
+echo 4f3c2b1a00998877 >soc-serial
+muster station burn --dir station --otp otp.bin --component soc-serial=soc-serial
+muster station export --dir station --out manifest.bin
+muster manifest import manifest.bin --factory-key factory/factory.pub
+muster code issue --count 1 --plan basic --out codes.csv
+tail -n 1 codes.csv | cut -d , -f 1 >code
+cp cluster/nats/home/ca.pem .
+cat >agent.toml <<END
+firmware = 1
+state_dir = "state"
+cluster_file = "cluster/cluster.public.json"
+lot_firmware_file = "$lot/lot.firmware.json"
+otp.record = "otp.bin"
+components.soc-serial = "soc-serial"
+$(cat cluster/nats/home/terminals.toml)
+END
+"#;
+
+struct Operator<'a> {
+    kubelet: &'a Kubelet,
+    /// The guide's `sh` blocks.
+    steps: Vec<String>,
+}
+
+impl Operator<'_> {
+    fn begin(&self, commands: &str) -> Child {
+        // Each call is a new shell, which gets the functions that the guide has defined.
+        let script =
+            format!("{STAND_INS}\ntouch functions\n. ./functions\n{commands}\ndeclare -f >functions");
+        let mut shell = Command::new("timeout");
+        shell.args(["120", "bash", "-euo", "pipefail", "-c", &script]).current_dir(&self.kubelet.dir);
+        shell.env("manifests", tests::root().join("ops/deploy/kubernetes"));
+        shell.env("NETWORK", &self.kubelet.network.name).spawn().unwrap()
+    }
+
+    fn succeeds(&self, commands: &str) -> bool {
+        self.begin(commands).wait().unwrap().success()
+    }
+}
+
+fn wait_until_ready(pod: &Pod, node: u8) {
+    let config = format!("/etc/muster/nodes/{node}/node.toml");
+    let health = ["exec", &pod.running.name, "muster", "node", "health", "--config", &config];
+    until("a node is ready", || try_docker(&health).is_ok());
+}
+
+fn wait_until_it_waits(pod: &Pod) {
+    until("an empty volume is named", || pod.running.messages().contains("no log and no birth file"));
+    assert_eq!(pod.running.exit_code(), None);
+}
+
+#[test]
+fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never_begins_again() {
+    if !rustix::process::geteuid().is_root() {
+        eprintln!("SKIPPED: only root can give volumes the owners that they have in Kubernetes");
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let network = Network::create(&format!("muster-{}-pods", std::process::id()));
+    let kubelet = Kubelet { network, dir: dir.path().to_owned() };
+    let guide = std::fs::read_to_string(tests::root().join("ops/deploy/kubernetes/README.md")).unwrap();
+    let steps = guide.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap().to_owned());
+    let operator = Operator { kubelet: &kubelet, steps: steps.collect() };
+    let [files, objects, births, replacement] = &operator.steps[..] else { panic!("four blocks") };
+    assert!(operator.succeeds(files) && operator.succeeds(objects));
+
+    // The operator is quicker than the pods, and nats-server comes last.
+    let mut giving = operator.begin(births);
+    let waiting = [3, 2, 1].map(|node| kubelet.create(&format!("muster-{node}")));
+    let [third, second, first] = waiting.map(|pod| kubelet.go_on(pod));
+    assert!(giving.wait().unwrap().success());
+    let nats = kubelet.create("nats");
+    for (pod, node) in [(&first, 1), (&second, 2), (&third, 3)] {
+        wait_until_ready(pod, node);
+    }
+    assert!(operator.succeeds("test -z \"$(find . -name birth.json)\""), "no birth file is left anywhere");
+
+    assert!(operator.succeeds(TERMINAL));
+    let _terminal = activated_terminal(&kubelet, &nats);
+
+    assert_eq!(docker::stop(&first.running.name), 0);
+    drop(first);
+    let first = kubelet.go_on(kubelet.create("muster-1"));
+    wait_until_ready(&first, 1);
+
+    drop(second);
+    std::fs::remove_dir_all(kubelet.volume("muster-2")).unwrap();
+    let lost = kubelet.create("muster-2");
+    wait_until_it_waits(&lost);
+    assert!(!operator.succeeds("give_birth 2"), "the guide left no birth file to give");
+    assert!(operator.succeeds("test \"$(ls volumes/muster-2)\" = lost+found"));
+    assert_eq!(docker::stop(&lost.running.name), control::exit::INTERRUPTED, "it ends at SIGTERM");
+
+    let mut replacing = operator.begin(replacement);
+    let is_applied = || std::fs::read_to_string(dir.path().join("applied.yaml")).unwrap().ends_with("-4 }\n");
+    until("the fourth node is applied", is_applied);
+    let fourth = kubelet.go_on(kubelet.create("muster-4"));
+    assert!(replacing.wait().unwrap().success());
+    let members: Vec<_> = guide.lines().filter(|line| line.starts_with("muster member ")).collect();
+    assert!(members.len() == 2 && operator.succeeds(&members.join("\n")));
+    wait_until_ready(&fourth, 4);
+    assert!(operator.succeeds("muster device list | grep -w legitimate"));
+}
+
+/// It knows nats-server only by the name of the load balancer.
+fn activated_terminal(kubelet: &Kubelet, nats: &Pod) -> Container {
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    let address = docker(&["inspect", "--format", format, &nats.running.name]);
+    let options = [
+        &*format!("--add-host=balancer.example:{address}"),
+        &format!("--network={}", kubelet.network.name),
+        &format!("--volume={}:/terminal", kubelet.dir.display()),
+        "--env=MUSTER_AGENT_CONFIG=/terminal/agent.toml",
+        "--user=0",
+    ];
+    let name = format!("{}-terminal", kubelet.network.name);
+    let terminal = Container::run(&name, &options, "muster-agent", &["run"]);
+    let activate = ["exec", &name, "muster-agent", "activate", "--code-file", "/terminal/code"];
+    until("the terminal is activated", || try_docker(&activate).is_ok());
+    terminal
+}
