@@ -3,7 +3,9 @@
 use crate::exit::usage;
 use anyhow::{Context as _, Result};
 use events::identity::fingerprint::{Component, Fingerprint};
+use events::limits::COMPONENT_VALUE_BYTES_MAX;
 use events::vocabulary::shared::ComponentKind;
+use provisioning::otp::{Board, Host as _};
 use provisioning::saved_value::{self, UnlikelyValue};
 use std::path::PathBuf;
 use zeroize::Zeroizing;
@@ -15,16 +17,15 @@ pub const SLOT_BYTES: usize = 256;
 pub struct Value {
     pub kind: ComponentKind,
     file: PathBuf,
+    /// The terminal or its kernel gave it, so it is right in any spelling.
+    is_first_hand: bool,
     pub bytes: Zeroizing<Vec<u8>>,
 }
 
 impl Value {
-    /// Why somebody probably saved or copied it in another form than a terminal reads, also in words. Values in the kernel's
-    /// files are right.
+    /// Why somebody probably saved or copied it in another form than a terminal reads, also in words.
     pub fn doubt(&self) -> Option<(UnlikelyValue, String)> {
-        let real = self.file.canonicalize().unwrap_or_default();
-        let is_of_kernel = real.starts_with("/sys") || real.starts_with("/proc");
-        let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !is_of_kernel)?;
+        let why = saved_value::check(self.kind, &self.bytes).err().filter(|_| !self.is_first_hand)?;
         Some((why, format!("component {} in {}: {why}", self.kind, self.file.display())))
     }
 }
@@ -32,7 +33,20 @@ impl Value {
 pub fn read_values(files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
     let read = |(kind, file): &(ComponentKind, PathBuf)| {
         let bytes = crate::files::read_bytes(file).with_context(|| format!("component {kind}"))?;
-        Ok(Value { kind: *kind, file: file.clone(), bytes })
+        let real = file.canonicalize().unwrap_or_default();
+        let is_first_hand = real.starts_with("/sys") || real.starts_with("/proc");
+        Ok(Value { kind: *kind, file: file.clone(), is_first_hand, bytes })
+    };
+    files.iter().map(read).collect()
+}
+
+/// As [`read_values`], for files of a board.
+pub fn read_values_on(board: &Board, files: &[(ComponentKind, PathBuf)]) -> Result<Vec<Value>> {
+    let read = |(kind, file): &(ComponentKind, PathBuf)| {
+        // As much as the agent reads.
+        let bytes = board.read(file, 0, COMPONENT_VALUE_BYTES_MAX + 16);
+        let bytes = bytes.with_context(|| format!("component {kind} in {}", file.display()))?;
+        Ok(Value { kind: *kind, file: file.clone(), is_first_hand: true, bytes })
     };
     files.iter().map(read).collect()
 }
@@ -43,7 +57,7 @@ pub fn read_fingerprint(files: &[(ComponentKind, PathBuf)]) -> Result<Fingerprin
 }
 
 pub fn fingerprint_of(values: &[Value]) -> Result<Fingerprint> {
-    let component = |Value { kind, file, bytes }: &Value| {
+    let component = |Value { kind, file, bytes, .. }: &Value| {
         Component::new(*kind, bytes).map_err(|why| usage(format!("{}: {why}", file.display())))
     };
     let components = values.iter().map(component).collect::<Result<_>>()?;

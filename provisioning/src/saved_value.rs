@@ -52,13 +52,14 @@ pub fn check(kind: ComponentKind, value: &[u8]) -> Result<(), UnlikelyValue> {
         return Ok(());
     }
     let stands_in = |(open, close)| text.len() > 1 && text.starts_with(open) && text.ends_with(close);
+    let is_misspelt = as_kernel_writes(kind, text).is_some_and(|written| written != text);
     let rules = [
         (!text.is_ascii(), UnlikelyValue::NotAscii),
         (QUOTE_PAIRS.into_iter().any(stands_in), UnlikelyValue::Quoted),
         (is_labelled(kind, text), UnlikelyValue::Labelled),
         (text.ends_with([',', ';', '.']), UnlikelyValue::Separated),
-        (kind == ComponentKind::MacAddress && is_misspelt_mac(text), UnlikelyValue::MacSpelling),
-        (kind == ComponentKind::EmmcCid && is_misspelt_cid(text), UnlikelyValue::CidSpelling),
+        (kind == ComponentKind::MacAddress && is_misspelt, UnlikelyValue::MacSpelling),
+        (kind == ComponentKind::EmmcCid && is_misspelt, UnlikelyValue::CidSpelling),
     ];
     rules.into_iter().find(|(broken, _)| *broken).map_or(Ok(()), |(_, why)| Err(why))
 }
@@ -138,15 +139,20 @@ fn digits_of(mac: &str) -> Option<String> {
     (digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(digits)
 }
 
-fn is_misspelt_mac(text: &str) -> bool {
-    let Some(digits) = digits_of(text) else { return false };
-    let pairs: Vec<_> = digits.as_bytes().chunks(2).map(String::from_utf8_lossy).collect();
-    pairs.join(":").to_lowercase() != text
-}
-
-fn is_misspelt_cid(text: &str) -> bool {
-    let digits = text.strip_prefix("0x").unwrap_or(text).replace([':', '-', ' '], "").to_lowercase();
-    digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) && digits != text
+/// A MAC address or a CID in any notation, as the kernel writes it; none for any other value.
+pub(crate) fn as_kernel_writes(kind: ComponentKind, text: &str) -> Option<String> {
+    match kind {
+        ComponentKind::MacAddress => {
+            let digits = digits_of(text)?;
+            let pairs: Vec<_> = digits.as_bytes().chunks(2).map(String::from_utf8_lossy).collect();
+            Some(pairs.join(":").to_lowercase())
+        }
+        ComponentKind::EmmcCid => {
+            let digits = text.strip_prefix("0x").unwrap_or(text).replace([':', '-', ' '], "").to_lowercase();
+            (digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(digits)
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

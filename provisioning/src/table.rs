@@ -5,10 +5,12 @@
 //! semicolons or tabs. A title above the header, empty lines, and other columns are ignored. Lines are counted as in
 //! an editor. An error never quotes a cell, which may contain a secret.
 //!
-//! A list of devices needs no header: see [`read_devices`].
+//! A list of devices needs no header: see [`read_devices`]. Nor does a list of serial numbers: see [`read_boards`].
 
+mod boards;
 mod devices;
 
+pub use boards::{BoardListError, ListedBoard, read_boards};
 pub use devices::{Devices, read_devices};
 
 use events::ids::IdError;

@@ -31,6 +31,7 @@ mod operation;
 mod parsing;
 mod policy;
 mod progress;
+mod records;
 mod redteam;
 mod replay;
 mod scenario;

@@ -2,6 +2,7 @@
 
 use super::answer::fields;
 use super::interrupt::Interrupt;
+use super::records::{self, RecordsArguments};
 use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
 use anyhow::Result;
@@ -52,6 +53,11 @@ pub(crate) enum StationCommand {
     Burn(BurnArguments),
     /// Read a burned terminal back and open its record as its boot check will
     Verify(TerminalArguments),
+    /// Make records for boards that are sold already, from a list of their serial numbers
+    ///
+    /// Such a record lies in the board's ordinary storage. Whoever has it, the lot's firmware and the serial number has the
+    /// board's key: send each board only its own.
+    Records(RecordsArguments),
     /// Write a manifest of all burned units that are in none yet, or an earlier one again
     Export {
         /// The station's directory
@@ -135,6 +141,7 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::Equip { dir, firmware, cluster } => equip(global, &dir, &firmware, &cluster),
         StationCommand::Burn(arguments) => burn(global, &arguments),
         StationCommand::Verify(arguments) => verify(global, &arguments),
+        StationCommand::Records(arguments) => records::run(global, &arguments),
         StationCommand::Export { dir, out, manifest } => export(global, &dir, &out, manifest),
         StationCommand::GiveUp { dir } => give_up(global, &dir),
         StationCommand::List => {

@@ -1,21 +1,26 @@
 //! Flags for the memory and the components of the terminal that is connected to a station.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
-use control::components::{SLOT_BYTES, Value, fingerprint_of, read_values};
+use control::components::{SLOT_BYTES, Value, fingerprint_of, read_values, read_values_on};
 use control::exit::{check_failed, usage};
 use control::output::say;
 use events::identity::otp::{FuseSecret, RECORD_BYTES};
 use events::vocabulary::shared::ComponentKind;
-use provisioning::otp::{FileOtp, NvmemOtp, OtpMemory};
+use provisioning::otp::{Board, FileOtp, Host, NvmemOtp, OtpMemory, ThisMachine};
 use provisioning::station::{Memory, Spellings, Station, Terminal, VerifiedUnit};
 use std::path::PathBuf;
+use std::rc::Rc;
 
 #[derive(Args)]
 pub(crate) struct TerminalArguments {
     /// The station's directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
+    /// A command that opens a shell on the board, such as 'ssh root@192.168.7.2 sh'; --nvmem, --component and --record then name
+    /// files of the board
+    #[arg(long, value_name = "COMMAND", conflicts_with = "otp")]
+    board: Option<String>,
     /// OTP memory in a file (development)
     #[arg(long, value_name = "FILE", required_unless_present = "nvmem", conflicts_with = "nvmem")]
     otp: Option<PathBuf>,
@@ -32,7 +37,7 @@ pub(crate) struct TerminalArguments {
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
     /// A hardware component and the file with its value; may be given again
-    #[arg(long = "component", value_name = "KIND=FILE", required = true, value_parser = parse_component_file)]
+    #[arg(long = "component", value_name = "KIND=FILE", required = true, value_parser = parse_kind_and::<PathBuf>)]
     components: Vec<(ComponentKind, PathBuf)>,
     /// Burn component values that a terminal would probably read differently (labels, byte-order marks, other
     /// notations of MAC addresses); the station accepts that spelling from then on
@@ -46,7 +51,7 @@ impl TerminalArguments {
         &self,
         work: impl FnOnce(&mut Station, &mut Terminal<'_>) -> Result<T>,
     ) -> Result<T> {
-        let values = read_values(&self.components)?;
+        let (host, values) = self.connect()?;
         let mut station = super::station::open(&self.dir)?;
         let mut spellings = Spellings::open(&self.dir, &station)?;
         for value in
@@ -63,7 +68,7 @@ impl TerminalArguments {
                  this spelling: check that this terminal passes its boot check"
             ));
         }
-        let burned = self.with_terminal(&mut station, &values, work)?;
+        let burned = self.with_terminal(&mut station, host, &values, work)?;
         if let Err(error) = values.iter().try_for_each(|value| spellings.note(value.kind, &value.bytes)) {
             say(&format!("muster: warning: {error}"));
         }
@@ -72,9 +77,9 @@ impl TerminalArguments {
 
     /// The record decides, whatever the spelling of the values is. An unusual one is named if it may be why they differ.
     pub(super) fn verify(&self) -> Result<VerifiedUnit> {
-        let values = read_values(&self.components)?;
+        let (host, values) = self.connect()?;
         let verified =
-            self.with_terminal(&mut super::station::open(&self.dir)?, &values, |station, terminal| {
+            self.with_terminal(&mut super::station::open(&self.dir)?, host, &values, |station, terminal| {
                 station.verify_unit(terminal).map_err(|error| check_failed(&error))
             });
         let may_differ =
@@ -85,14 +90,25 @@ impl TerminalArguments {
         verified
     }
 
+    /// The machine that has the fuses, and the values of the components.
+    fn connect(&self) -> Result<(Rc<dyn Host>, Vec<Value>)> {
+        let Some(command) = &self.board else {
+            return Ok((Rc::new(ThisMachine), read_values(&self.components)?));
+        };
+        let board = Board::connect(command).context("--board gives no shell that a station can use")?;
+        let values = read_values_on(&board, &self.components)?;
+        Ok((Rc::new(board), values))
+    }
+
     fn with_terminal<T>(
         &self,
         station: &mut Station,
+        host: Rc<dyn Host>,
         values: &[Value],
         work: impl FnOnce(&mut Station, &mut Terminal<'_>) -> Result<T>,
     ) -> Result<T> {
         let fingerprint = fingerprint_of(values)?;
-        let mut slot = self.slot()?;
+        let mut slot = self.slot(host)?;
         let memory = match &self.record {
             None => Memory::Full(&mut *slot),
             Some(record) => Memory::Seed { fuses: &mut *slot, record },
@@ -105,23 +121,25 @@ impl TerminalArguments {
         self.components.iter().any(|(named, _)| *named == kind)
     }
 
-    fn slot(&self) -> Result<Box<dyn OtpMemory>> {
+    fn slot(&self, host: Rc<dyn Host>) -> Result<Box<dyn OtpMemory>> {
         let size = if self.record.is_some() { FuseSecret::BYTES } else { SLOT_BYTES };
         match (&self.otp, &self.nvmem) {
             (Some(file), None) => Ok(Box::new(FileOtp::new(file, size))),
             (None, Some(folder)) => {
                 // A terminal also reads the bytes after its record, if there are any.
                 let least = if self.record.is_some() { FuseSecret::BYTES } else { RECORD_BYTES };
-                Ok(Box::new(NvmemOtp::open_up_to(folder, self.offset, least, size, self.blank)?))
+                Ok(Box::new(NvmemOtp::open_up_to(host, folder, self.offset, least, size, self.blank)?))
             }
             _ => Err(usage("give --otp FILE or --nvmem DIR")),
         }
     }
 }
 
-fn parse_component_file(text: &str) -> Result<(ComponentKind, PathBuf), String> {
-    let (kind, file) = text.split_once('=').ok_or("expected KIND=FILE, such as soc-serial=/sys/…")?;
-    Ok((kind.parse()?, file.into()))
+/// `KIND=FILE` or `KIND=NAME`
+pub(super) fn parse_kind_and<T: From<String>>(text: &str) -> Result<(ComponentKind, T), String> {
+    let (kind, rest) =
+        text.split_once('=').ok_or("expected a component's kind and `=`, such as soc-serial=…")?;
+    Ok((kind.parse()?, rest.to_owned().into()))
 }
 
 #[cfg(test)]
@@ -130,8 +148,8 @@ mod tests {
 
     #[test]
     fn a_component_is_a_kind_and_a_file() {
-        let (kind, file) = parse_component_file("mac-address=/sys/class/net/eth0/address").unwrap();
+        let (kind, file) = parse_kind_and::<PathBuf>("mac-address=/sys/class/net/eth0/address").unwrap();
         assert_eq!((kind, file), (ComponentKind::MacAddress, PathBuf::from("/sys/class/net/eth0/address")));
-        assert!(parse_component_file("nose=/x").unwrap_err().contains("soc-serial"));
+        assert!(parse_kind_and::<PathBuf>("nose=/x").unwrap_err().contains("soc-serial"));
     }
 }

@@ -4,11 +4,17 @@
 //!   FileOtp    a file, for development: burns once like fuses, but a file can be deleted
 //!   NvmemOtp   /sys/bus/nvmem/devices/<name>: real fuses, which can never be changed back
 //! ```
+//!
+//! Fuses belong to a [`Host`]: the station's own machine, or a [`Board`] on which the station has a shell.
 
+mod board;
 mod file;
+mod host;
 mod nvmem;
 
+pub use board::Board;
 pub use file::FileOtp;
+pub use host::{Host, ThisMachine};
 pub use nvmem::NvmemOtp;
 
 use std::io;
@@ -27,6 +33,11 @@ pub trait OtpMemory {
     /// Burns `bytes` at the start of a slot that is completely blank, and refuses any other slot. After a failure or
     /// a power cut the slot may contain nothing, a part or all of it; call [`OtpMemory::read`] to find out.
     fn burn(&mut self, bytes: &[u8]) -> Result<(), OtpMemoryError>;
+
+    /// The machine that has this memory, and so also the sealed record of the `seed` profile.
+    fn host(&self) -> &dyn Host {
+        &ThisMachine
+    }
 
     /// Size of the slot in bytes.
     fn size(&self) -> usize;

@@ -1,7 +1,7 @@
 //! The connected terminal: its components and the memory for its record.
 
 use super::step::{PlannedUnit, Tag};
-use crate::files::{FileError, read_public, replace_secret};
+use crate::files::FileError;
 use crate::otp::{OtpMemory, OtpMemoryError, is_blank};
 use events::identity::fingerprint::Fingerprint;
 use events::identity::otp::{FuseSecret, OtpProfile, OtpRecord, RECORD_BYTES, SLOT_BYTES, record_digest};
@@ -100,7 +100,7 @@ impl Memory<'_> {
     pub(super) fn prepare(&mut self, contents: &PlannedContents) -> Result<(), FileError> {
         match self {
             Memory::Full(_) => Ok(()),
-            Memory::Seed { record, .. } => replace_secret(record, &contents.record),
+            Memory::Seed { fuses, record } => fuses.host().store_record(record, &contents.record),
         }
     }
 
@@ -155,7 +155,7 @@ impl Memory<'_> {
     fn stored_record(&self) -> Result<Option<Zeroizing<Vec<u8>>>, FileError> {
         match self {
             Memory::Full(_) => Ok(None),
-            Memory::Seed { record, .. } => Ok(Some(Zeroizing::new(read_public(record)?))),
+            Memory::Seed { fuses, record } => fuses.host().stored_record(record).map(Some),
         }
     }
 }

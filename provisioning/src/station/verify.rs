@@ -2,8 +2,9 @@
 
 use super::Station;
 use super::ledger::UnitState;
-use super::step::UnitNumber;
+use super::step::{PlannedUnit, UnitNumber};
 use super::terminal::{Terminal, TerminalError};
+use events::identity::fingerprint::Fingerprint;
 use events::identity::otp::{OtpError, OtpRecord};
 use events::ids::{DeviceId, RecordDigest, StationId};
 use events::vocabulary::shared::ComponentKind;
@@ -38,6 +39,13 @@ pub enum VerifyError {
 }
 
 impl Station {
+    /// The unit that this station burned on a terminal with these components.
+    #[must_use]
+    pub fn unit_of(&self, fingerprint: &Fingerprint) -> Option<&PlannedUnit> {
+        let unit = self.ledger().burned_on(&self.hardware_tag(fingerprint))?;
+        self.ledger().units().get(&unit).map(|unit| &unit.planned)
+    }
+
     /// Reads the terminal's memory and opens the record with its components. It changes nothing.
     pub fn verify_unit(&self, terminal: &mut Terminal<'_>) -> Result<VerifiedUnit, VerifyError> {
         terminal.memory.otp().check_exists().map_err(TerminalError::from)?;

@@ -128,6 +128,89 @@ fn a_station_burns_no_more_than_its_quota() {
     assert!(third.stderr.contains("all 2 units"), "{}", third.stderr);
 }
 
+/// A board's files, and the words that burn or verify it through `shell`.
+fn on_board<'a>(dir: &Path, verb: &'a str, shell: &'a str) -> Vec<&'a str> {
+    let board = dir.join("board");
+    if !board.exists() {
+        std::fs::create_dir_all(board.join("ocotp0")).unwrap();
+        hardware(&board, "0001");
+        std::fs::write(board.join("ocotp0/nvmem"), [0; 1024]).unwrap();
+    }
+    let place =
+        ["station", verb, "--dir", "station", "--board", shell, "--nvmem", "ocotp*", "--offset", "512"];
+    [&place[..], &terminal(verb, "")[6..]].concat()
+}
+
+#[test]
+fn a_board_is_burned_through_its_shell_and_a_link_that_ends_after_the_burn_loses_no_unit() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    factory(dir);
+    let burn = |shell| muster(dir, &[&on_board(dir, "burn", shell)[..], &["--burn-permanently"]].concat());
+    let fuses = || std::fs::read(dir.join("board/ocotp0/nvmem")).unwrap();
+    assert_eq!(muster(dir, &on_board(dir, "burn", "cd board; sh")).code, 1, "without consent");
+    assert_eq!(fuses(), [0; 1024]);
+
+    let cut =
+        burn(r#"cd board; while read -r line; do eval "$line"; case $line in *seek=*) exit; esac; done"#);
+    assert!(cut.code == 1 && cut.stderr.contains("link to the board"), "{}", cut.stderr);
+    let burned = fuses();
+    assert!(burned[512] == 1 && burned[..512].iter().chain(&burned[752..]).all(|byte| *byte == 0));
+    let again = burn("cd board; sh");
+    assert!(again.stdout.contains("unit 1 is") && again.stdout.contains("interruption"), "{}", again.stderr);
+    assert_eq!(fuses(), burned);
+    assert_eq!(muster_json(dir, &on_board(dir, "verify", "cd board; sh"))["passes"], true);
+    assert_eq!(muster_json(dir, &["station", "export", "--dir", "station", "--out", "manifest"])["units"], 1);
+}
+
+#[test]
+fn a_board_is_sent_its_own_secret_and_record_and_no_other_bytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    factory(dir);
+    let seed = ["--record", "record", "--burn-permanently"];
+    muster_json(dir, &[&on_board(dir, "burn", "tee sent | (cd board; sh)")[..], &seed].concat());
+    let sent = std::fs::read_to_string(dir.join("sent")).unwrap();
+    let bytes: Vec<_> =
+        sent.split('\\').filter_map(|rest| u8::from_str_radix(rest.get(..3)?, 8).ok()).collect();
+    let read = |file: &str| std::fs::read(dir.join("board").join(file)).unwrap();
+    // The first eight try the board's commands.
+    assert_eq!(bytes[8..], [&read("record")[..], &read("ocotp0/nvmem")[512..544]].concat());
+    assert!(sent.split(|letter: char| !letter.is_alphanumeric()).all(|word| word.len() < 16), "{sent}");
+}
+
+#[test]
+fn sold_boards_get_one_record_each_from_a_list_and_a_list_with_a_fault_gets_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    factory_with_quota(dir, "3");
+    let cid = |board: u8| format!("{board:032x}");
+    let row = |board: u8| format!("a00{board};02-00-5E-10-00-0{board};{}\r\n", cid(board));
+    let records = |boards: &[u8], more: &str, out: &str| {
+        let rows: String = boards.iter().copied().map(row).collect();
+        std::fs::write(dir.join("sold.csv"), format!("\u{feff}Serial number;MAC;CID\r\n{rows}{more}"))
+            .unwrap();
+        muster(dir, &["station", "records", "--dir", "station", "--list", "sold.csv", "--out", out])
+    };
+    let rounded = records(&[1], &row(2).replace("a002", "4,2E+15"), "records");
+    assert!(rounded.code == 2 && rounded.stderr.contains("line 3, soc-serial"), "{}", rounded.stderr);
+    assert!(records(&[1, 2, 3, 4], "", "records").stderr.contains("quota leaves 3"));
+    assert!(!dir.join("records").exists());
+
+    assert!(records(&[1, 2], "", "records").stdout.starts_with("2 new records"));
+    assert!(records(&[1, 2, 3], "", "records").stdout.starts_with("1 new record"));
+    assert!(records(&[1, 2], "", "other").stderr.contains("lines 2-3: this station made the record before"));
+
+    for (file, value) in [("soc", "a002"), ("mac", "02:00:5e:10:00:02"), ("emmc", &cid(2))] {
+        std::fs::write(dir.join(file), format!("{value}\n")).unwrap();
+    }
+    let own = muster_json(dir, &terminal("verify", "records/a002.record"));
+    assert_eq!(own["mismatched"], serde_json::json!([]));
+    let index = std::fs::read_to_string(dir.join("records/devices.csv")).unwrap();
+    assert!(index.contains(&format!("{},a002,a002.record\n", own["device"].as_str().unwrap())), "{index}");
+    assert_eq!(muster(dir, &terminal("verify", "records/a001.record")).code, 5, "another board's");
+}
+
 /// A station for this lot and cluster, with one burned unit in the manifest `<station>.bin`.
 fn burn_one(dir: &Path, station: &str, lot: &str, cluster: &str) {
     let (firmware, public) = (format!("{lot}/lot.firmware.json"), format!("{station}/station.pub"));

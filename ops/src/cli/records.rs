@@ -1,0 +1,119 @@
+//! `muster station records`: makes records for boards that are sold already, from a list of their serial numbers.
+
+use super::answer::fields;
+use super::progress::Progress;
+use super::terminal::parse_kind_and;
+use super::{Global, now};
+use anyhow::{Context as _, Result, bail};
+use clap::Args;
+use control::exit::usage;
+use control::files::{read_list, write_secret};
+use control::output::{counted, lines_in_words, say};
+use events::identity::otp::{OtpRecord, SLOT_BYTES};
+use events::vocabulary::shared::ComponentKind;
+use nodes::entropy::{EntropyRng, OsEntropy};
+use provisioning::files::secret_folder;
+use provisioning::otp::{FileOtp, OtpMemory};
+use provisioning::station::{BurnConsent, Memory, Terminal};
+use provisioning::table::{self, ListedBoard, read_boards};
+use std::path::PathBuf;
+
+const INDEX: &str = "devices.csv";
+
+#[derive(Args)]
+pub(crate) struct RecordsArguments {
+    /// The station's directory
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// The boards: a table with a column for each component of the lot, or one serial number a line
+    #[arg(long, value_name = "FILE")]
+    list: PathBuf,
+    /// Folder (mode 0700) for one secret file a board, and for devices.csv
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// The column of a component, if it has another name; may be given again
+    #[arg(long = "column", value_name = "KIND=NAME", value_parser = parse_kind_and::<String>)]
+    columns: Vec<(ComponentKind, String)>,
+    /// Take each value as it is written, also one that a board would probably read differently
+    #[arg(long)]
+    raw_components: bool,
+}
+
+/// Checks the whole list first. After an interruption the same command goes on.
+pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
+    let RecordsArguments { dir, list, out, columns, raw_components } = arguments;
+    let (text, mut station) = (read_list(list)?, super::station::open(dir)?);
+    let boards = read_boards(&text, &station.firmware().policy, columns, *raw_components)
+        .map_err(|why| usage(format!("{}: {why}", list.display())))?;
+    let made = boards.iter().filter(|board| station.unit_of(&board.fingerprint).is_none()).count();
+    let left = station.quota().saturating_sub(station.ledger().burned());
+    if made > left as usize {
+        let wanted = counted(made, "new board");
+        bail!(
+            "the list has {wanted}, and the station's quota leaves {left}: ask the factory for a larger one"
+        );
+    }
+    secret_folder(out)?;
+    let mut index = csv::Writer::from_writer(Vec::new());
+    index.write_record(["device", "label", "file"])?;
+    let (mut progress, mut elsewhere) = (Progress::counting(global, false, boards.len() as u64), Vec::new());
+    for (done, ListedBoard { line, name, fingerprint }) in boards.iter().enumerate() {
+        let mut file = file_name(name);
+        let mut slot = FileOtp::new(out.join(&file), SLOT_BYTES);
+        let device = if let Some(unit) = station.unit_of(fingerprint) {
+            if !OtpRecord::parse(&slot.read()?).is_ok_and(|record| record.digest() == unit.record) {
+                elsewhere.push(*line);
+                file.clear();
+            }
+            unit.device
+        } else {
+            let mut terminal = Terminal { fingerprint, memory: Memory::Full(&mut slot) };
+            let rng = &mut EntropyRng(&OsEntropy);
+            let burned = station.burn_unit(&mut terminal, BurnConsent::DevelopmentOnly, rng, now());
+            burned.with_context(|| format!("{}, line {line}", list.display()))?.device
+        };
+        index.write_record([&*device.to_string(), &table::shown(name), &table::shown(&file)])?;
+        progress.at(done as u64, String::new);
+    }
+    progress.end();
+    let index_file = out.join(INDEX);
+    write_secret(&index_file, &index.into_inner()?)?;
+    if !elsewhere.is_empty() {
+        say(&format!(
+            "muster: warning: {}: this station made the record before, and it is not in {}. It cannot be made again",
+            lines_in_words(&elsewhere),
+            out.display()
+        ));
+    }
+    let before = boards.len() - made;
+    let earlier =
+        if before > 0 { format!(", {} had one already", counted(before, "board")) } else { String::new() };
+    let text = format!(
+        "{} in {}{earlier}; {INDEX} names the devices. Send each board only its own record.\n\
+         Next: muster station export --dir {} --out …",
+        counted(made, "new record"),
+        out.display(),
+        dir.display()
+    );
+    global.answer(fields! { made, before, lines_elsewhere: elsewhere, index: index_file }, &text)
+}
+
+/// `4f3c2b1a.record`. Signs that a file's name should not have are written as in a URL.
+fn file_name(board: &str) -> String {
+    let sign = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_:".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    board.bytes().map(sign).collect::<String>() + ".record"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_serial_number_names_a_file_outside_of_the_folder() {
+        assert_eq!(file_name("02:00-a_1"), "02:00-a_1.record");
+        assert_eq!(file_name("../7%"), "%2E%2E%2F7%25.record");
+    }
+}

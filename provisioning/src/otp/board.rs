@@ -1,0 +1,265 @@
+//! A board on which the station has a shell, over SSH or any other link that loses no bytes. The board needs only `sh`, `dd`,
+//! `od` and a few other commands that every BusyBox has.
+//!
+//! Invariants:
+//! - The board gets the bytes of its own unit, and nothing else of the station. They travel on standard input, so no list of
+//!   processes shows them.
+//! - One shell serves the whole unit, so components and fuses are those of one board.
+//! - An answer is only data, and bounded in size and time. After one that is not, the shell is not used again.
+
+use super::OtpMemoryError;
+use super::host::{FUSE_WORD_BYTES, Host};
+use crate::files::{FileError, io_error};
+use events::identity::otp::SLOT_BYTES;
+use std::cell::RefCell;
+use std::fmt::Write as _;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
+use zeroize::Zeroizing;
+
+/// Long enough for a person to type the password of `ssh`.
+const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// All that a board may say while one unit is burned.
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+/// The exit code by which a command says that its file does not exist.
+const NOT_FOUND: &str = "44";
+
+type Line = Zeroizing<String>;
+
+/// A shell on a board. Paths may have a `*`, if exactly one file matches.
+#[derive(Debug)]
+pub struct Board {
+    /// None after the link failed.
+    shell: RefCell<Option<Shell>>,
+}
+
+#[derive(Debug)]
+struct Shell {
+    link: Child,
+    input: ChildStdin,
+    output: Receiver<Line>,
+}
+
+impl Board {
+    /// Runs `command`, such as `ssh root@192.168.7.2 sh`, which must pass its standard input to a shell on the board.
+    pub fn connect(command: &str) -> io::Result<Self> {
+        let mut link =
+            Command::new("sh").args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let (input, said) = link.stdin.take().zip(link.stdout.take()).ok_or(ErrorKind::BrokenPipe)?;
+        let (lines, output) = mpsc::channel();
+        std::thread::spawn(move || pass_lines(said, &lines));
+        let board = Board { shell: RefCell::new(Some(Shell { link, input, output })) };
+        // Before a fuse is touched: do these commands exist, and do they keep every byte?
+        let probe = [0, 10, 13, 37, 39, 92, 128, 255];
+        let copied =
+            format!("printf '{}' | dd ibs=1 obs=4 conv=notrunc 2>/dev/null | od -v -b", *octal(&probe));
+        match board.run(&copied).and_then(|dump| bytes_of(&dump)) {
+            Ok(bytes) if *bytes == probe => Ok(board),
+            Err(lost) if board.shell.borrow().is_none() => Err(lost),
+            _ => Err(io::Error::other("it needs `printf`, `od`, and a `dd` that knows ibs, obs and conv")),
+        }
+    }
+
+    /// Runs `command` with the one file that matches `file` as `$1`.
+    fn run_on(&self, file: &Path, command: &str) -> io::Result<Vec<Line>> {
+        let pattern = quoted(file).replace('*', "'*'");
+        let found = format!(
+            "[ -e \"$1\" ] || exit {NOT_FOUND}; [ $# = 1 ] || {{ echo \"$# files match\"; exit 1; }}"
+        );
+        self.run(&Zeroizing::new(format!("set -- {pattern}; {found}; {command}")))
+    }
+
+    /// The lines that a command printed. They are the error if it failed.
+    fn run(&self, command: &str) -> io::Result<Vec<Line>> {
+        let mut shell = self.shell.take().ok_or_else(|| io::Error::other("the link to the board is lost"))?;
+        let (code, lines) = shell.run(command)?;
+        self.shell.replace(Some(shell));
+        match code.as_str() {
+            "0" => Ok(lines),
+            NOT_FOUND => Err(io::Error::new(ErrorKind::NotFound, "the board has no such file")),
+            _ => {
+                let said: Vec<_> =
+                    lines.iter().take(3).map(|line| line.replace(char::is_control, " ")).collect();
+                Err(io::Error::other(format!("the board says: {}", said.join("; "))))
+            }
+        }
+    }
+}
+
+impl Shell {
+    /// The exit code and the output. Marks set them apart from a greeting, a prompt and an echo of the command.
+    fn run(&mut self, command: &str) -> io::Result<(String, Vec<Line>)> {
+        let ended = || io::Error::other("the link to the board ended");
+        let line = Zeroizing::new(format!(
+            "echo muster-'begin'; ( {command} ) </dev/null 2>&1; echo \"muster-\"\"end $?\"\n"
+        ));
+        self.input.write_all(line.as_bytes()).map_err(|_| ended())?;
+        let (until, mut lines) = (Instant::now() + ANSWER_WITHIN, Vec::new());
+        loop {
+            let line = match self.output.recv_timeout(until.saturating_duration_since(Instant::now())) {
+                Ok(line) => line,
+                Err(RecvTimeoutError::Disconnected) => return Err(ended()),
+                Err(RecvTimeoutError::Timeout) => {
+                    let why = format!("the board did not answer within {} s", ANSWER_WITHIN.as_secs());
+                    return Err(io::Error::new(ErrorKind::TimedOut, why));
+                }
+            };
+            if let Some(code) = line.strip_prefix("muster-end ") {
+                return Ok((code.to_owned(), lines));
+            }
+            if line.ends_with("muster-begin") { lines.clear() } else { lines.push(line) }
+        }
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        let _ = self.link.kill();
+        let _ = self.link.wait();
+    }
+}
+
+impl Host for Board {
+    fn size(&self, file: &Path, end: usize) -> io::Result<usize> {
+        let words = end.div_ceil(FUSE_WORD_BYTES);
+        let counted = format!("dd if=\"$1\" bs={FUSE_WORD_BYTES} count={words} 2>/dev/null | wc -c");
+        let told = "set -- \"$1\" $(ls -lnL \"$1\")";
+        let said =
+            self.run_on(file, &format!("{told}; if [ \"$6\" = 0 ]; then {counted}; else echo \"$6\"; fi"))?;
+        said.first().and_then(|size| size.trim().parse().ok()).ok_or_else(unexpected)
+    }
+
+    fn read(&self, file: &Path, offset: usize, most: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+        let (skip, count) = (offset / FUSE_WORD_BYTES, most.div_ceil(FUSE_WORD_BYTES));
+        let dd = format!("dd if=\"$1\" bs={FUSE_WORD_BYTES} skip={skip} count={count}");
+        // A pipe hides that its first command failed, so that one runs alone first.
+        let readable = format!("said=$({dd} 2>&1 >/dev/null) || {{ echo \"$said\"; exit 1; }}");
+        let mut bytes = bytes_of(&self.run_on(file, &format!("{readable}; {dd} 2>/dev/null | od -v -b"))?)?;
+        bytes.truncate(most);
+        Ok(bytes)
+    }
+
+    fn set(&self, attribute: &Path, value: &[u8]) -> io::Result<()> {
+        self.run_on(attribute, &format!("printf '{}' >\"$1\"", *octal(value))).map(drop)
+    }
+
+    /// One command burns all words, so a link that fails meanwhile leaves no half record.
+    fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError> {
+        let seek = offset / FUSE_WORD_BYTES;
+        let dd = format!("dd of=\"$1\" ibs=1 obs={FUSE_WORD_BYTES} seek={seek} conv=notrunc");
+        let command = Zeroizing::new(format!("trap '' HUP; printf '{}' | {dd}", *octal(bytes)));
+        let failed = |source| OtpMemoryError::Io { doing: "burn", path: file.to_owned(), source };
+        self.run_on(file, &command).map(drop).map_err(failed)
+    }
+
+    fn names(&self, folder: &Path) -> io::Result<Vec<String>> {
+        let names = self.run_on(folder, "ls -1 \"$1\"")?;
+        Ok(names.iter().map(|name| name.replace(char::is_control, " ")).collect())
+    }
+
+    /// The agent's user must read it, and without the fuses it is worth nothing: so everybody may.
+    fn store_record(&self, file: &Path, record: &[u8]) -> Result<(), FileError> {
+        let write = format!("umask 022; printf '{}' >\"$1.new\"", *octal(record));
+        let command = format!("set -- {}; {write} && sync && mv \"$1.new\" \"$1\" && sync", quoted(file));
+        self.run(&command).map(drop).map_err(io_error("write", file))
+    }
+
+    fn stored_record(&self, file: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
+        self.read(file, 0, SLOT_BYTES).map_err(io_error("read", file))
+    }
+}
+
+fn pass_lines(said: ChildStdout, lines: &Sender<Line>) {
+    for line in BufReader::new(said.take(OUTPUT_BYTES_MAX)).split(b'\n').map_while(Result::ok) {
+        let line = Zeroizing::new(line);
+        if lines.send(Zeroizing::new(String::from_utf8_lossy(&line).trim_end().to_owned())).is_err() {
+            return;
+        }
+    }
+}
+
+/// A path as one word of a shell.
+fn quoted(path: &Path) -> String {
+    format!("'{}'", path.to_string_lossy().replace('\'', "'\\''"))
+}
+
+/// Bytes as `printf` reads them.
+fn octal(bytes: &[u8]) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len() * 4));
+    for byte in bytes {
+        let _ = write!(text, "\\{byte:03o}");
+    }
+    text
+}
+
+/// Reads what `od -v -b` prints. Each line begins with its offset, which shows a lost or a foreign line.
+fn bytes_of(dump: &[Line]) -> io::Result<Zeroizing<Vec<u8>>> {
+    let mut bytes = Zeroizing::new(Vec::with_capacity(dump.len() * 16));
+    for line in dump {
+        let mut words = line.split_whitespace();
+        if words.next().and_then(|offset| usize::from_str_radix(offset, 8).ok()) != Some(bytes.len()) {
+            return Err(unexpected());
+        }
+        for word in words {
+            bytes.push(u8::from_str_radix(word, 8).map_err(|_| unexpected())?);
+        }
+    }
+    Ok(bytes)
+}
+
+/// It does not quote the answer, which may have secrets.
+fn unexpected() -> io::Error {
+    io::Error::other("the board's answer cannot be read: does something else write to this shell?")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn a_greeting_and_an_echo_of_the_commands_are_not_taken_for_answers() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("it's $(a) `name`");
+        fs::write(&file, b"4f3c\0\n").unwrap();
+        let board = Board::connect("echo Welcome; exec sh -v 2>&1").unwrap();
+        assert_eq!(*board.read(&file, 0, 64).unwrap(), b"4f3c\0\n");
+    }
+
+    #[test]
+    fn a_star_stands_for_exactly_one_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (board, any) = (Board::connect("sh").unwrap(), dir.path().join("mmc*"));
+        assert_eq!(board.read(&any, 0, 4).unwrap_err().kind(), ErrorKind::NotFound);
+        fs::write(dir.path().join("mmc1"), b"cid").unwrap();
+        assert_eq!(*board.read(&any, 0, 4).unwrap(), b"cid");
+        fs::write(dir.path().join("mmc2"), b"card").unwrap();
+        assert!(board.read(&any, 0, 4).unwrap_err().to_string().contains("2 files match"));
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_an_error_and_not_empty() {
+        let dir = tempfile::tempdir().unwrap();
+        let refused = Board::connect("sh").unwrap().read(dir.path(), 0, 4).unwrap_err();
+        assert!(refused.to_string().starts_with("the board says: dd"), "{refused}");
+    }
+
+    #[test]
+    fn what_is_no_shell_or_lacks_a_command_is_refused_at_once() {
+        for (command, why) in [("true", "ended"), ("yes", "ended"), ("PATH=/nowhere /bin/sh", "it needs")] {
+            let refused = Board::connect(command).unwrap_err();
+            assert!(refused.to_string().contains(why), "{command}: {refused}");
+        }
+    }
+
+    #[test]
+    fn a_dump_with_a_lost_or_a_foreign_line_is_refused() {
+        let read = |dump: &str| bytes_of(&Vec::from_iter(dump.lines().map(|line| line.to_owned().into())));
+        assert_eq!(*read("0000000 001 377\n0000002").unwrap(), [1, 255]);
+        assert!(read("0000020 001\n0000021").is_err());
+        assert!(read("0000000 001\n[ 12.5] usb 1-1: new device\n0000001").is_err());
+    }
+}

@@ -1,0 +1,278 @@
+//! Reads a list of boards: a table with a column for each component of the lot, or one serial number a line.
+//!
+//! A record opens only with the very value that the board reads. So MAC addresses and CIDs get the kernel's notation, and the
+//! list is refused if a spreadsheet or a person seems to have changed another value.
+
+use super::{Records, Row, SEPARATORS, TableError, find_head, is_comment, name_of, read};
+use crate::saved_value::{self, UnlikelyValue};
+use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint, FingerprintError};
+use events::text::{bare, with_plain_signs};
+use events::vocabulary::shared::ComponentKind;
+use std::collections::BTreeMap;
+
+/// What people call the column of a serial number, after [`name_of`].
+const SERIAL_NAMES: [&str; 8] =
+    ["serial", "serial_number", "serialnumber", "serial_no", "serial_no.", "serial_numbers", "sn", "s/n"];
+
+/// One board of a list.
+#[derive(Debug)]
+pub struct ListedBoard {
+    pub line: usize,
+    /// The value of the lot's first required component. No other board of the list has it.
+    pub name: String,
+    pub fingerprint: Fingerprint,
+}
+
+/// Why a list is refused, and what to do.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BoardListError {
+    #[error(transparent)]
+    Table(#[from] TableError),
+    #[error(
+        "the lot asks for `{0}`, and no column has that name: say which one it is with --column {0}=NAME"
+    )]
+    NoColumn(ComponentKind),
+    #[error("the lot does not ask for `{0}`")]
+    NotOfLot(ComponentKind),
+    #[error("there is no board in it")]
+    Empty,
+    #[error("line {line}: {why}")]
+    Value { line: usize, why: FingerprintError },
+    #[error(
+        "line {line}, {kind}: {why}. Write it as the board reads it, or say --raw-components if it reads just this"
+    )]
+    Doubtful { line: usize, kind: ComponentKind, why: Doubt },
+    #[error("lines {first} and {line} have the same {kind}, and differ in another component")]
+    Twice { first: usize, line: usize, kind: ComponentKind },
+}
+
+/// Why a board probably reads another value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Doubt {
+    #[error(transparent)]
+    Unlikely(UnlikelyValue),
+    #[error("this does not look like such a value")]
+    NoValue,
+    #[error("a spreadsheet rounded it or set its digits in groups; export the column as text")]
+    Formatted,
+    #[error(
+        "it is shorter than the others, so a spreadsheet probably removed zeros before it; export the column as text"
+    )]
+    Shortened,
+    #[error("it has capitals, and others have small letters")]
+    Capitals,
+}
+
+/// The boards of a list, each once. `columns` names columns that have other names than their components. With `raw` every
+/// value is taken as it is written.
+pub fn read_boards(
+    text: &str,
+    policy: &ComponentPolicy,
+    columns: &[(ComponentKind, String)],
+    raw: bool,
+) -> Result<Vec<ListedBoard>, BoardListError> {
+    let kinds: Vec<_> = policy.slots().collect();
+    if let Some((other, _)) = columns.iter().find(|(kind, _)| !kinds.contains(kind)) {
+        return Err(BoardListError::NotOfLot(*other));
+    }
+    let rows = rows(text, &kinds, columns)?;
+    let mut values = Vec::new();
+    for (place, &kind) in kinds.iter().enumerate() {
+        let cells = rows.iter().map(|row| row.cell(place));
+        let column: Vec<_> = cells.map(|cell| if raw { cell.to_owned() } else { tidy(kind, cell) }).collect();
+        if !raw && let Some((at, why)) = first_doubt(kind, &column) {
+            return Err(BoardListError::Doubtful { line: rows[at].line, kind, why });
+        }
+        values.push(column);
+    }
+    let (mut boards, mut seen) = (Vec::<ListedBoard>::new(), BTreeMap::new());
+    for (at, Row { line, .. }) in rows.iter().enumerate() {
+        let (line, name) = (*line, &values[0][at]);
+        let components =
+            kinds.iter().zip(&values).map(|(kind, all)| Component::new(*kind, all[at].as_bytes()));
+        let fingerprint = components.collect::<Result<_, _>>().and_then(Fingerprint::new);
+        let fingerprint = fingerprint.map_err(|why| BoardListError::Value { line, why })?;
+        match boards.get(*seen.entry(name).or_insert(boards.len())) {
+            None => boards.push(ListedBoard { line, name: name.clone(), fingerprint }),
+            Some(first) if first.fingerprint == fingerprint => {}
+            Some(first) => return Err(BoardListError::Twice { first: first.line, line, kind: kinds[0] }),
+        }
+    }
+    if boards.is_empty() { Err(BoardListError::Empty) } else { Ok(boards) }
+}
+
+/// A row for each board, with a cell for each of `kinds`.
+fn rows(
+    text: &str,
+    kinds: &[ComponentKind],
+    columns: &[(ComponentKind, String)],
+) -> Result<Vec<Row>, BoardListError> {
+    let column = |kind: &ComponentKind| {
+        if let Some((_, given)) = columns.iter().find(|(named, _)| named == kind) {
+            return Ok(name_of(given));
+        }
+        let is_there = |name: &String| !matches!(find_head(text, &[name]), Err(TableError::NoHead { .. }));
+        names_of(*kind, kinds).find(is_there).ok_or(BoardListError::NoColumn(*kind))
+    };
+    match kinds.iter().map(column).collect::<Result<Vec<_>, _>>() {
+        Ok(names) => {
+            let mut rows = read(text, &Vec::from_iter(names.iter().map(String::as_str)))?;
+            rows.retain(|row| !is_comment(row.cell(0)));
+            Ok(rows)
+        }
+        Err(unnamed) if kinds.len() == 1 => one_a_line(text).ok_or(unnamed),
+        Err(unnamed) => Err(unnamed),
+    }
+}
+
+/// The usual names of a component's column. `Serial number` counts only if the lot has one kind of serial number.
+fn names_of(kind: ComponentKind, kinds: &[ComponentKind]) -> impl Iterator<Item = String> {
+    let is_serial = |kind: &&ComponentKind| kind.as_str().ends_with("-serial");
+    let others: &[&str] = match kind {
+        ComponentKind::MacAddress => &["mac", "macaddress"],
+        ComponentKind::EmmcCid => &["cid"],
+        _ if kinds.iter().filter(is_serial).eq([&kind]) => &SERIAL_NAMES,
+        _ => &[],
+    };
+    [kind.as_str()].into_iter().chain(others.iter().copied()).map(name_of)
+}
+
+/// The lines from the first value on; none if a line has several cells.
+fn one_a_line(text: &str) -> Option<Vec<Row>> {
+    let lines = || text.lines().filter(|line| !is_comment(line));
+    let is_used = |separator: &u8| lines().any(|line| line.as_bytes().contains(separator));
+    let mut rows = Vec::new();
+    for record in Records::new(text, SEPARATORS.into_iter().find(is_used).unwrap_or(SEPARATORS[0])) {
+        let mut record = record.ok()?;
+        record.cells.retain(|cell| !cell.is_empty());
+        match &record.cells[..] {
+            _ if is_comment(record.text) => {}
+            [title] if rows.is_empty() && is_title(title) => {}
+            [_] => rows.push(Row { line: record.line, cells: record.cells }),
+            _ => return None,
+        }
+    }
+    Some(rows)
+}
+
+/// Whether it has only words and short numbers, as `Sold in 2024`.
+fn is_title(cell: &str) -> bool {
+    let has_letters = cell.contains(char::is_alphabetic);
+    has_letters && cell.split_whitespace().all(|word| !is_value(word) || (word.len() < 11 && word != cell))
+}
+
+/// Whether it is one word with a digit, or a long hexadecimal number.
+fn is_value(text: &str) -> bool {
+    let is_number = text.len() >= 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_number
+        || (text.contains(|letter: char| letter.is_ascii_digit()) && !text.contains(char::is_whitespace))
+}
+
+fn tidy(kind: ComponentKind, cell: &str) -> String {
+    let plain = with_plain_signs(bare(cell));
+    saved_value::as_kernel_writes(kind, &plain).unwrap_or_else(|| plain.to_string())
+}
+
+/// The place of the first doubtful value of a column. An empty one is refused later.
+fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)> {
+    let is_decimal = |value: &str| value.bytes().all(|byte| byte.is_ascii_digit());
+    // A spreadsheet leaves values with a letter alone, so they show how long all should be.
+    let mut kept =
+        column.iter().filter(|value| !is_decimal(value) || value.starts_with('0')).map(String::len);
+    let length = kept.next().filter(|first| kept.all(|other| other == *first));
+    let is_hexadecimal = column.iter().flat_map(|value| value.bytes()).all(|byte| byte.is_ascii_hexdigit());
+    let has_small = is_hexadecimal && column.iter().any(|value| value.contains(char::is_lowercase));
+    let doubt = |value: &String| match saved_value::check(kind, value.as_bytes()) {
+        _ if value.is_empty() => None,
+        _ if is_formatted(value) => Some(Doubt::Formatted),
+        Err(why) => Some(Doubt::Unlikely(why)),
+        _ if is_decimal(value) && length.is_some_and(|length| value.len() < length) => Some(Doubt::Shortened),
+        _ if saved_value::is_hexadecimal(kind) => {
+            saved_value::as_kernel_writes(kind, value).is_none().then_some(Doubt::NoValue)
+        }
+        _ if !is_value(value) => Some(Doubt::NoValue),
+        _ => (has_small && value.contains(char::is_uppercase)).then_some(Doubt::Capitals),
+    };
+    column.iter().enumerate().find_map(|(at, value)| Some((at, doubt(value)?)))
+}
+
+/// `1.23457E+15`, `1,234,567` or `1234567.0`
+fn is_formatted(value: &str) -> bool {
+    value.contains(['.', ',', '+', '\'']) && value.chars().all(|letter| "0123456789.,'Ee+".contains(letter))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ComponentKind::{MacAddress, SocSerial};
+
+    fn serial_only() -> ComponentPolicy {
+        ComponentPolicy::new(vec![SocSerial], vec![], 0).unwrap()
+    }
+
+    fn with_mac() -> ComponentPolicy {
+        ComponentPolicy::new(vec![SocSerial], vec![MacAddress], 0).unwrap()
+    }
+
+    fn names(text: &str, policy: &ComponentPolicy) -> Result<Vec<String>, BoardListError> {
+        Ok(read_boards(text, policy, &[], false)?.into_iter().map(|board| board.name).collect())
+    }
+
+    #[test]
+    fn serial_numbers_are_read_with_a_header_or_without_and_each_once() {
+        for text in [
+            "00a1-7\n00b2-8\n",
+            "Boards sold in 2024\nSeriennummer\n\n\"00a1\u{2013}7\"\n# returned: 00c3-9\n 00b2-8 \n00a1-7",
+            "00a1-7;;\n00b2-8;;\n",
+            "Report\nCustomer;Serial No.\nKim;00a1-7\nAli;=\"00b2-8\"\n",
+            "serial\n00a1-7\n# a note\n00b2-8\n",
+        ] {
+            assert_eq!(names(text, &serial_only()).unwrap(), ["00a1-7", "00b2-8"], "{text}");
+        }
+    }
+
+    #[test]
+    fn a_mac_address_gets_the_notation_of_the_kernel_unless_it_is_raw() {
+        let mac = |raw| {
+            let boards = read_boards("MAC,SN\n02-00-5E-10-00-01,4f3c\n", &with_mac(), &[], raw).unwrap();
+            boards[0].fingerprint.find(MacAddress).unwrap().clone()
+        };
+        assert_eq!(mac(false), Component::new(MacAddress, b"02:00:5e:10:00:01").unwrap());
+        assert_eq!(mac(true), Component::new(MacAddress, b"02-00-5E-10-00-01").unwrap());
+    }
+
+    #[test]
+    fn what_a_spreadsheet_or_a_person_changed_is_refused_with_its_line() {
+        for (value, why) in [
+            ("1.23457E+15", Doubt::Formatted),
+            ("1234", Doubt::Shortened),
+            ("00AB12CD", Doubt::Capitals),
+            ("Total", Doubt::NoValue),
+            ("SN: 00ab12cd", Doubt::Unlikely(UnlikelyValue::Labelled)),
+        ] {
+            let text = format!("00aa11bb\n{value}\n");
+            let refused = BoardListError::Doubtful { line: 2, kind: SocSerial, why };
+            assert_eq!(names(&text, &serial_only()), Err(refused));
+            assert_eq!(read_boards(&text, &serial_only(), &[], true).unwrap()[1].name, value);
+        }
+        assert_eq!(names("9\n10\n", &serial_only()).unwrap(), ["9", "10"], "a counter has no fixed length");
+    }
+
+    #[test]
+    fn a_column_is_never_guessed() {
+        let text = "Box,Chip\n17,4f3c\n";
+        assert_eq!(names(text, &serial_only()), Err(BoardListError::NoColumn(SocSerial)));
+        let named = read_boards(text, &serial_only(), &[(SocSerial, "chip".to_owned())], false);
+        assert_eq!(named.unwrap()[0].name, "4f3c");
+        assert_eq!(names("serial\n4f3c\n", &with_mac()), Err(BoardListError::NoColumn(MacAddress)));
+    }
+
+    #[test]
+    fn one_serial_number_with_two_mac_addresses_is_refused() {
+        let text = "sn,mac\n4f3c,02:00:5e:10:00:01\n4f3c,02:00:5e:10:00:02\n";
+        assert_eq!(
+            names(text, &with_mac()),
+            Err(BoardListError::Twice { first: 2, line: 3, kind: SocSerial })
+        );
+    }
+}
