@@ -22,16 +22,18 @@
 #   `swupdate -k … -q stable,copy-a -q stable,copy-b`.
 set -eu
 
-# The two copies of the root file system, by their devices: a label is told to root alone, or where udev runs.
-copy_a=/dev/mmcblk0p2
-copy_b=/dev/mmcblk0p3
+# The two copies of the root file system, by the numbers of their partitions. A label is told to root alone, or where udev runs,
+# and the same eMMC may be mmcblk0 at one boot and mmcblk1 at the next.
+copy_a=2
+copy_b=3
 
 # Install into the other one, as sw-description names it.
-case "$(findmnt --noheadings --output SOURCE /)" in
+root_device=$(awk '$5 == "/" { device = $3 } END { print device }' /proc/self/mountinfo)
+case "$(cat "/sys/dev/block/$root_device/partition")" in
     "$copy_a") copy=copy-b ;;
     "$copy_b") copy=copy-a ;;
     *)
-        echo "the root file system is neither $copy_a nor $copy_b" >&2
+        echo "the root file system is on neither partition $copy_a nor $copy_b" >&2
         exit 1
         ;;
 esac

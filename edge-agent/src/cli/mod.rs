@@ -3,6 +3,7 @@
 mod args;
 mod exit;
 mod license;
+mod log;
 mod output;
 mod status;
 mod update;
@@ -38,7 +39,7 @@ pub fn command() -> clap::Command {
 #[must_use]
 pub fn main() -> ExitCode {
     let args = Args::parse();
-    start_log();
+    log::start();
     match dispatch(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -47,19 +48,6 @@ pub fn main() -> ExitCode {
             ExitCode::from(failure.code)
         }
     }
-}
-
-fn start_log() {
-    use tracing_subscriber::EnvFilter;
-    // The agent itself logs why a server cannot be used.
-    let usual = "info,async_nats=warn,async_nats::connector=off";
-    let filter = EnvFilter::try_from_env("MUSTER_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
-    // People at a terminal get colours; a log file gets none.
-    let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    // Reporting on stderr that stderr cannot be written would panic.
-    let log =
-        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(is_coloured).log_internal_errors(false);
-    log.with_writer(std::io::stderr).init();
 }
 
 fn dispatch(args: &Args) -> Result<(), Failure> {

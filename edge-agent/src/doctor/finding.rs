@@ -53,12 +53,13 @@ findings! {
     LotFirmwareInvalid = "LOT_FIRMWARE_INVALID", Problem, "ship the lot.firmware.json of this terminal's lot, as `muster lot create` wrote it, and let the agent's group read it (mode 0640, root:muster)";
     StationsMissing = "STATIONS_MISSING", Problem, "build the firmware after the lot's stations were certified";
     OtpFound = "OTP_FOUND", Fine, "";
-    OtpIsFile = "OTP_IS_A_FILE", Warning, "good for development; on a product point [otp] record at the nvmem node, also for an MTD OTP region: /dev/mtdN reads ordinary flash";
+    OtpIsFile = "OTP_IS_A_FILE", Warning, "whoever copies this storage has the terminal's identity, which is right only for boards that were sold without a burned record; otherwise name the nvmem node in [otp], also for an MTD OTP region: /dev/mtdN reads ordinary flash";
     OtpUnreadable = "OTP_UNREADABLE", Problem, "point [otp] record at the nvmem node (/sys/bus/nvmem/devices/*/nvmem), load its driver, and let the agent's user read it";
     OtpBlank = "OTP_BLANK", Problem, "no record was burned there: check [otp] offset, or take the unit back to its station";
     FuseSecretUnreadable = "FUSE_SECRET_UNREADABLE", Problem, "point [otp] fuse_secret at the fuses' nvmem node and fuse_offset at the secret's first byte, and let the agent's user read its 32 bytes";
     ComponentsRead = "COMPONENTS_READ", Fine, "";
     ComponentUnreadable = "COMPONENT_UNREADABLE", Warning, "point the [components] line at a file that exists on this board, or find out why the part is gone";
+    ComponentPathUnstable = "COMPONENT_PATH_UNSTABLE", Warning, "another card may have this number at the next boot, unless the device tree has an alias for it: name the controller, as in /sys/bus/platform/devices/2194000.mmc/mmc_host/mmc*/mmc*/cid";
     BootCheckFull = "BOOT_CHECK_FULL", Fine, "";
     BootCheckRestricted = "BOOT_CHECK_RESTRICTED", Problem, "if hardware differs, restore the part that was changed, or burn a new unit; if the record is invalid, check [otp] offset and profile, and ship the lot file of this terminal's lot, as it is since the station was certified";
     BootCheckUnread = "BOOT_CHECK_UNREAD", Problem, "everything that could be read is right: let the agent's user read what is named above; a running agent tries again by itself and reports nothing until then";
@@ -67,8 +68,8 @@ findings! {
     StateNone = "STATE_NONE", Fine, "";
     StateUnreadable = "STATE_UNREADABLE", Problem, "let the agent's user own the state directory (mode 0700) on a writable file system";
     StateOtherOwner = "STATE_OTHER_OWNER", Problem, "somebody else ran the agent: give the whole state directory to its user (chown -R muster: /var/lib/muster), and run commands as that user (sudo -u muster)";
-    StateReadOnly = "STATE_READ_ONLY", Problem, "the agent ends if it cannot write its state: mount the file system for writing; if the kernel made it read-only after an error, see its log and run fsck";
-    StateFull = "STATE_FULL", Problem, "the agent ends if it cannot write its state: delete or move what else lies on this file system";
+    StateReadOnly = "STATE_READ_ONLY", Problem, "the agent sends nothing while it cannot write its state: mount the file system for writing; if the kernel made it read-only after an error, see its log and run fsck";
+    StateFull = "STATE_FULL", Problem, "the agent sends nothing while it cannot write its state: delete or move what else lies on this file system";
     StateDamaged = "STATE_DAMAGED", Warning, "one copy is incomplete or its sector cannot be read; the agent uses the other one, and its next write replaces the damaged one; if this happens again, check the flash";
     StateLost = "STATE_LOST", Problem, "both copies are damaged: start the agent, a licensed device re-keys by itself; check the flash (the kernel's log, fsck)";
     StateOtherDevice = "STATE_OTHER_DEVICE", Problem, "this state came from another terminal, in an image or a restored backup: stop the agent, empty the state directory, and remove the state from the image";
@@ -77,7 +78,7 @@ findings! {
     StateInImage = "STATE_IN_IMAGE", Warning, "state_dir lies on the root file system, which images replace: put it on a partition of its own";
     StateVolatile = "STATE_VOLATILE", Problem, "state_dir does not survive a power cut: put it on flash or disk";
     AgentRunning = "AGENT_RUNNING", Fine, "";
-    AgentNotRunning = "AGENT_NOT_RUNNING", Warning, "start it: systemctl start muster-agent";
+    AgentNotRunning = "AGENT_NOT_RUNNING", Warning, "start it: systemctl start muster-agent, or /etc/init.d/S80muster-agent start";
     NotActivated = "NOT_ACTIVATED", Warning, "redeem an activation code: sudo -u muster muster-agent activate < code.txt";
     ActivationPending = "ACTIVATION_PENDING", Warning, "a sealed activation waits for its answer: bring the terminal online and let the agent run";
     RestrictedByCluster = "RESTRICTED_BY_CLUSTER", Problem, "the cluster restricted this terminal: ask its operator (`muster device explain`)";
@@ -88,7 +89,7 @@ findings! {
     TimeZoneUnknown = "TIME_ZONE_UNKNOWN", Warning, "the hours in which updates are installed count in UTC: install the zone files (tzdata), or give TZ as a rule, such as NZST-12NZDT,M9.5.0,M4.1.0/3";
     LicenseHeld = "LICENSE_HELD", Fine, "";
     LicenseNone = "LICENSE_NONE", Warning, "the terminal has no token, so apps are refused; a licensed device gets one with its next session";
-    LicenseExpired = "LICENSE_EXPIRED", Problem, "the lease ended: bring the terminal online, and the next verdict renews it";
+    LicenseExpired = "LICENSE_EXPIRED", Problem, "the lease ended, unless the terminal's clock is ahead: bring the terminal online, and the next verdict renews it";
     LicenseNotAuthentic = "LICENSE_NOT_AUTHENTIC", Problem, "no pinned license key verifies the token: ship the newest cluster file, or list the new key in [license] keys";
     LicenseSocketUnsafe = "LICENSE_SOCKET_UNSAFE", Problem, "let only the agent's user write to the socket's folder, because another program could otherwise answer in its place";
     LicenseSocketMissing = "LICENSE_SOCKET_MISSING", Problem, "create the folder (systemd: RuntimeDirectory=muster, RuntimeDirectoryMode=0755)";

@@ -1,12 +1,12 @@
 //! Checks the OTP source, the components of the fingerprint, and the boot check over both.
 
 use super::finding::FindingCode::{
-    BootCheckFull, BootCheckRestricted, BootCheckUnread, ComponentDiffers, ComponentUnreadable,
-    ComponentsRead, FuseSecretUnreadable, OtpBlank, OtpFound, OtpIsFile, OtpUnreadable,
+    BootCheckFull, BootCheckRestricted, BootCheckUnread, ComponentDiffers, ComponentPathUnstable,
+    ComponentUnreadable, ComponentsRead, FuseSecretUnreadable, OtpBlank, OtpFound, OtpIsFile, OtpUnreadable,
 };
 use super::finding::{Level, Report};
 use crate::machine::{BootCheck, HardwareSource, boot_check};
-use crate::shell::config::Config;
+use crate::shell::config::{Config, ProfileName};
 use crate::shell::hardware;
 use events::identity::fingerprint::Component;
 use events::identity::lot::LotFirmware;
@@ -65,10 +65,14 @@ fn otp(config: &Config, report: &mut Report) -> Option<Vec<u8>> {
     } else {
         report.add(OtpFound, &about);
     }
+    // The profile `seed` keeps its record in ordinary storage; its secret is what must be in fuses.
+    let secret = config.otp.fuse_secret.as_ref().filter(|_| config.otp.profile == ProfileName::Seed);
+    let secret = secret.unwrap_or(source);
     // A flash device that is opened again shows its ordinary contents, never its OTP region.
-    let is_flash = source.parent() == Some(Path::new("/dev"));
-    if !source.starts_with("/sys") && (source.is_file() || is_flash) {
-        report.add(OtpIsFile, format!("`{}`", source.display()));
+    let is_flash = secret.parent() == Some(Path::new("/dev"));
+    let is_of_kernel = secret.canonicalize().is_ok_and(|real| real.starts_with("/sys"));
+    if !is_of_kernel && (secret.is_file() || is_flash) {
+        report.add(OtpIsFile, format!("`{}`", secret.display()));
     }
     Some(record)
 }
@@ -90,6 +94,9 @@ fn components(
 ) -> Vec<Component> {
     let mut found = Vec::new();
     for (kind, file) in &config.components {
+        if file.to_string_lossy().contains("/block/mmcblk") {
+            report.add(ComponentPathUnstable, format!("{kind}, `{}`", file.display()));
+        }
         match hardware::read_component(*kind, file) {
             Ok(component) => found.push(component),
             Err(error) => {

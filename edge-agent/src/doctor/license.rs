@@ -6,6 +6,7 @@ use super::finding::FindingCode::{
 use super::finding::Report;
 use crate::machine::StateSummary;
 use crate::shell::config::Config;
+use crate::shell::control;
 use crate::shell::owner::agents_user;
 use events::keyring::ClusterPublic;
 use events::license::{TokenError, token};
@@ -24,8 +25,10 @@ pub fn examine(
     let Some(held) = &state.license_token else {
         return report.add(LicenseNone, "the state holds none");
     };
-    // The same time as an agent uses before the first sealed answer of its boot.
-    let at = state.time_reached.max(state.time_floor).max(wall);
+    // As the agent does: the terminal's clock counts only until the first sealed answer of a boot.
+    let has_heard = control::network(&config.state_dir).is_some_and(|now| now.answered_seconds_ago.is_some());
+    let sealed = state.time_reached.max(state.time_floor);
+    let at = if has_heard { sealed } else { sealed.max(wall) };
     let keys = [&cluster.license_key].into_iter().chain(&config.license.keys);
     let mut judged = keys.map(|key| token::verify(key, held, at));
     match judged.find(|judged| *judged != Err(TokenError::Signature)) {
@@ -33,7 +36,9 @@ pub fn examine(
             report.add(LicenseHeld, format!("plan `{}`, lease until {}", claims.plan, claims.expires));
         }
         Some(Ok(claims)) => report.add(LicenseNotAuthentic, format!("the token is of {}", claims.device)),
-        Some(Err(TokenError::Expired(at))) => report.add(LicenseExpired, format!("at {at}")),
+        Some(Err(TokenError::Expired(end))) => {
+            report.add(LicenseExpired, format!("at {end}, and it is {at}"))
+        }
         Some(Err(error)) => report.add(LicenseNotAuthentic, error),
         None => report.add(LicenseNotAuthentic, TokenError::Signature),
     }

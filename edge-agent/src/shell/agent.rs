@@ -14,7 +14,7 @@ use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::clock::Clock;
 use crate::platform::entropy::Entropy;
 use crate::platform::flash::{Flash, FolderFlash};
-use crate::platform::state_file::{StateFile, StateFileError};
+use crate::platform::state_file::{self, StateFile, StateFileError, StoredState};
 use crate::update::{OfferTime, UpdateIdentity, free_space_for_state};
 use bytes::Bytes;
 use events::envelope::UpdateReport;
@@ -51,7 +51,8 @@ pub enum AgentError {
 
 pub struct Agent {
     machine: Machine,
-    state: StateFile<Box<dyn Flash + Send>>,
+    /// None if the state cannot be written. Nothing is sent then.
+    state: Option<StateFile<Box<dyn Flash + Send>>>,
     bus: Bus,
     clock: Clock,
     certificates: CertificateClock,
@@ -65,7 +66,7 @@ pub struct Agent {
     /// Needed to read the hardware again.
     config: Config,
     /// Held until the agent ends.
-    _lock: InstanceLock,
+    _lock: Option<InstanceLock>,
 }
 
 impl Agent {
@@ -96,8 +97,6 @@ impl Agent {
             tracing::warn!(why, "the boot check restricts this terminal to software update");
         }
         boot::publish(&check, &config.state_dir).map_err(dir_error)?;
-        let address = Address { device: check.device(), lot: check.lot };
-        let login = GateLogin::of(&check);
         if let FolderOrigin::Moved { born, here } =
             folder_origin::settle(&config.state_dir).map_err(dir_error)?
         {
@@ -108,6 +107,29 @@ impl Agent {
             );
         }
         let (state, found) = StateFile::open(flash)?;
+        Agent::assemble(config, check, found, Some(state), Some(lock)).await
+    }
+
+    /// Boots without writing, see `unwritable.rs`.
+    pub async fn boot_read_only(config: &Config) -> Result<Self, AgentError> {
+        let dir_error = |source| AgentError::StateDir { folder: config.state_dir.clone(), source };
+        let found = state_file::read_only(&FolderFlash::existing(&config.state_dir).map_err(dir_error)?)?;
+        let lock = match InstanceLock::acquire(&config.state_dir) {
+            Err(LockError::Io { .. }) => None,
+            taken => Some(taken?),
+        };
+        Agent::assemble(config, boot::check(config)?, found, None, lock).await
+    }
+
+    async fn assemble(
+        config: &Config,
+        check: BootCheck,
+        found: StoredState,
+        state: Option<StateFile<Box<dyn Flash + Send>>>,
+        lock: Option<InstanceLock>,
+    ) -> Result<Self, AgentError> {
+        let address = Address { device: check.device(), lot: check.lot };
+        let login = GateLogin::of(&check);
         for file in found.damaged {
             tracing::warn!(file, "a copy of the state is damaged; the other one is used");
         }
@@ -140,6 +162,9 @@ impl Agent {
     }
 
     pub async fn command(&mut self, command: Command) -> Result<Vec<AgentEvent>, AgentError> {
+        if self.is_read_only() {
+            return Ok(vec![AgentEvent::CommandRefused { why: "this terminal cannot write to its flash" }]);
+        }
         self.machine.handle_command(command, self.clock.now(), &mut Entropy);
         self.settle().await
     }
@@ -180,18 +205,25 @@ impl Agent {
             self.machine.handle_hardware(check, self.clock.now(), &mut Entropy);
         }
         while let Some(snapshot) = self.machine.poll_persist() {
-            self.state.save(&snapshot.bytes)?;
+            self.state.iter_mut().try_for_each(|state| state.save(&snapshot.bytes))?;
             self.machine.handle_persisted(snapshot.revision);
         }
         self.certificates.learn(self.machine.time_reached(self.clock.now()));
         while let Some(transmit) = self.machine.poll_transmit() {
-            self.bus.publish(transmit).await;
+            if !self.is_read_only() {
+                self.bus.publish(transmit).await;
+            }
         }
         let events: Vec<_> = std::iter::from_fn(|| self.machine.poll_event()).collect();
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
         }
         Ok(events)
+    }
+
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.state.is_none()
     }
 
     /// Whether this terminal reaches the cluster.

@@ -15,6 +15,8 @@ pub struct Announcer {
     /// All programs of the terminal may read it.
     standing_file: Option<PathBuf>,
     told: Option<TerminalStanding>,
+    /// The file does not have the standing yet.
+    is_file_behind: bool,
     offered: Option<DirectiveId>,
     has_update_hook: bool,
     /// The version that runs.
@@ -31,6 +33,7 @@ impl Announcer {
             hooks,
             standing_file: config.standing_file.clone(),
             told: None,
+            is_file_behind: false,
             offered: None,
             has_update_hook: config.hooks.update.is_some(),
             firmware: config.firmware,
@@ -41,16 +44,15 @@ impl Announcer {
 
     /// Reports what the terminal may do now. The first call after a start always reports.
     pub fn standing(&mut self, standing: TerminalStanding) {
-        if self.told.as_ref() == Some(&standing) {
-            return;
+        let is_new = self.told.as_ref() != Some(&standing);
+        if let Some(file) = self.standing_file.as_ref().filter(|_| is_new || self.is_file_behind) {
+            let failed = |error: &io::Error| tracing::error!(file = %file.display(), %error, "cannot write the standing file");
+            self.is_file_behind = write(file, &standing).inspect_err(failed).is_err();
         }
-        if let Some(file) = &self.standing_file
-            && let Err(error) = write(file, &standing)
-        {
-            tracing::error!(file = %file.display(), %error, "cannot write the standing file");
+        if is_new {
+            self.hooks.tell_standing(standing.clone());
+            self.told = Some(standing);
         }
-        self.hooks.tell_standing(standing.clone());
-        self.told = Some(standing);
     }
 
     /// Runs the hook `notify` if the screen has something new to show.

@@ -3,6 +3,7 @@
 //! The kernel lets programs read an nvmem node as a file.
 
 use super::config::{Config, OtpConfig, ProfileName};
+use super::wildcard::only_match;
 use crate::machine::HardwareSource;
 use events::identity::fingerprint::Component;
 use events::identity::otp::{FuseSecret, SLOT_BYTES};
@@ -105,7 +106,7 @@ pub fn is_unread(error: &io::Error) -> bool {
 /// Reads at most `most` bytes. The buffer has that size from the start, because one that grows leaves copies of a
 /// secret in memory.
 fn read_at(file: &Path, offset: u64, most: usize) -> io::Result<Vec<u8>> {
-    let mut file = File::open(file)?;
+    let mut file = File::open(only_match(file)?)?;
     if offset > 0 {
         file.seek(SeekFrom::Start(offset))?;
     }

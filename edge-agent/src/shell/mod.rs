@@ -27,3 +27,5 @@ mod server_order;
 pub mod spans;
 pub mod supervisor;
 pub mod traceparent;
+mod unwritable;
+mod wildcard;

@@ -7,10 +7,14 @@ use super::boot;
 use super::config::Config;
 use super::control::{ActivationOutcome, CodeRequest, ControlError, ControlSocket, LoopRequest};
 use super::supervisor::Supervisor;
-use crate::license::socket::{LicenseRequest, LicenseSocket, LicenseSocketError};
+use super::unwritable;
+use crate::license::socket::{LicenseRequest, LicenseSocket};
 use crate::machine::{AgentEvent, Command, SessionOrigin};
 use crate::update::{JournalError, UpdateEffect, Updater};
 use events::license::{ActivationCode, LicenseRefusal};
+use fileio::atomic_file::folder_of;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -21,8 +25,6 @@ pub enum RunError {
     Agent(#[from] AgentError),
     #[error(transparent)]
     Control(#[from] ControlError),
-    #[error(transparent)]
-    License(#[from] LicenseSocketError),
     #[error(transparent)]
     Update(#[from] JournalError),
     #[error("cannot listen for signals: {0}")]
@@ -48,13 +50,14 @@ impl StopSignals {
 /// Why the agent stopped.
 enum StopReason {
     Signal,
-    /// Hardware that the boot check could not read can be read now. The agent must start again, because only a start
-    /// runs the boot check.
-    HardwareReadable,
+    /// Hardware that the boot check could not read can be read now, or the state can be written again. The agent must start
+    /// again, because only a start runs the boot check and reads the state.
+    Recovered(&'static str),
 }
 
 /// The time that a start needs besides waiting for hardware.
 const START: Duration = Duration::from_secs(60);
+const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs until SIGTERM or SIGINT, and passes every event to `report`.
 pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result<(), RunError> {
@@ -74,8 +77,8 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
         () = boot::await_hardware(config, |timeout| supervisor.extend_start(timeout + START)) => {}
         () = ending.wanted() => return Ok(()),
     }
-    while let StopReason::HardwareReadable = live(config, &mut ending, &mut supervisor, &mut report).await? {
-        tracing::info!("hardware that could not be read can be read now: the agent starts again");
+    while let StopReason::Recovered(what) = live(config, &mut ending, &mut supervisor, &mut report).await? {
+        tracing::info!("{what}: the agent starts again");
     }
     Ok(())
 }
@@ -87,14 +90,25 @@ async fn live(
     supervisor: &mut Supervisor,
     report: &mut impl FnMut(&AgentEvent),
 ) -> Result<StopReason, RunError> {
-    let mut agent = Agent::boot(config).await?;
-    let mut control = ControlSocket::listen(&config.state_dir)?;
-    let mut licenses = LicenseSocket::listen(&config.license)?;
+    let (mut agent, mut told) = match start(Agent::boot(config)).await {
+        Err(error) if unwritable::is_cause_of(&error) => {
+            tracing::error!(%error, "the state cannot be written: the agent sends nothing until it can");
+            start(Agent::boot_read_only(config)).await?
+        }
+        started => started?,
+    };
+    let is_read_only = agent.is_read_only();
+    let mut control = match ControlSocket::listen(&config.state_dir) {
+        Err(_) if is_read_only => None,
+        listening => Some(listening?),
+    };
+    make_folders(config);
+    let mut licenses = listen_for_apps(config);
     let mut announcer = Announcer::open(config);
     let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
-    tokio::pin!(hardware);
+    let writable = unwritable::until_writable(&config.state_dir);
+    tokio::pin!(hardware, writable);
     let (mut waiting, mut apps) = (None, AppAnswers::default());
-    let mut told = agent.start().await?;
     // The time floor is known only now. Before, an offer on flash would be checked against a clock without a battery.
     let mut updates = open_updates(config, &agent)?;
     supervisor.ready();
@@ -129,7 +143,7 @@ async fn live(
                 UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
             },
             () = supervisor.due() => supervisor.alive(),
-            Some(asked) = next_question(&mut licenses) => match asked {
+            Some(asked) = next_question(&mut licenses, config) => match asked {
                 LicenseRequest::Token { app, nonce, answer } => {
                     let _gone = answer.send(agent.hand_out_license(&app, nonce));
                 }
@@ -138,7 +152,7 @@ async fn live(
                 }
                 // The client was told that the agent is busy, so its code must have no effect.
                 LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
-                LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
+                LicenseRequest::Activate(_, answer) if is_read_only || !agent.machine().may_redeem() => {
                     let _gone = answer.send(Err(LicenseRefusal::Restricted));
                 }
                 LicenseRequest::Activate(code, answer) => {
@@ -147,7 +161,7 @@ async fn live(
                     let _gone = answer.send(Ok(apps.state(&agent)));
                 }
             },
-            Some(handed) = control.next() => match handed {
+            Some(handed) = next_request(&mut control) => match handed {
                 LoopRequest::Alive(answer) => {
                     let _gone = answer.send(());
                 }
@@ -160,7 +174,8 @@ async fn live(
                     }
                 }
             },
-            () = &mut hardware => break StopReason::HardwareReadable,
+            () = &mut hardware => break StopReason::Recovered("hardware that could not be read can be read now"),
+            () = &mut writable, if is_read_only => break StopReason::Recovered("the state can be written"),
             () = ending.wanted() => break StopReason::Signal,
         }
         told.extend(agent.settle().await?);
@@ -172,17 +187,49 @@ async fn live(
     Ok(over)
 }
 
+async fn start(
+    boot: impl Future<Output = Result<Agent, AgentError>>,
+) -> Result<(Agent, Vec<AgentEvent>), AgentError> {
+    let mut agent = boot.await?;
+    let told = agent.start().await?;
+    Ok((agent, told))
+}
+
+/// Makes the folders of the standing file and the socket, as `/run/muster`, if no service manager did. Whoever uses them
+/// reports that one is missing.
+fn make_folders(config: &Config) {
+    let socket = config.license.is_used().then_some(&config.license.socket);
+    for folder in config.standing_file.iter().chain(socket).map(|file| folder_of(file)) {
+        let _ = fs::create_dir(folder)
+            .and_then(|()| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)));
+    }
+}
+
+/// Without its socket the terminal still beats, obeys and updates.
+fn listen_for_apps(config: &Config) -> Option<LicenseSocket> {
+    let listening = LicenseSocket::listen(&config.license);
+    listening.inspect_err(|error| tracing::error!(%error, "apps get no answer; trying again")).ok()?
+}
+
 fn open_updates(config: &Config, agent: &Agent) -> Result<Updater, RunError> {
+    if agent.is_read_only() {
+        return Ok(Updater::idle(agent.offer_time()));
+    }
     let identity = agent.update_identity(config)?;
     let clock = agent.certificate_clock().clone();
     Ok(Updater::open(&config.update, identity, &config.state_dir, agent.offer_time(), clock)?)
 }
 
-async fn next_question(licenses: &mut Option<LicenseSocket>) -> Option<LicenseRequest> {
-    match licenses {
-        Some(licenses) => licenses.next().await,
-        None => std::future::pending().await,
+async fn next_question(licenses: &mut Option<LicenseSocket>, config: &Config) -> Option<LicenseRequest> {
+    while licenses.is_none() && config.license.is_used() {
+        tokio::time::sleep(LISTEN_AGAIN_AFTER).await;
+        *licenses = listen_for_apps(config);
     }
+    licenses.as_mut()?.next().await
+}
+
+async fn next_request(control: &mut Option<ControlSocket>) -> Option<LoopRequest> {
+    control.as_mut()?.next().await
 }
 
 type PendingOutcome = Option<oneshot::Sender<ActivationOutcome>>;

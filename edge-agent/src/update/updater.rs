@@ -93,6 +93,14 @@ impl Updater {
         Ok(Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) })
     }
 
+    /// One that does nothing, for an agent that cannot write a journal.
+    #[must_use]
+    pub fn idle(time: OfferTime) -> Self {
+        let (inputs, wanted, failure) = (mpsc::channel(1).0, mpsc::channel(1).1, watch::channel(None).1);
+        let worker = tokio::spawn(std::future::pending());
+        Updater { inputs, wanted, failure, worker, time: (time, Instant::now()) }
+    }
+
     /// The time that is known now. It is passed on only if it is not the expected one: a sealed time came, or
     /// somebody set the clock of an offline terminal.
     pub fn time(&mut self, time: OfferTime) {

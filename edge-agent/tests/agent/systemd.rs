@@ -48,6 +48,11 @@ fn the_unit_watches_the_agent_and_shuts_it_in() {
         assert_eq!(service(key), Some(value), "{key}");
     }
     assert!(service("ExecStart").unwrap().ends_with(" run"));
+    let after = &settings[&("Unit".to_owned(), "After".to_owned())];
+    assert!(
+        !after.contains("time-sync") && !after.contains("online"),
+        "an offline terminal would wait: {after}"
+    );
 }
 
 #[test]
@@ -91,7 +96,7 @@ fn run(hook: &str, installer: &str) -> std::process::ExitStatus {
         std::fs::write(&file, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755)).unwrap();
     };
-    stub("findmnt", "echo /dev/mmcblk0p2");
+    stub("cat", "case $1 in /sys/dev/block/[0-9]*:[0-9]*/partition) echo 2; esac");
     stub("touch", "exit 1");
     stub("rauc", installer);
     stub("swupdate-client", installer);

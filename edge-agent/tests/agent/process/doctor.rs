@@ -60,6 +60,36 @@ async fn a_healthy_terminal_has_no_ailment_but_those_of_a_development_machine() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_is_ahead_ends_no_lease_while_the_agent_hears_the_cluster() {
+    let bus = Bus::start(29).await;
+    let now = bus.cluster.lock().unwrap().stamp.as_millis();
+    bus.cluster.lock().unwrap().stamp = Timestamp::from_millis(now - 30 * 86_400_000);
+    let terminal = healthy(&bus, 29).await;
+    assert!(ailments(&terminal, &[]).await.0.contains("LICENSE_EXPIRED"), "so would a starting agent judge");
+    let mut running = terminal.run();
+    running.until("acknowledged").await;
+    let (codes, _) = ailments(&terminal, &[]).await;
+    assert!(!codes.iter().any(|code| code.starts_with("LICENSE")), "{codes:?}");
+    running.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_in_a_file_is_right_beside_a_secret_in_the_kernel_and_a_cards_number_is_not() {
+    let bus = Bus::start(30).await;
+    let terminal = Terminal::new(&bus, 30);
+    let config = std::fs::read_to_string(terminal.path("agent.toml")).unwrap();
+    let config = config.replace("= \"emmc-cid\"", "= \"/sys/block/mmcblk9/device/cid\"");
+    // A file that every kernel has, with more than 32 bytes.
+    for (secret, is_file) in [("/sys/devices/system/cpu/modalias", false), ("otp.bin", true)] {
+        let seed = format!("[otp]\nprofile = \"seed\"\nfuse_secret = \"{secret}\"");
+        terminal.write("agent.toml", &config.replace("[otp]", &seed));
+        let (codes, _) = ailments(&terminal, &[]).await;
+        assert_eq!(codes.contains("OTP_IS_A_FILE"), is_file, "{codes:?}");
+        assert!(codes.contains("COMPONENT_PATH_UNSTABLE"), "{codes:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_of_another_terminal_and_state_that_was_copied_are_found() {
     let bus = Bus::start(32).await;
     let (one, other) = (healthy(&bus, 32).await, healthy(&bus, 33).await);

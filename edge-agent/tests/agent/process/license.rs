@@ -8,6 +8,7 @@ use events::license::{LicenseRefusal, token};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::process::Command;
 
 /// A terminal that lists this test's user for `player` and somebody else's for `radio`.
 fn terminal_with_apps(bus: &Bus, seed: u64) -> (Terminal, PathBuf) {
@@ -98,4 +99,64 @@ async fn garbage_oversized_and_hasty_questions_are_refused_by_name_and_the_agent
     assert!(outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).all(hasty));
     running.until("acknowledged").await;
     running.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_socket_whose_folder_is_missing_stops_no_heartbeat_and_comes_when_it_can() {
+    let bus = Bus::start(23).await;
+    let (terminal, _) = terminal_with_apps(&bus, 23);
+    let config = std::fs::read_to_string(terminal.path("agent.toml")).unwrap();
+    terminal.write("agent.toml", &config.replace("license.sock", "run/muster/license.sock"));
+    terminal.configure_top("standing_file = \"run/muster/standing.json\"");
+    terminal.activate(&bus).await;
+    let mut running = terminal.run();
+    running.until("acknowledged").await;
+    std::fs::create_dir_all(terminal.path("run/muster")).unwrap();
+    let (socket, player) = (terminal.path("run/muster/license.sock"), "player".parse().unwrap());
+    while !socket.exists() || !terminal.path("run/muster/standing.json").exists() {
+        running.until("acknowledged").await;
+    }
+    ask(&socket, &player, Nonce([1; 32])).unwrap();
+    running.terminate().await;
+
+    std::fs::remove_dir_all(terminal.path("run/muster")).unwrap();
+    let mut running = terminal.run();
+    running.until("started").await;
+    ask(&socket, &player, Nonce([2; 32])).expect("the agent makes the last folder itself");
+    running.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_a_full_disk_hooks_run_and_apps_get_the_token_and_nothing_is_sent() {
+    struct Mounted(PathBuf);
+    impl Drop for Mounted {
+        fn drop(&mut self) {
+            let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+        }
+    }
+    let bus = Bus::start(24).await;
+    let (terminal, socket) = terminal_with_apps(&bus, 24);
+    terminal.configure("[hooks]\nfull = [\"/bin/true\"]");
+    let state = terminal.path("state");
+    std::fs::create_dir(&state).unwrap();
+    let mounted =
+        Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"]).arg(&state).status();
+    if !mounted.is_ok_and(|status| status.success()) {
+        return eprintln!("SKIPPED: a small disk cannot be mounted without root");
+    }
+    let _mounted = Mounted(state);
+    terminal.activate(&bus).await;
+    std::fs::write(terminal.path("state/ballast"), vec![1; 256 << 10]).unwrap_err();
+
+    let running = terminal.run_logging(&[]);
+    let log = terminal.logged("a hook is done").await;
+    assert!(log.contains("the state cannot be written"), "{log}");
+    terminal.logged("connected").await;
+    ask(&socket, &"player".parse().unwrap(), Nonce([1; 32])).unwrap();
+    let code = bus.cluster.lock().unwrap().issue_code().to_string();
+    let refused = terminal.command(&["activate", "--code", &code]).await;
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("cannot write to its flash"), "{refused:?}");
+    running.terminate().await;
+    let cluster = bus.cluster.lock().unwrap();
+    assert_eq!(cluster.device(terminal.device).sessions.len(), 1, "only that of the activation");
 }

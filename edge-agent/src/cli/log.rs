@@ -1,0 +1,98 @@
+//! The log on stderr. A terminal that is offline says the same every few seconds, and its log may lie on flash: so a line is
+//! written at most three times an hour, unless `MUSTER_LOG` is set.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::IsTerminal;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tracing::{Event, Subscriber};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::registry::LookupSpan;
+
+const PERIOD: Duration = Duration::from_secs(3_600);
+const TIMES_MAX: u32 = 3;
+/// Lines that are counted at one time. Further ones are always written.
+const LINES_MAX: usize = 64;
+
+pub fn start() {
+    let wanted = EnvFilter::try_from_env("MUSTER_LOG").ok();
+    let repeats = wanted.is_none().then(Mutex::default);
+    // The agent itself logs why a server cannot be used.
+    let filter = wanted.unwrap_or_else(|| EnvFilter::new("info,async_nats=warn,async_nats::connector=off"));
+    // People at a terminal get colours; a log file gets none.
+    let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    // Reporting on stderr that stderr cannot be written would panic.
+    let log =
+        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(is_coloured).log_internal_errors(false);
+    log.event_format(Thinned { format: Format::default(), repeats }).with_writer(std::io::stderr).init();
+}
+
+struct Thinned {
+    format: Format,
+    repeats: Option<Mutex<Repeats>>,
+}
+
+impl<S, N> FormatEvent<S, N> for Thinned
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut out: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let Some(repeats) = &self.repeats else { return self.format.format_event(context, out, event) };
+        let mut line = String::new();
+        context.format_fields(Writer::new(&mut line), event)?;
+        let time = repeats.lock().unwrap_or_else(PoisonError::into_inner).count(&line, Instant::now());
+        if time <= TIMES_MAX {
+            self.format.format_event(context, out.by_ref(), event)?;
+        }
+        if time == TIMES_MAX {
+            writeln!(out, "  (this line is left out for up to an hour now)")?;
+        }
+        Ok(())
+    }
+}
+
+/// By the checksum of a line: when its period began, and how often it came since.
+#[derive(Default)]
+struct Repeats(BTreeMap<u32, (Instant, u32)>);
+
+impl Repeats {
+    /// How often this line came in its period, this time included.
+    fn count(&mut self, line: &str, now: Instant) -> u32 {
+        self.0.retain(|_, (since, _)| now.duration_since(*since) < PERIOD);
+        let line = crc32c::crc32c(line.as_bytes());
+        if self.0.len() >= LINES_MAX && !self.0.contains_key(&line) {
+            return 1;
+        }
+        let (_, times) = self.0.entry(line).or_insert((now, 0));
+        *times = times.saturating_add(1);
+        *times
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_comes_every_ten_seconds_is_written_72_times_a_day_and_hides_no_other() {
+        let (mut repeats, start) = (Repeats::default(), Instant::now());
+        let mut written = [0, 0];
+        for tick in 0..8_640 {
+            let now = start + Duration::from_secs(tick * 10);
+            for (line, written) in ["offline".to_owned(), format!("news {tick}")].iter().zip(&mut written) {
+                *written += u32::from(repeats.count(line, now) <= TIMES_MAX);
+            }
+            assert!(repeats.0.len() <= LINES_MAX);
+        }
+        assert_eq!(written, [72, 8_640]);
+    }
+}

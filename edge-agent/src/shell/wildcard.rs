@@ -1,0 +1,59 @@
+//! Finds a file of the kernel whose path has a number that changes from boot to boot, as `mmc_host/mmc*/mmc*/cid`.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The one file that matches `pattern`, in which each `*` stands for any part of a name. A path without `*` stays as it is.
+pub fn only_match(pattern: &Path) -> io::Result<PathBuf> {
+    if !pattern.to_string_lossy().contains('*') || pattern.exists() {
+        return Ok(pattern.to_owned());
+    }
+    let mut found = vec![PathBuf::new()];
+    for part in pattern {
+        let wanted = part.to_string_lossy();
+        if !wanted.contains('*') {
+            found.iter_mut().for_each(|path| path.push(part));
+            continue;
+        }
+        let entries =
+            found.iter().flat_map(|folder| Path::new(".").join(folder).read_dir()).flatten().flatten();
+        let matching = entries.filter(|entry| matches(&wanted, &entry.file_name().to_string_lossy()));
+        found = matching.map(|entry| entry.path()).collect();
+    }
+    found.retain(|path| path.exists());
+    match found.len() {
+        0 | 1 => found.pop().ok_or_else(|| io::Error::new(ErrorKind::NotFound, "no file matches")),
+        several => Err(io::Error::other(format!("{several} files match"))),
+    }
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((before, after)) = pattern.split_once('*') else { return pattern == name };
+    let Some(rest) = name.strip_prefix(before) else { return false };
+    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| matches(after, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn a_star_finds_the_card_of_one_controller_whatever_its_number_and_never_chooses_between_two() {
+        let sys = tempfile::tempdir().unwrap();
+        let card = |folder: &str| {
+            let folder = sys.path().join(folder);
+            fs::create_dir_all(&folder).unwrap();
+            fs::write(folder.join("cid"), "").unwrap();
+            folder.join("cid")
+        };
+        let emmc = sys.path().join("2194000.mmc/mmc*/mmc*:0001/cid");
+        assert_eq!(only_match(&emmc).unwrap_err().kind(), ErrorKind::NotFound);
+        card("2190000.mmc/mmc0/mmc0:0001");
+        card("2194000.mmc/mmc1/power");
+        let soldered = card("2194000.mmc/mmc1/mmc1:0001");
+        assert_eq!(only_match(&emmc).unwrap(), soldered);
+        let any = only_match(&sys.path().join("*.mmc/*/mmc*/cid")).unwrap_err();
+        assert_eq!(any.to_string(), "2 files match");
+    }
+}
