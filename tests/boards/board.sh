@@ -10,7 +10,7 @@ fetch_root() {
     mkdir -p "$cache/lists/partial"
     local apt=(apt-get -qq -o "APT::Architecture=$1" -o "APT::Architectures=$1" -o APT::Sandbox::User=root
       -o "Dir::State::Lists=$cache/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$cache")
-    (cd "$cache" && "${apt[@]}" update && "${apt[@]}" download busybox libc6 libcap2 libnss-myhostname && touch whole)
+    (cd "$cache" && "${apt[@]}" update && "${apt[@]}" download busybox-static libc6 libcap2 libnss-myhostname && touch whole)
   fi
   mkdir -p "$root"/{data,dev,etc/init.d,proc,run,sys,tmp,usr/{bin,lib,sbin},var}
   for package in bin lib sbin; do ln -s "usr/$package" "$root/$package"; done
@@ -39,8 +39,10 @@ make_hardware() {
 }
 
 # switch_on [COMMAND...]: starts the board, through COMMAND if there is one. `$board` is then a shell on it.
+# With data_mode=ro, /data is read-only.
 switch_on() {
-  mount -o "loop,commit=300,${data_mode:-rw}" data.img data
+  mount -o loop,commit=300 data.img data
+  mount -o "remount,${data_mode:-rw}" data
   chown root:root sys/bus/nvmem/devices/*/nvmem
   chmod 0600 sys/bus/nvmem/devices/*/nvmem
   rm -f namespace

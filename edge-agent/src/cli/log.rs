@@ -54,7 +54,7 @@ where
             self.format.format_event(context, out.by_ref(), event)?;
         }
         if time == TIMES_MAX {
-            writeln!(out, "  (this line is left out for up to an hour now)")?;
+            writeln!(out, "  (the line above is left out for up to an hour now)")?;
         }
         Ok(())
     }

@@ -104,6 +104,7 @@ async fn live(
     };
     make_folders(config);
     let mut licenses = listen_for_apps(config);
+    let mut listen_again = tokio::time::interval(LISTEN_AGAIN_AFTER);
     let mut announcer = Announcer::open(config);
     let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
     let writable = unwritable::until_writable(&config.state_dir);
@@ -130,6 +131,7 @@ async fn live(
         agent.tell_update_failure(updates.failure());
         announcer.standing(agent.standing());
         announcer.screen(agent.machine());
+        let lacks_socket = licenses.is_none() && config.license.is_used();
         tokio::select! {
             woken = agent.wait() => woken?,
             wanted = updates.next() => match wanted? {
@@ -143,7 +145,8 @@ async fn live(
                 UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
             },
             () = supervisor.due() => supervisor.alive(),
-            Some(asked) = next_question(&mut licenses, config) => match asked {
+            _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config),
+            Some(asked) = next_question(&mut licenses) => match asked {
                 LicenseRequest::Token { app, nonce, answer } => {
                     let _gone = answer.send(agent.hand_out_license(&app, nonce));
                 }
@@ -152,7 +155,10 @@ async fn live(
                 }
                 // The client was told that the agent is busy, so its code must have no effect.
                 LicenseRequest::Activate(_, answer) if answer.is_closed() => {}
-                LicenseRequest::Activate(_, answer) if is_read_only || !agent.machine().may_redeem() => {
+                LicenseRequest::Activate(_, answer) if is_read_only => {
+                    let _gone = answer.send(Err(LicenseRefusal::Unavailable));
+                }
+                LicenseRequest::Activate(_, answer) if !agent.machine().may_redeem() => {
                     let _gone = answer.send(Err(LicenseRefusal::Restricted));
                 }
                 LicenseRequest::Activate(code, answer) => {
@@ -220,11 +226,7 @@ fn open_updates(config: &Config, agent: &Agent) -> Result<Updater, RunError> {
     Ok(Updater::open(&config.update, identity, &config.state_dir, agent.offer_time(), clock)?)
 }
 
-async fn next_question(licenses: &mut Option<LicenseSocket>, config: &Config) -> Option<LicenseRequest> {
-    while licenses.is_none() && config.license.is_used() {
-        tokio::time::sleep(LISTEN_AGAIN_AFTER).await;
-        *licenses = listen_for_apps(config);
-    }
+async fn next_question(licenses: &mut Option<LicenseSocket>) -> Option<LicenseRequest> {
     licenses.as_mut()?.next().await
 }
 
