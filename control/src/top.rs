@@ -5,6 +5,7 @@ use crate::views::overview::{Overview, OverviewReader, region_name};
 use crate::views::series::{self, Series};
 use anyhow::{Context as _, Result};
 use events::vocabulary::shared::Legitimacy;
+use nodes::troubles::Severity;
 use ratatui::backend::TermionBackend;
 use ratatui::layout::{Constraint, Layout, Margin, Rect};
 use ratatui::style::{Color, Stylize as _};
@@ -24,8 +25,9 @@ const REDRAW: Duration = Duration::from_secs(1);
 const LINES_BELOW: u16 = 24;
 /// The most lines below a number, of problems, and of a chart.
 const ROWS_MAX: usize = 6;
-const TROUBLES_MAX: usize = 6;
+const TROUBLES_MAX: usize = 8;
 const CHART_LINES: u16 = 5;
+const WORD_MAX: usize = 30;
 
 /// Shows the cluster until somebody presses `q`, Escape or Ctrl-C.
 pub async fn run(reader: OverviewReader) -> Result<()> {
@@ -95,13 +97,18 @@ async fn wait_for(ends: fn(&Key) -> bool) {
 /// Draws as much as fits, and leaves out lines at the bottom.
 pub fn draw(frame: &mut Frame<'_>, now: &Overview, trouble: Option<&str>) {
     let said = state(now, trouble);
+    // A line that is wider than the screen takes several, and one more if its words break badly.
+    let width = usize::from(frame.area().width.saturating_sub(2)).max(1);
+    let height =
+        |line: &Line<'_>| if line.width() <= width { 1 } else { (line.width() + WORD_MAX).div_ceil(width) };
+    let said_lines: usize = said.iter().map(height).sum();
     let tiles = [devices(now), heartbeats(now), silent(now), flags(now)];
     let longest = tiles.iter().map(|tile| tile.rows.len()).max().unwrap_or_default().min(ROWS_MAX);
     let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
     let [head, _, troubles, _, counts, _, charts, _, nodes, foot] = Layout::vertical([
         lines(1),
         lines(1),
-        lines(said.len().min(TROUBLES_MAX)),
+        lines(said_lines.min(TROUBLES_MAX)),
         lines(1),
         lines(2 + longest),
         lines(1),
@@ -132,9 +139,10 @@ fn columns(area: Rect) -> std::rc::Rc<[Rect]> {
 fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
     let mut lines: Vec<Line<'_>> = Vec::new();
     lines.extend(trouble.map(|why| Line::from(format!("● no answer: {why}")).red()));
-    lines.extend(now.troubles.iter().map(|trouble| {
-        let what = Span::from(format!("● {}", trouble.what)).red();
-        Line::from(vec![what, Span::from(format!("  → {}", trouble.next_step))])
+    lines.extend(now.troubles.iter().map(|one| {
+        let color = if one.trouble.severity == Severity::Warning { Color::Yellow } else { Color::Red };
+        let what = Span::from(format!("● {}: {}", one.trouble.code, one.cause())).fg(color);
+        Line::from(vec![what, Span::from(format!("  → {}", one.trouble.next_step))])
     }));
     if let Some(work) = now.work() {
         let work = Span::from(format!("● {work}")).yellow();
@@ -268,7 +276,7 @@ fn draw_chart(frame: &mut Frame<'_>, drawn: &Series, place: Rect) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::views::overview::{NodeState, Problem};
+    use crate::views::overview::NodeState;
     use events::ids::ClusterId;
     use events::time::Timestamp;
     use events::vocabulary::shared::FlagKind;
@@ -317,9 +325,13 @@ mod tests {
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
         let well = drawn(&Overview { flags: [].into(), ..now() }, 120, 30);
         assert!(well.contains("all is well") && !found.contains("all is well"), "{well}");
-        let trouble = Problem { what: "no node leads".to_owned(), next_step: "start them".to_owned() };
-        let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 120, 30);
-        assert!(ill.contains("no node leads  → start them") && !ill.contains("all is well"), "{ill}");
+        let trouble = nodes::troubles::NO_ROOM.found().into();
+        let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);
+        assert!(ill.contains("NO_ROOM: the disk is nearly full") && !ill.contains("all is well"), "{ill}");
+        assert!(
+            ill.contains("itself") && ill.contains("1 open flag"),
+            "the next step is shown to its end: {ill}"
+        );
         let busy = drawn(&Overview { undecided: 2, ..now() }, 120, 30);
         assert!(busy.contains("2 cases need a decision") && !busy.contains("all is well"), "{busy}");
     }

@@ -18,6 +18,7 @@
 //! | [`tls`] | certificates and keys, for every TLS of a node |
 //! | [`feed`] | what changed, for those who watch live |
 //! | [`config`] | the node's TOML file, parsed once into types that cannot be wrong |
+//! | [`troubles`] | the one list of what can be wrong |
 //! | [`storage`] | the disk: one ordered, checksummed log; the only fsync |
 //! | [`telemetry`] | logs, traces, measures |
 //! | [`clock_guard`] | whether this node's clock may stamp the log |
@@ -65,4 +66,5 @@ pub mod shared_projector;
 pub mod storage;
 pub mod telemetry;
 pub mod tls;
+pub mod troubles;
 pub mod webhooks;

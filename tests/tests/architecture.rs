@@ -164,6 +164,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 6] = [
             "tls",
             "feed",
             "config",
+            "troubles",
             "storage",
             "telemetry",
             "clock_guard",

@@ -4,15 +4,17 @@ use super::ApiState;
 use super::shapes::KeyUse;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
+use projector::view::Charts;
 use projector::{FrozenState, RegionTerminals, WrappedCounts};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// A count is reused for this time, since counting a million terminals takes a tenth of a second of one core.
-const COUNTS_FOR: Duration = Duration::from_secs(10);
+/// A count is reused for this time per terminal, since counting a million takes a tenth of a second of one core.
+const COUNTS_FOR_EACH: Duration = Duration::from_micros(10);
+const DAY_MILLIS: u64 = 86_400_000;
 
-/// What was counted last.
+/// What was counted last, and until when it is used.
 #[derive(Default)]
 pub(super) struct Census(Mutex<Option<(Instant, FleetCounts)>>);
 
@@ -22,6 +24,8 @@ pub(super) struct FleetCounts {
     pub silent: u64,
     /// Silent terminals and those that were heard lately, by region.
     pub terminals: BTreeMap<String, RegionTerminals>,
+    /// Silent terminals at the end of the same hour a day ago, by region.
+    pub silent_a_day_ago: BTreeMap<String, u64>,
     /// Secrets under keys that this node's keyring lacks.
     pub lacking: Vec<KeyUse>,
 }
@@ -31,18 +35,20 @@ impl Census {
     /// for it.
     pub async fn now(&self, state: &ApiState) -> FleetCounts {
         let mut kept = self.0.lock().await;
-        if let Some((_, counted)) = kept.as_ref().filter(|(at, _)| at.elapsed() < COUNTS_FOR) {
+        if let Some((_, counted)) = kept.as_ref().filter(|(until, _)| Instant::now() < *until) {
             return counted.clone();
         }
-        let frozen = state.read(projector::Projector::freeze);
+        let (frozen, charts, devices) =
+            state.read(|fold| (fold.freeze(), fold.charts(), fold.counts().burned));
         let keyring = state.deps.keyring.clone();
-        let counted = tokio::task::spawn_blocking(move || count(&frozen, &keyring)).await.unwrap_or_default();
-        *kept = Some((Instant::now(), counted.clone()));
+        let counted =
+            tokio::task::spawn_blocking(move || count(&frozen, &charts, &keyring)).await.unwrap_or_default();
+        *kept = Some((Instant::now() + COUNTS_FOR_EACH * devices, counted.clone()));
         counted
     }
 }
 
-fn count(frozen: &FrozenState, keyring: &Keyring) -> FleetCounts {
+fn count(frozen: &FrozenState, charts: &Charts, keyring: &Keyring) -> FleetCounts {
     let uses = key_uses(&frozen.wrapped_under());
     let has = |one: &KeyUse| {
         let list = KeyList::ALL.into_iter().find(|list| list.as_str() == one.purpose);
@@ -50,7 +56,16 @@ fn count(frozen: &FrozenState, keyring: &Keyring) -> FleetCounts {
     };
     let terminals = frozen.terminals_by_region();
     let silent = terminals.values().map(|region| region.silent).sum();
-    FleetCounts { silent, terminals, lacking: uses.into_iter().filter(|one| !has(one)).collect() }
+    let this_hour = charts.hours.last().map(|hour| hour.began).unwrap_or_default();
+    let a_day_ago = charts.hours.iter().filter(|hour| this_hour.millis_since(hour.began) == DAY_MILLIS);
+    let a_day_ago = a_day_ago.flat_map(|hour| &hour.regions);
+    let silent_a_day_ago = a_day_ago.map(|(region, then)| (region.clone(), then.silent.into())).collect();
+    FleetCounts {
+        silent,
+        terminals,
+        silent_a_day_ago,
+        lacking: uses.into_iter().filter(|one| !has(one)).collect(),
+    }
 }
 
 /// The counts by key, as the API shows them.

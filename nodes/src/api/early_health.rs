@@ -2,11 +2,13 @@
 //! and an orchestrator would otherwise kill the node again and again.
 
 use super::ApiError;
+use super::health::with_troubles;
 use super::refusal::Refused;
 use super::serve::{self, ApiAcceptor};
-use super::shapes::{Liveness, NotReadyCode, NotReadyReason, Readiness, RefusalCode};
+use super::shapes::{Liveness, RefusalCode};
 use super::unread_body;
 use crate::config::ApiConfig;
+use crate::troubles::STARTING;
 use axum::http::StatusCode;
 use axum::middleware::from_fn;
 use axum::routing::get;
@@ -48,25 +50,15 @@ impl EarlyHealth {
     }
 }
 
-const OPENING: &str = "the log is being opened, or repaired from the other members";
-
 fn router() -> Router {
-    let live = async || Json(Liveness { live: true, why: Some(OPENING.to_owned()) });
-    let ready = async || (StatusCode::SERVICE_UNAVAILABLE, Json(not_ready()));
-    let rest = async || Refused::new(RefusalCode::Unavailable, OPENING, "ask another node, or again later");
+    let live = async || Json(Liveness { live: true, why: Some(STARTING.cause.to_owned()) });
+    let ready = async || (StatusCode::SERVICE_UNAVAILABLE, Json(with_troubles(vec![STARTING.found()])));
+    let rest =
+        async || Refused::new(RefusalCode::Unavailable, STARTING.cause, "ask another node, or again later");
     Router::new()
         .route("/health/live", get(live))
         .route("/health/api", get(ready))
         .route("/health/ready", get(ready))
         .fallback(rest)
         .layer(from_fn(unread_body::read_away_or_close))
-}
-
-fn not_ready() -> Readiness {
-    let why_not = NotReadyReason {
-        code: NotReadyCode::Starting,
-        message: OPENING.to_owned(),
-        what_to_do: "wait; the node's log tells how far it is".to_owned(),
-    };
-    Readiness { ready: false, why_not: vec![why_not], leader: None, applied: 0, lag_entries: 0 }
 }

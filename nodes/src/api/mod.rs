@@ -55,6 +55,7 @@ mod shares;
 mod standings;
 mod status;
 mod steering;
+mod troubles;
 mod unknown_items;
 mod unknown_names;
 mod unread_body;
@@ -64,6 +65,7 @@ mod write;
 
 pub use early_health::EarlyHealth;
 pub use live::UNBUFFERED;
+pub use troubles::troubles_in;
 
 use crate::bus::{BusHealth, UsedServer};
 use crate::clock_guard::ClockGuard;
@@ -83,6 +85,7 @@ use crate::storage::disk_space::DiskSpace;
 use crate::storage::node_history::NodeHistory;
 use crate::telemetry::measures::Measures;
 use crate::tls::TlsError;
+use crate::troubles::Finding;
 use crate::webhooks::WebhookReadings;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -159,6 +162,8 @@ struct StateInner {
     places: Places,
     census: census::Census,
     last_read: past_events::PastChangesCache,
+    /// What the last look found, at most a second ago.
+    last_troubles: parking_lot::Mutex<Vec<Finding>>,
     /// The node is about to stop, so health checks say that it is not ready.
     draining: Arc<AtomicBool>,
     /// Cancelled when the node stops, to end streams that have no end of their own.
@@ -231,6 +236,7 @@ pub struct ApiServer {
     handle: Handle<SocketAddr>,
     task: JoinHandle<()>,
     leadership: JoinHandle<()>,
+    troubles: JoinHandle<()>,
     draining: Arc<AtomicBool>,
     stopping: CancellationToken,
 }
@@ -251,11 +257,12 @@ impl ApiServer {
             places,
             census: census::Census::default(),
             last_read: past_events::PastChangesCache::default(),
+            last_troubles: parking_lot::Mutex::default(),
             draining: draining.clone(),
             stopping: stopping.clone(),
         };
         let state = ApiState(Arc::new(inner));
-        let app = routes::router(state);
+        let app = routes::router(state.clone());
         let handle = Handle::new();
         let mut server = axum_server::from_tcp(listener)?
             .acceptor(door)
@@ -273,7 +280,8 @@ impl ApiServer {
                 tracing::error!(%error, "the operators' API stopped");
             }
         });
-        Ok(ApiServer { handle, task, leadership, draining, stopping })
+        let troubles = tokio::spawn(troubles::watch(state));
+        Ok(ApiServer { handle, task, leadership, troubles, draining, stopping })
     }
 
     /// From now on health checks say that the node is not ready; everything else continues.
@@ -284,6 +292,7 @@ impl ApiServer {
     /// Accepts no new requests and waits for those in progress.
     pub async fn stop(self) {
         self.leadership.abort();
+        self.troubles.abort();
         self.stopping.cancel();
         self.handle.graceful_shutdown(Some(DRAIN_WITHIN));
         let _ = self.task.await;

@@ -24,6 +24,7 @@ mod reaction;
 mod regions;
 mod scenarios;
 mod search;
+mod troubles;
 mod update;
 
 pub use archive::*;
@@ -41,6 +42,7 @@ pub use reaction::*;
 pub use regions::*;
 pub use scenarios::*;
 pub use search::*;
+pub use troubles::*;
 pub use update::*;
 
 use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};
@@ -199,6 +201,9 @@ pub struct Status {
     pub lacking_keys: Vec<KeyUse>,
     /// Counts since this start of the process, by name.
     pub counters: BTreeMap<String, u64>,
+    /// What is wrong, as this node sees it. None from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub troubles: Option<Vec<TroubleView>>,
 }
 
 /// The heartbeats of the last minute, or of the last heartbeat interval if that is longer; after a start, of a shorter time.

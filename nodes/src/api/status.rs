@@ -1,10 +1,11 @@
 //! The status of this node and what it knows of the others.
 
+use super::census::FleetCounts;
 use super::shapes::{
     AutomationView, ClockView, DigestAt, DistanceView, MemberStanding, MemberView, NatsView,
     RecentHeartbeats, RegionTerminalsView, Role, Status,
 };
-use super::{ApiDeps, ApiState};
+use super::{ApiDeps, ApiState, troubles};
 use crate::bus::BusHealth;
 use crate::clock_guard::ClockVerdict;
 use crate::leader::automation::Automation;
@@ -25,6 +26,13 @@ use std::collections::BTreeMap;
 /// What this node says of itself and its cluster.
 #[utoipa::path(get, path = "/v1/status", tag = "cluster", responses((status = 200, body = Status)))]
 pub(super) async fn status(state: ApiState) -> Json<Status> {
+    let counted = state.census.now(&state).await;
+    let status = without_troubles(&state, &counted);
+    let found = troubles::all(&state, &status, &counted);
+    Json(Status { troubles: Some(found.into_iter().map(Into::into).collect()), ..status })
+}
+
+pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Status {
     let deps = &state.deps;
     let metrics = deps.raft.metrics();
     let metrics = metrics.borrow_watched().clone();
@@ -36,9 +44,8 @@ pub(super) async fn status(state: ApiState) -> Json<Status> {
     let digests: Vec<DigestAt> = deps.projector.digests().into_iter().map(DigestAt::from).collect();
     let reports = deps.reports.borrow().clone();
     let own = deps.config.own_member();
-    let counted = state.census.now(&state).await;
     let (count, within_millis) = deps.measures.heartbeat_rate.lock().recent();
-    Json(Status {
+    Status {
         cluster: deps.config.cluster,
         node: deps.config.node,
         name: own.name.clone(),
@@ -62,18 +69,19 @@ pub(super) async fn status(state: ApiState) -> Json<Status> {
         harmful_rules: deps.projector.read(Projector::harmful_rules),
         level: Some(projector::SNAPSHOT_VERSION),
         level_in_force: Some(deps.projector.read(Projector::level_in_force)),
-        members: members(&state, &reports, applied),
+        members: members(state, &reports, applied),
         webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
         archive: deps.measures.archive.lock().clone().map(Into::into),
-        distance: Some(distance(&state, &reports)),
+        distance: Some(distance(state, &reports)),
         nats: Some(nats(deps)),
         counts,
         recent_heartbeats: Some(RecentHeartbeats { count, within_millis }),
         silent: Some(counted.silent),
-        terminals: terminals(counted.terminals),
-        lacking_keys: counted.lacking,
+        terminals: terminals(counted.terminals.clone()),
+        lacking_keys: counted.lacking.clone(),
         counters: state.counters_by_name(),
-    })
+        troubles: None,
+    }
 }
 
 fn distance(state: &ApiState, reports: &PeerReports) -> DistanceView {

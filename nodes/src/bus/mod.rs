@@ -25,6 +25,7 @@ pub use trust::Trust;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use rustls::pki_types::CertificateDer;
 use std::task::{Context, Poll};
 use tokio::sync::watch;
 
@@ -56,6 +57,24 @@ pub enum BusHealth {
     Disconnected,
     /// The server must not be used, or does not let this node in; says why.
     Refused(String),
+}
+
+/// What the node's own connection does not show.
+#[derive(Debug, Default)]
+pub struct BusProbe {
+    /// Each server of `nats.urls`.
+    pub servers: Vec<ServerProbe>,
+    /// The server dropped an answer since the last probe, for lack of a right.
+    pub dropped_answer: bool,
+}
+
+/// A new connection to one server, without a login.
+#[derive(Debug)]
+pub struct ServerProbe {
+    /// `host:port`.
+    pub address: String,
+    /// The certificates that it showed, none without TLS.
+    pub outcome: std::io::Result<Vec<CertificateDer<'static>>>,
 }
 
 /// Why the bus did not do what it was asked.
@@ -94,6 +113,10 @@ pub trait Bus: Send + Sync + 'static {
     /// Which server carries the messages; none of a bus that has no servers.
     fn server(&self) -> Option<watch::Receiver<Option<UsedServer>>> {
         None
+    }
+
+    fn probe(&self) -> BoxFuture<'_, BusProbe> {
+        Box::pin(std::future::ready(BusProbe::default()))
     }
 }
 

@@ -8,7 +8,7 @@ use super::relay::Relay;
 use super::sanitize::Writers;
 use super::trust::Trust;
 use super::unsubscribe::{LEFT, NOW};
-use super::{Bus, BusError, BusHealth, Message, Outgoing, Subscription, UsedServer};
+use super::{Bus, BusError, BusHealth, BusProbe, Message, Outgoing, Subscription, UsedServer};
 use crate::config::NatsConfig;
 use crate::rare_log::RareLog;
 use async_nats::connection::State;
@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, Stream};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -59,6 +60,8 @@ pub struct NatsBus {
     health: watch::Receiver<BusHealth>,
     watcher: AbortHandle,
     relay: Relay,
+    /// Since the last probe.
+    dropped_answer: Arc<AtomicBool>,
 }
 
 impl NatsBus {
@@ -103,10 +106,11 @@ impl NatsBus {
                 (connect(true).await.map_err(|error| unusable(options, &error))?, health)
             }
         };
-        tell(&first);
         let (report, health) = watch::channel(first);
-        let watcher = tokio::spawn(watch_connection(client.clone(), received, report)).abort_handle();
-        Ok(NatsBus { client, health, watcher, relay })
+        let dropped_answer = Arc::<AtomicBool>::default();
+        let watching = watch_connection(client.clone(), received, report, dropped_answer.clone());
+        let watcher = tokio::spawn(watching).abort_handle();
+        Ok(NatsBus { client, health, watcher, relay, dropped_answer })
     }
 
     fn check_usable(&self) -> Result<(), BusError> {
@@ -159,6 +163,14 @@ impl Bus for NatsBus {
 
     fn server(&self) -> Option<watch::Receiver<Option<UsedServer>>> {
         Some(self.relay.used())
+    }
+
+    fn probe(&self) -> BoxFuture<'_, BusProbe> {
+        async move {
+            let servers = self.relay.probe().await;
+            BusProbe { servers, dropped_answer: self.dropped_answer.swap(false, Ordering::Relaxed) }
+        }
+        .boxed()
     }
 }
 
@@ -273,6 +285,7 @@ async fn watch_connection(
     client: Client,
     mut events: mpsc::Receiver<Event>,
     report: watch::Sender<BusHealth>,
+    dropped_answer: Arc<AtomicBool>,
 ) {
     let mut connects_again: Option<Instant> = None;
     loop {
@@ -288,6 +301,10 @@ async fn watch_connection(
         let health = match event {
             Event::Connected => after_connect(&client).await,
             Event::Disconnected | Event::Closed | Event::Draining => BusHealth::Disconnected,
+            Event::ServerError(error) if is_forbidden_answer(&error) => {
+                dropped_answer.store(true, Ordering::Relaxed);
+                continue;
+            }
             Event::ServerError(error) => {
                 tracing::warn!(%error, "the NATS server reports an error");
                 match forbidden_subscription(&error) {
@@ -311,28 +328,14 @@ async fn watch_connection(
             }
             Event::LameDuckMode | Event::SlowConsumer(_) => continue,
         };
-        report.send_if_modified(|known| {
-            let changed = *known != health;
-            if changed {
-                tell(&health);
-            }
-            *known = health;
-            changed
-        });
+        report.send_if_modified(|known| std::mem::replace(known, health.clone()) != health);
     }
 }
 
-/// Logged once per change, since attempts come every two seconds.
-fn tell(health: &BusHealth) {
-    match health {
-        BusHealth::Connected => tracing::info!("NATS is connected"),
-        BusHealth::Disconnected => {
-            tracing::warn!("NATS cannot be reached: this node continues without it, and tries again");
-        }
-        BusHealth::Refused(why) => {
-            tracing::error!(why, "NATS cannot be used: this node continues without it, and tries again");
-        }
-    }
+/// The server drops the message and keeps the connection.
+fn is_forbidden_answer(error: &ServerError) -> bool {
+    let ServerError::Other(text) = error else { return false };
+    text.to_ascii_lowercase().contains("permissions violation for publish to \"_inbox_")
 }
 
 /// The server refused a subscription. It keeps the connection, and does not say when the node's rights were

@@ -8,6 +8,7 @@
 //!
 //! The relay adds no login: another program on this host gets no more from the server through it than without it.
 
+use super::ServerProbe;
 use super::sanitize::{Sanitizer, Writers};
 use super::server_choice::{ServerChoice, UsedServer, refuses_login};
 use super::trust::Trust;
@@ -16,7 +17,7 @@ use crate::dial::any_address;
 use async_nats::ServerAddr;
 use bytes::BytesMut;
 use futures::FutureExt;
-use futures::future::select_ok;
+use futures::future::{join_all, select_ok};
 use parking_lot::Mutex;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,7 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 const DIAL_WITHIN: Duration = Duration::from_secs(2);
 /// After the client closed, the rest of the server's data is read for this time.
@@ -50,7 +51,7 @@ const CONNECTIONS_MAX: usize = 32;
 pub struct Relay {
     address: SocketAddr,
     accepting: AbortHandle,
-    used: watch::Receiver<Option<UsedServer>>,
+    servers: Arc<Servers>,
 }
 
 /// Where the servers are.
@@ -86,16 +87,34 @@ impl Relay {
         let address = listener.local_addr()?;
         let (configured, discovered) = (Mutex::new(servers), Mutex::default());
         let places = ServerChoice::new(far);
-        let used = places.used();
         let servers = Arc::new(Servers { configured, discovered, places, trust, writers });
-        let accepting = tokio::spawn(accept(listener, servers)).abort_handle();
-        Ok(Relay { address, accepting, used })
+        let accepting = tokio::spawn(accept(listener, servers.clone())).abort_handle();
+        Ok(Relay { address, accepting, servers })
     }
 
     /// The server that carries the messages now.
     #[must_use]
     pub fn used(&self) -> watch::Receiver<Option<UsedServer>> {
-        self.used.clone()
+        self.servers.places.used()
+    }
+
+    /// Connects anew to each server of this region.
+    pub async fn probe(&self) -> Vec<ServerProbe> {
+        let probe = async |server: ServerAddr| {
+            let outcome = async {
+                let (mut stream, _, certificates) = dial(&server, &self.servers.trust).await?;
+                // The server logs an error for a connection that is reset.
+                let _ = stream.shutdown().await;
+                let _ =
+                    timeout(LAST_WRITE_WITHIN, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
+                Ok(certificates)
+            };
+            ServerProbe { address: format!("{}:{}", server.host(), server.port()), outcome: outcome.await }
+        };
+        let configured = self.servers.configured.lock().clone();
+        let mut probes = join_all(configured.into_iter().map(probe)).await;
+        probes.sort_by(|one, other| one.address.cmp(&other.address));
+        probes
     }
 
     /// Where the client library connects to.
@@ -167,28 +186,36 @@ async fn greeted(address: SocketAddr) -> io::Result<(TcpStream, BytesMut)> {
     Ok((stream, greeting))
 }
 
-async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<(Box<dyn Stream>, BytesMut)> {
+/// A connection, its first bytes, and the server's certificates.
+type Dialled = (Box<dyn Stream>, BytesMut, Vec<CertificateDer<'static>>);
+
+async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
+    let dialled = timeout(DIAL_WITHIN, dial_without_limit(server, trust)).await;
+    dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+async fn dial_without_limit(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
     let (stream, greeting) = any_address((server.host(), server.port()), greeted).await?;
-    if !trust.demands_tls() && !server.tls_required() && !wants_tls(&greeting) {
-        return Ok((Box::new(stream), greeting));
+    let offers_tls = server.tls_required() || wants_tls(&greeting);
+    if !trust.demands_tls() && !offers_tls {
+        return Ok((Box::new(stream), greeting, Vec::new()));
     }
     let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
-    let stream = TlsConnector::from(trust.client()?).connect(name, stream).await.map_err(with_remedy)?;
-    Ok((Box::new(stream), greeting))
+    let stream = TlsConnector::from(trust.client()?).connect(name, stream).await.map_err(|error| {
+        if offers_tls {
+            error
+        } else {
+            io::Error::other(format!("`nats.ca_file` is set, and it demands no TLS: {error}"))
+        }
+    })?;
+    let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+    Ok((Box::new(stream), greeting, certificates))
 }
 
 fn wants_tls(greeting: &[u8]) -> bool {
     let info: Option<serde_json::Value> =
         greeting.strip_prefix(b"INFO ").and_then(|info| serde_json::from_slice(info).ok());
     info.is_some_and(|info| info.get("tls_required").and_then(|wanted| wanted.as_bool()).unwrap_or(false))
-}
-
-/// A handshake that failed, with what to do about the likeliest reasons.
-fn with_remedy(error: io::Error) -> io::Error {
-    let why = format!(
-        "no TLS: {error}; look whether `nats.ca_file` is who signed its certificate, and its URL a name in it"
-    );
-    io::Error::new(error.kind(), why)
 }
 
 /// Relays one connection until either side ends.
@@ -282,7 +309,7 @@ impl Servers {
                 }
                 match self.dial(server.clone()).await {
                     Ok(reached) => return Some(reached),
-                    Err(error) => tracing::warn!(%error, server = server.host(), "cannot use a NATS server"),
+                    Err(error) => tracing::debug!(%error, server = server.host(), "cannot use a NATS server"),
                 }
                 self.turn(server);
             }
@@ -302,8 +329,7 @@ impl Servers {
     }
 
     async fn dial(&self, server: ServerAddr) -> io::Result<ServerConnection> {
-        let dialled = timeout(DIAL_WITHIN, dial(&server, &self.trust)).await;
-        let (stream, greeting) = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+        let (stream, greeting, _) = dial(&server, &self.trust).await?;
         Ok((server, stream, greeting))
     }
 

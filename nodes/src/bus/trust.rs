@@ -8,6 +8,7 @@ use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, provider, roots, roots_of_this_host};
 use std::io;
 use std::sync::Arc;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 /// The authorities that a node trusts for NATS servers.
@@ -41,6 +42,8 @@ impl Trust {
 
 fn client(roots: RootCertStore) -> io::Result<Arc<ClientConfig>> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let config = builder.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
+    let mut config = builder.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
+    // A resumed session shows no certificate, so an expired one would pass.
+    config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }

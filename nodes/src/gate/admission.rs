@@ -8,14 +8,15 @@ use super::networks::{NetworkKey, RecentLogins};
 use super::source_password::SourcePasswords;
 use crate::clock::Clock;
 use crate::entropy::Entropy;
-use crate::rare_log::RareLog;
 use crate::shared_projector::SharedProjector;
+use crate::troubles::GATE_FAILS;
 use async_nats::{Message, Subject};
 use bytes::Bytes;
 use events::ids::RegionName;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The header with the server's key, to which the answer is sealed.
 const SERVER_KEY: &str = "Nats-Server-Xkey";
@@ -25,6 +26,9 @@ const CLOCK_SLACK_SECONDS: i64 = 10;
 /// Grants last a day, so that they outlive an outage of the quorum. A random quarter more or less keeps them from
 /// ending all at once.
 const GRANT_SECONDS: u64 = 86_400;
+
+/// Nothing tells when a server's configuration was corrected.
+const FAILS_FOR: Duration = Duration::from_secs(10);
 
 /// Servers whose ciphers are kept. Those of restarted servers are left over, so the oldest is dropped.
 const SERVERS_MAX: usize = 64;
@@ -39,7 +43,6 @@ pub struct Admission {
     /// The configured regions; the log may know more.
     pub regions: BTreeSet<RegionName>,
     pub counters: Arc<GateCounters>,
-    pub trouble: RareLog,
     pub network_key: Arc<NetworkKey>,
     pub recent_logins: Arc<RecentLogins>,
     pub servers: Mutex<VecDeque<Arc<ServerBox>>>,
@@ -52,9 +55,10 @@ impl Admission {
         match self.judge(request) {
             Ok(answer) => Some((reply, answer.unwrap_or_default())),
             Err(error) => {
-                if let Some(more) = self.trouble.may_speak() {
-                    tracing::error!(%error, more, "no client can be admitted to NATS");
-                }
+                self.projector
+                    .measures()
+                    .troubles
+                    .raise_for(GATE_FAILS.because(error.to_string()), FAILS_FOR);
                 None
             }
         }

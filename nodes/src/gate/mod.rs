@@ -46,12 +46,12 @@ pub use networks::{Network, Networks};
 pub use service::CALLOUT;
 pub use source_password::{NoToken, SourcePasswords, SpeaksFor};
 
-use crate::bus::{NatsBus, NatsOptions};
+use crate::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use crate::clock::Clock;
 use crate::config::{NatsConfig, NatsLogin, NodeConfig, Secret};
 use crate::entropy::Entropy;
-use crate::rare_log::RareLog;
 use crate::shared_projector::SharedProjector;
+use crate::troubles::{GATE_FAILS, TroubleBoard};
 use admission::Admission;
 use cutter::Cutter;
 use events::keyring::{GateSecret, Keyring};
@@ -60,6 +60,7 @@ use networks::{NetworkKey, RecentLogins};
 use parking_lot::Mutex;
 use service::GateService;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
@@ -109,6 +110,7 @@ impl Drop for Gate {
 
 async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let GateDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
+    let measures = projector.measures().clone();
     let network_key = Arc::new(NetworkKey(keyring.gate_secret(GateSecret::Networks)));
     let recent_logins = Arc::<RecentLogins>::default();
     let name = format!("muster node {} ({}), gate", config.node, config.name);
@@ -117,7 +119,7 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let link = match NatsBus::connect_to_servers(&options).await {
         Ok(link) => link,
         Err(error) => {
-            return tracing::error!(%error, "the gate cannot connect: this node admits no terminals to NATS");
+            return measures.troubles.set(&GATE_FAILS, Some(format!("the gate cannot connect: {error}")));
         }
     };
     let cutter = Cutter {
@@ -134,14 +136,27 @@ async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
         entropy,
         regions: config.members.iter().map(|member| member.region.clone()).collect(),
         counters,
-        trouble: RareLog::default(),
         network_key: network_key.clone(),
         recent_logins: recent_logins.clone(),
         servers: Mutex::default(),
     };
     let service = GateService { client: link.client(), admission: Arc::new(admission), serving };
     let exchange = networks::exchange(link.client(), &network_key, &recent_logins, &networks);
-    tokio::join!(service.run(), cutter.run(), exchange);
+    tokio::join!(service.run(), cutter.run(), exchange, report_link(&link, &measures.troubles));
+}
+
+/// The gate's connection can fail while the node's other one works.
+async fn report_link(link: &NatsBus, troubles: &TroubleBoard) {
+    const LOOK_EVERY: Duration = Duration::from_secs(1);
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let what = match link.health().borrow().clone() {
+            BusHealth::Connected => continue,
+            BusHealth::Disconnected => "the gate has no connection to NATS".to_owned(),
+            BusHealth::Refused(why) => format!("the gate cannot use NATS: {why}"),
+        };
+        troubles.raise_for(GATE_FAILS.because(what), 2 * LOOK_EVERY);
+    }
 }
 
 /// How a node logs in: as its configuration says, and where that says nothing and the gate is on, by the keyring.

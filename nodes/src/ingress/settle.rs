@@ -171,7 +171,7 @@ impl<'a> AnswerPass<'a> {
             let words = self.context.complete(&mut verdict, &heartbeat, &self.with_held_license);
             self.context.counters.verdicts.add(1);
             let waited = self.now_millis.saturating_sub(heartbeat.received.arrived_millis);
-            self.context.projector.measures().verdict_seconds.observe(waited as f64 / 1000.0);
+            self.context.projector.measures().note_verdict(waited);
             return self.burst.push(heartbeat.answer(&mut self.sealer, &verdict, words.as_deref()));
         }
         // It was new when this node judged it, and another node answered it meanwhile. Nobody is charged for this

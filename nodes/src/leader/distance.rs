@@ -2,7 +2,7 @@
 
 use crate::config::RaftTimers;
 use crate::peers::Roster;
-use crate::peers::watch::PeerReports;
+use crate::peers::watch::{PeerReport, PeerReports};
 
 /// The measured distance, and the timer that does not fit it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,10 +17,12 @@ impl Distance {
     #[must_use]
     pub fn measured(timers: &RaftTimers, roster: &Roster, reports: &PeerReports) -> Distance {
         let voters = roster.voters();
-        let micros = reports.iter().filter(|(node, _)| voters.contains(node));
-        let micros = micros.filter_map(|(_, report)| report.distance_micros).max();
-        let round_trip_ms = micros.map(|micros| micros / 1_000);
-        let misfit = round_trip_ms.and_then(|ms| timers.misfit(ms));
+        let furthest_ms = |counts: fn(&PeerReport) -> bool| {
+            let counted = reports.iter().filter(|(node, report)| voters.contains(node) && counts(report));
+            counted.filter_map(|(_, report)| report.distance_micros).max().map(|micros| micros / 1_000)
+        };
+        let round_trip_ms = furthest_ms(|_| true);
+        let misfit = furthest_ms(|report| report.is_distance_sure).and_then(|ms| timers.misfit(ms));
         Distance { round_trip_ms, misfit: misfit.map(|(field, why)| format!("`{field}`: {why}")) }
     }
 }

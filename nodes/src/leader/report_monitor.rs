@@ -73,7 +73,6 @@ impl ReportMonitor {
     async fn act_on_clock(&self, reports: &PeerReports, before: ClockVerdict, now: ClockVerdict) {
         if before.is_off() != now.is_off() {
             self.raft.runtime_config().elect(!now.is_off());
-            tracing::warn!(?before, ?now, "the verdict on this node's clock changed");
         }
         // Repeated in every round, since it may have become leader meanwhile, or no member could take over before.
         if now.is_off() && self.raft.is_leader() {

@@ -20,6 +20,7 @@ mod error;
 mod form;
 mod history_verifier;
 mod keyring;
+mod nats_probe;
 mod opening;
 pub mod peer_handler;
 mod peer_ranking;

@@ -74,22 +74,14 @@ impl RetentionTask {
         let mut report = ArchiveReport::default();
         for looks in 0_u64.. {
             due.tick().await;
-            let failure = self.look().await.err();
+            let mut waiting_segments = 0;
+            let failure = self.look(&mut waiting_segments).await.err();
             if looks % LOOKS_PER_CHECK == 0 || report.failure.is_some() || report.mixed.is_some() {
                 let logs = self.logs.clone();
                 report = tokio::task::spawn_blocking(move || check(&logs)).await.unwrap_or_default();
             }
+            report.waiting_segments = waiting_segments;
             report.failure = failure.or(report.failure);
-            if let Some(why) = &report.failure {
-                tracing::error!(
-                    why,
-                    archive = %self.config.archive_directory.display(),
-                    "the log cannot be archived as a whole; nothing is removed that is not, and it is tried again"
-                );
-            }
-            if let Some(mixed) = &report.mixed {
-                tracing::error!("{mixed}");
-            }
             if report.failure.is_some() || report.mixed.is_some() {
                 self.measures.archive_failures.inc();
             }
@@ -98,7 +90,7 @@ impl RetentionTask {
     }
 
     /// Archives segments, then removes those beyond the limits. Damage and lack of space are reported after that.
-    async fn look(&self) -> Result<(), String> {
+    async fn look(&self, waiting_segments: &mut u64) -> Result<(), String> {
         let mut holdings = Vec::new();
         // The node's own log comes first, since it keeps an earlier history apart for both.
         for (number, log) in self.logs.iter().enumerate().rev() {
@@ -111,6 +103,7 @@ impl RetentionTask {
             );
         }
         self.tell(&holdings);
+        *waiting_segments = holdings.last().map_or(0, |own| own.waiting_segments);
         let (disk, (data, reserve_bytes)) = (self.disk.clone(), self.data.clone());
         // If the free space is unknown, only the configured limits count.
         let free_bytes =

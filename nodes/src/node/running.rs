@@ -5,7 +5,7 @@ use super::core::{Core, CoreDeps};
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
-use super::{NodeError, keyring};
+use super::{NodeError, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
 use crate::bus::{Bus, NatsBus, NatsOptions};
 use crate::clock::{Clock, SystemClock};
@@ -65,6 +65,7 @@ pub struct Node {
     hand_over_within: Duration,
     changes: Arc<RecentChanges>,
     keeping: JoinHandle<()>,
+    probing: JoinHandle<()>,
 }
 
 impl Node {
@@ -153,7 +154,7 @@ impl Node {
         };
         let ingress = Ingress::start(IngressDeps {
             parts,
-            bus: deps.bus,
+            bus: deps.bus.clone(),
             log: Arc::new(core.proposer().clone()),
             serving: core.serving(),
         });
@@ -181,7 +182,7 @@ impl Node {
                 bus: bus_health,
                 bus_server,
                 joined: ingress.joined(),
-                measures,
+                measures: measures.clone(),
                 more_counters: Arc::new(move || {
                     let mut all = counters().by_name();
                     all.extend(at_gate.iter().flat_map(|gate| gate.by_name()));
@@ -196,6 +197,7 @@ impl Node {
                 ingress_levels: Arc::new(levels),
             },
         )?;
+        let probing = tokio::spawn(nats_probe::run(deps.bus, measures));
         let hand_over_within = Duration::from_millis(2 * config.raft.election_ms_max);
         tracing::info!(node = config.node, cluster = %config.cluster, %api_address, "the node runs");
         if config.limits.danger_explain_refusals {
@@ -214,6 +216,7 @@ impl Node {
             hand_over_within,
             changes,
             keeping,
+            probing,
         })
     }
 
@@ -244,6 +247,7 @@ impl Node {
     pub async fn stop(self) -> Result<(), NodeError> {
         self.api.drain();
         drop(self.gate);
+        self.probing.abort();
         self.ingress.drain().await;
         self.core.step_down(self.hand_over_within).await;
         self.api.stop().await;

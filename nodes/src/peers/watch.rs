@@ -16,10 +16,9 @@ pub const ASK_EVERY: Duration = Duration::from_secs(1);
 const ASK_EVERY_AT_FIRST: Duration = Duration::from_millis(100);
 const ROUNDS_AT_FIRST: u32 = 50;
 /// The distance to a peer is the shortest of so many round trips.
-const DISTANCE_ROUNDS: usize = 60;
-
-/// A peer is reported as lost after this time without an answer.
-const LOST_AFTER: Duration = Duration::from_secs(3);
+const DISTANCE_ROUNDS: usize = 300;
+/// The first round trips include a handshake, and wait for nodes that are busy with their start.
+const DISTANCE_ROUNDS_MIN: usize = 60;
 
 /// A new leader sends entries at once, and over a long distance a new connection takes many round trips. So the
 /// connection for entries is used in every fifth round, which keeps it open.
@@ -37,9 +36,11 @@ pub struct PeerReport {
     /// How far its clock was ahead of this node's, in milliseconds; only of the last round.
     pub ahead_millis: Option<i64>,
     pub round_trip_micros: Option<u64>,
-    /// The shortest round trip of about the last minute, which is the network's distance without delays of busy
+    /// The shortest round trip of about the last five minutes, which is the network's distance without delays of busy
     /// nodes.
     pub distance_micros: Option<u64>,
+    /// Enough round trips were measured to judge timers by it.
+    pub is_distance_sure: bool,
 }
 
 /// One report per peer.
@@ -78,8 +79,7 @@ async fn ask_for_ever(
     publish: watch::Sender<Arc<PeerReports>>,
 ) {
     let mut last = PeerReports::new();
-    let mut distances: BTreeMap<NodeId, VecDeque<u64>> = BTreeMap::new();
-    let mut silences: BTreeMap<NodeId, Silence> = BTreeMap::new();
+    let mut distances: BTreeMap<NodeId, RoundTrips> = BTreeMap::new();
     let mut rounds: u32 = 0;
     loop {
         let peers = roster.peers();
@@ -89,16 +89,10 @@ async fn ask_for_ever(
         let asked = peers.iter().map(|peer| ask(peer, transport.as_ref(), clock.as_ref()));
         let mut round: PeerReports = futures::future::join_all(asked).await.into_iter().collect();
         for (node, report) in &mut round {
-            silences.entry(*node).or_default().follow(*node, report);
             if report.status.is_none() {
                 report.status = last.get(node).and_then(|before| before.status.clone());
             }
-            let measured = distances.entry(*node).or_default();
-            measured.extend(report.round_trip_micros);
-            if measured.len() > DISTANCE_ROUNDS {
-                measured.pop_front();
-            }
-            report.distance_micros = measured.iter().min().copied();
+            distances.entry(*node).or_default().follow(report);
         }
         rounds = rounds.saturating_add(1);
         let all = round.values().all(|report| report.reachable);
@@ -118,30 +112,19 @@ fn keep_open(peer: PeerAddress, transport: Arc<dyn PeerTransport>) {
     });
 }
 
-/// Writes one line when a peer is lost, and one when it is back.
-struct Silence {
-    since: Instant,
-    is_reported: bool,
-}
+/// The last round trips to one peer, in microseconds.
+#[derive(Default)]
+struct RoundTrips(VecDeque<u64>);
 
-impl Default for Silence {
-    fn default() -> Self {
-        Silence { since: Instant::now(), is_reported: false }
-    }
-}
-
-impl Silence {
-    fn follow(&mut self, node: NodeId, report: &PeerReport) {
-        if report.reachable {
-            if self.is_reported {
-                tracing::info!(node, "a member answers again");
-            }
-            *self = Silence::default();
-        } else if !self.is_reported && self.since.elapsed() >= LOST_AFTER {
-            let why = report.why.as_deref().unwrap_or_default();
-            tracing::warn!(node, why, "a member does not answer");
-            self.is_reported = true;
+impl RoundTrips {
+    /// Takes the report's round trip, and gives it the distance.
+    fn follow(&mut self, report: &mut PeerReport) {
+        self.0.extend(report.round_trip_micros);
+        if self.0.len() > DISTANCE_ROUNDS {
+            self.0.pop_front();
         }
+        report.distance_micros = self.0.iter().min().copied();
+        report.is_distance_sure = self.0.len() >= DISTANCE_ROUNDS_MIN;
     }
 }
 
@@ -156,11 +139,10 @@ async fn ask(peer: &PeerAddress, transport: &dyn PeerTransport, clock: &dyn Cloc
             let own = wall.plus_millis(elapsed / 2).as_millis();
             PeerReport {
                 reachable: true,
-                why: None,
                 ahead_millis: Some(signed_difference(status.clock.as_millis(), own)),
                 status: Some(status),
                 round_trip_micros: u64::try_from(began.elapsed().as_micros()).ok(),
-                distance_micros: None,
+                ..PeerReport::default()
             }
         }
         Ok(PeerReply::Stopped(why) | PeerReply::Refused(why)) => silent(why),
@@ -173,4 +155,22 @@ async fn ask(peer: &PeerAddress, transport: &dyn PeerTransport, clock: &dyn Cloc
 fn signed_difference(theirs: u64, own: u64) -> i64 {
     let apart = i64::try_from(theirs.abs_diff(own)).unwrap_or(i64::MAX);
     if theirs >= own { apart } else { -apart }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_answers_after_a_start_or_under_load_are_no_distance_and_a_longer_way_is() {
+        let mut measured = RoundTrips::default();
+        let mut after = |rounds: usize, round_trip_micros| {
+            let mut report = PeerReport { round_trip_micros, ..PeerReport::default() };
+            (0..rounds).for_each(|_| measured.follow(&mut report));
+            report.distance_micros.filter(|_| report.is_distance_sure)
+        };
+        assert_eq!((after(500, None), after(20, Some(150_000))), (None, None));
+        assert_eq!((after(40, Some(300)), after(200, Some(150_000))), (Some(300), Some(300)));
+        assert_eq!(after(100, Some(150_000)), Some(150_000));
+    }
 }

@@ -47,18 +47,7 @@ impl DiskSpaceWatch {
             let Ok(Ok(free_bytes)) = tokio::task::spawn_blocking(move || disk.free_bytes(&dir)).await else {
                 continue;
             };
-            let before = *self.space.borrow();
-            let now = DiskSpace { free_bytes, ..before };
-            if before.is_enough() && !now.is_enough() {
-                let DiskSpace { free_bytes, reserve_bytes } = now;
-                tracing::error!(
-                    free_bytes,
-                    reserve_bytes,
-                    "the disk is nearly full: this node accepts nothing until there is space again"
-                );
-            } else if !before.is_enough() && now.is_enough() {
-                tracing::info!(free_bytes, "the disk has space again");
-            }
+            let now = DiskSpace { free_bytes, ..*self.space.borrow() };
             self.space.send_if_modified(|known| std::mem::replace(known, now) != now);
         }
     }

@@ -1,7 +1,9 @@
 //! Measurements for the metrics, recorded where they are taken.
 
+use super::disk_calls::DiskCalls;
 use super::heartbeat_rate::HeartbeatRate;
 use crate::storage::disk::{Disk, DiskFile, DiskLock};
+use crate::troubles::TroubleBoard;
 use parking_lot::Mutex;
 use projector::Change;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -17,6 +19,9 @@ use std::time::Instant;
 /// Measures of one node.
 #[derive(Debug)]
 pub struct Measures {
+    /// The troubles that parts of the node detected.
+    pub troubles: TroubleBoard,
+    pub disk_calls: DiskCalls,
     /// How long `fdatasync` took, in seconds.
     pub fsync_seconds: Histogram,
     /// Bytes written to log and snapshots.
@@ -34,6 +39,8 @@ pub struct Measures {
     pub operations: Family<OperationLabels, Counter>,
     /// From the arrival of a heartbeat at this node to its sealed verdict, in seconds.
     pub verdict_seconds: Histogram,
+    /// Those that took longer than a second.
+    pub slow_verdicts: Counter,
     /// Terms that began while this node ran.
     pub elections: Counter,
     /// Segments in this node's archive, their bytes, and the last entry of its own log in it.
@@ -61,6 +68,8 @@ pub struct ArchiveReport {
     pub mixed: Option<String>,
     /// The folders of the histories that restores ended.
     pub earlier_histories: Vec<String>,
+    /// Sealed segments whose entries raft still needs.
+    pub waiting_segments: u64,
 }
 
 /// Labels: the kind of an operation, and `ordered` or how it was settled.
@@ -71,6 +80,13 @@ pub struct OperationLabels {
 }
 
 impl Measures {
+    pub fn note_verdict(&self, after_millis: u64) {
+        self.verdict_seconds.observe(after_millis as f64 / 1000.0);
+        if after_millis > 1_000 {
+            self.slow_verdicts.inc();
+        }
+    }
+
     /// Counts what an applied entry did to operations.
     pub fn note_operations(&self, changes: &[Change]) {
         for change in changes {
@@ -87,6 +103,8 @@ impl Measures {
 impl Default for Measures {
     fn default() -> Self {
         Measures {
+            troubles: TroubleBoard::default(),
+            disk_calls: DiskCalls::default(),
             // 50 microseconds to 1.6 seconds.
             fsync_seconds: Histogram::new(exponential_buckets(0.000_05, 2.0, 16)),
             written_bytes: Counter::default(),
@@ -99,6 +117,7 @@ impl Default for Measures {
             operations: Family::default(),
             // 1 millisecond to 32 seconds.
             verdict_seconds: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
+            slow_verdicts: Counter::default(),
             elections: Counter::default(),
             archived_segments: Gauge::default(),
             archived_bytes: Gauge::default(),
@@ -120,50 +139,55 @@ pub struct MeasuredDisk {
 
 struct MeasuredFile {
     file: Arc<dyn DiskFile>,
+    path: Arc<Path>,
     measures: Arc<Measures>,
 }
 
 impl MeasuredDisk {
-    fn file(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        Arc::new(MeasuredFile { file, measures: self.measures.clone() })
+    fn call<T>(&self, path: &Path, call: impl FnOnce(&dyn Disk, &Path) -> T) -> T {
+        self.measures.disk_calls.during(path, || call(&*self.disk, path))
+    }
+
+    fn file(&self, path: &Path, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        Arc::new(MeasuredFile { file, path: path.into(), measures: self.measures.clone() })
     }
 }
 
 impl Disk for MeasuredDisk {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.create_dir(dir)
+        self.call(dir, |disk, dir| disk.create_dir(dir))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
+        self.call(dir, |disk, dir| disk.list(dir))
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.disk.open_read(path)
+        self.call(path, |disk, path| disk.open_read(path))
     }
 
     fn open_write(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.disk.open_write(path).map(|file| self.file(file))
+        self.call(path, |disk, path| disk.open_write(path)).map(|file| self.file(path, file))
     }
 
     fn create_new(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.disk.create_new(path).map(|file| self.file(file))
+        self.call(path, |disk, path| disk.create_new(path)).map(|file| self.file(path, file))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
+        self.call(to, |disk, to| disk.rename(from, to))
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.link(from, to)
+        self.call(to, |disk, to| disk.link(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
+        self.call(path, |disk, path| disk.remove(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
+        self.call(dir, |disk, dir| disk.sync_dir(dir))
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
@@ -179,9 +203,15 @@ impl Disk for MeasuredDisk {
     }
 }
 
+impl MeasuredFile {
+    fn call<T>(&self, call: impl FnOnce() -> T) -> T {
+        self.measures.disk_calls.during(self.path.clone(), call)
+    }
+}
+
 impl DiskFile for MeasuredFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_at(offset, bytes)?;
+        self.call(|| self.file.write_at(offset, bytes))?;
         self.measures.written_bytes.inc_by(bytes.len() as u64);
         Ok(())
     }
@@ -195,12 +225,12 @@ impl DiskFile for MeasuredFile {
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.file.truncate(length)
+        self.call(|| self.file.truncate(length))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let began = Instant::now();
-        let synced = self.file.sync_data();
+        let synced = self.call(|| self.file.sync_data());
         self.measures.fsync_seconds.observe(began.elapsed().as_secs_f64());
         synced
     }

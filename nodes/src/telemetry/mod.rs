@@ -3,6 +3,7 @@
 //! Logs go to standard error, for people or as JSON. Traces go by OTLP to an endpoint, if one is configured; the
 //! context comes from and goes to others as a W3C `traceparent` ([`trace`]).
 
+pub mod disk_calls;
 pub mod heartbeat_rate;
 pub mod measures;
 mod sampler;
@@ -79,12 +80,12 @@ impl Drop for Telemetry {
 type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// openraft writes a line for each attempt to reach a member or to win an election: thirty a second in a region that is
-/// cut off. `peers::watch` reports lost members once.
+/// cut off. The NATS client does the same for its servers. The node's troubles say it once, with the cause.
 fn without_repetitions(directives: &str) -> String {
-    match directives.contains("openraft") {
-        true => directives.to_owned(),
-        false => format!("{directives},openraft=error"),
-    }
+    let quiet = [("openraft", "error"), ("async_nats", "off")]
+        .into_iter()
+        .filter(|(name, _)| !directives.contains(name));
+    quiet.fold(directives.to_owned(), |all, (name, level)| format!("{all},{name}={level}"))
 }
 
 fn lines(format: LogFormat, filter: EnvFilter) -> BoxedLayer {

@@ -1,114 +1,301 @@
-# Alerts of one muster cluster. `runbook` is the line of the operator's guide that says what to do.
+# Alerts of one muster cluster, generated from nodes/src/troubles/list.rs. The nodes detect; these rules say when to call whom.
 groups:
   - name: muster
     rules:
-      - alert: MusterNoLeader
-        # A cluster that does not answer at all has no such series.
-        expr: (sum(muster_raft_leads) or vector(0)) < 1
-        for: 30s
+      - alert: MusterNotServed
+        # Once for each cause, if the cluster has terminals.
+        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
+        for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node leads; nothing can be decided
-          runbook: docs/operating.md#no-leader
-      - alert: MusterNodeAway
-        expr: up{job="muster"} == 0
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          runbook: docs/members.md#a-node-is-gone-for-good
+          summary: "No node serves terminals: {{ $labels.code }}"
+          next_step: "{{ $labels.next_step }}"
+          runbook: "docs/troubles.md#{{ $labels.code | toLower }}"
       - alert: MusterNodeNotReady
         expr: muster_node_ready == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is not ready; `muster node health` says why"
-          runbook: docs/operating.md#when-it-rings
-      - alert: MusterStateDiffers
-        expr: muster_fold_digest_mismatch == 1
+          summary: "{{ $labels.instance }} is not ready"
+          next_step: "`muster node health` says why"
+          runbook: docs/troubles.md#where-to-look
+      - alert: MusterNodeAway
+        expr: up{job="muster"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "NODE_AWAY at {{ $labels.instance }}: a node does not answer"
+          next_step: "check its address, its machine and its log; `muster node --config …` starts it"
+          runbook: docs/troubles.md#node_away
+      - alert: MusterOutOfReach
+        expr: absent(muster_raft_leads)
+        for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "The state of {{ $labels.instance }} differs from another node's; automation stopped"
-          runbook: docs/operating.md#digests-differ
-      - alert: MusterBreakerOpen
-        expr: max(muster_breaker_open) == 1
-        labels: { severity: warning }
-        annotations:
-          summary: Automation restricted as many devices as it may, and stopped
-          runbook: docs/operating.md#breaker-open
-      - alert: MusterHeartbeatsFell
-        expr: max(rate(muster_fold_heartbeats_total[5m])) < 0.5 * max(rate(muster_fold_heartbeats_total[5m] offset 1h))
-        for: 10m
+          summary: "TOO_FEW_ANSWER: too few nodes answer to tell how the cluster is"
+          next_step: "check that the nodes run, and the addresses, the token and the authority with which they are asked"
+          runbook: docs/troubles.md#too_few_answer
+      - alert: MusterDiskHangs
+        expr: muster_trouble{code="DISK_HANGS"} == 1
+        for: 30s
         labels: { severity: critical }
         annotations:
-          summary: Fewer than half of the heartbeats of an hour ago arrive
-          runbook: docs/operating.md#devices-are-silent
-      - alert: MusterDevicesSilent
-        expr: max(muster_devices_silent) > 0.05 * sum(max by (legitimacy) (muster_devices))
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: More than one in twenty devices is silent
-          runbook: docs/operating.md#devices-are-silent
-      - alert: MusterVerdictsSlow
-        expr: histogram_quantile(0.99, sum by (le) (rate(muster_ingress_verdict_seconds_bucket[5m]))) > 1
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: One in a hundred verdicts takes longer than a second
-          runbook: docs/operating.md#a-node-lags
-      - alert: MusterNatsRefusesLogin
-        expr: muster_nats_state{state="refused"} == 1
+          summary: "DISK_HANGS at {{ $labels.instance }}: the disk of the log does not finish a write"
+          next_step: "check the disk or volume of this node (`dmesg`); the node goes on when the write returns"
+          runbook: docs/troubles.md#disk_hangs
+      - alert: MusterNoRoom
+        expr: muster_trouble{code="NO_ROOM"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "NATS does not take the login of {{ $labels.instance }}"
-          runbook: docs/operating.md#nats-refuses
-      - alert: MusterSecretsWithoutKey
-        expr: muster_secrets_without_key > 0
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} refuses devices, since its keyring lacks a key"
-          runbook: docs/keys.md#rotating
-      - alert: MusterRolloutStalled
-        expr: max(muster_updates_stalled) > 0
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: A rollout does not go on by itself
-          runbook: docs/software-update.md#a-rollout-that-stalls
+          summary: "NO_ROOM at {{ $labels.instance }}: the disk is nearly full, so the node accepts nothing"
+          next_step: "free space on its disk, or let `[retention]` remove old segments; it goes on by itself"
+          runbook: docs/troubles.md#no_room
       - alert: MusterDiskNearlyFull
-        expr: muster_disk_free_bytes < 5e9
+        expr: muster_trouble{code=~"DISK_LOW|NO_ROOM"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left for its data"
-          runbook: docs/operating.md#no-room
+          summary: "DISK_LOW at {{ $labels.instance }}: little space is left for the data"
+          next_step: "enlarge the disk, or let `[retention]` remove old segments"
+          runbook: docs/troubles.md#disk_low
+      - alert: MusterFolderHangs
+        expr: muster_trouble{code="FOLDER_HANGS"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "FOLDER_HANGS at {{ $labels.instance }}: the folder of the archive or of the snapshots does not answer"
+          next_step: "check the mount of that folder; the log grows until it answers"
+          runbook: docs/troubles.md#folder_hangs
       - alert: MusterLogDamaged
-        expr: muster_log_damaged > 0
+        expr: muster_trouble{code="LOG_DAMAGED"} == 1
+        for: 0s
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} found damage in its log; it mends it from its peers"
-          runbook: docs/operating.md#log-damaged
+          summary: "LOG_DAMAGED at {{ $labels.instance }}: the node found damage in its log, and mends it from its peers"
+          next_step: "check the disk; `log/damaged.json` names the file"
+          runbook: docs/troubles.md#log_damaged
+      - alert: MusterArchiveMixed
+        expr: muster_trouble{code="ARCHIVE_MIXED"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "ARCHIVE_MIXED at {{ $labels.instance }}: the archive has segments of two histories"
+          next_step: "move the segments of the earlier history to another folder"
+          runbook: docs/troubles.md#archive_mixed
       - alert: MusterArchiveFails
-        expr: increase(muster_archive_failures_total[1h]) > 0
+        expr: muster_trouble{code=~"ARCHIVE_FAILS|ARCHIVE_MIXED"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot archive its log"
-          runbook: docs/operating.md#archive-fails
+          summary: "ARCHIVE_FAILS at {{ $labels.instance }}: the log cannot be archived, so nothing is removed from the node"
+          next_step: "check the space, the mount and the rights of `retention.archive_directory`"
+          runbook: docs/troubles.md#archive_fails
+      - alert: MusterClockOff
+        expr: muster_trouble{code="CLOCK_OFF"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "CLOCK_OFF at {{ $labels.instance }}: the clock is off those of the other members, so the node does not lead"
+          next_step: "repair the time service of its machine"
+          runbook: docs/troubles.md#clock_off
+      - alert: MusterPeerLost
+        expr: muster_trouble{code="PEER_LOST"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "PEER_LOST at {{ $labels.instance }}: the node does not reach another member"
+          next_step: "check that the member runs, and the network and the certificates between the two"
+          runbook: docs/troubles.md#peer_lost
+      - alert: MusterNoLeader
+        expr: (sum(muster_raft_leads) or vector(0)) < 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "NO_LEADER: no node leads, so nothing can be decided"
+          next_step: "see that a majority of the members runs and reaches each other"
+          runbook: docs/troubles.md#no_leader
+      - alert: MusterNoQuorum
+        expr: muster_trouble{code="NO_QUORUM"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "NO_QUORUM at {{ $labels.instance }}: the node is in touch with no majority"
+          next_step: "look at the troubles of the other members, and at the network between them"
+          runbook: docs/troubles.md#no_quorum
+      - alert: MusterLogStandsStill
+        expr: muster_trouble{code="LOG_STANDS_STILL"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "LOG_STANDS_STILL at {{ $labels.instance }}: a leader and a majority answer, but nothing is committed"
+          next_step: "look at the disks and clocks of the members; if they are well, restart the leader"
+          runbook: docs/troubles.md#log_stands_still
+      - alert: MusterNodeLags
+        expr: muster_trouble{code="LAGGING"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "LAGGING at {{ $labels.instance }}: the node is behind the leader"
+          next_step: "wait: it catches up by itself; if not, check its disk and its link to the leader"
+          runbook: docs/troubles.md#lagging
+      - alert: MusterTimersDoNotFit
+        expr: muster_trouble{code="TIMERS_DO_NOT_FIT"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "TIMERS_DO_NOT_FIT at {{ $labels.instance }}: the timers of raft are too short for the distance between the members"
+          next_step: "set `raft.round_trip_ms` on every node, and restart them one at a time"
+          runbook: docs/troubles.md#timers_do_not_fit
+      - alert: MusterNatsCertificateExpired
+        expr: muster_trouble{code="NATS_CERTIFICATE_EXPIRED"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "NATS_CERTIFICATE_EXPIRED at {{ $labels.instance }}: the certificate of nats-server has expired, so no terminal can connect"
+          next_step: "give nats-server a new certificate, and reload it"
+          runbook: docs/troubles.md#nats_certificate_expired
+      - alert: MusterNatsUntrusted
+        expr: muster_trouble{code="NATS_UNTRUSTED"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "NATS_UNTRUSTED at {{ $labels.instance }}: nats-server runs, but the node does not trust its certificate"
+          next_step: "check that `nats.ca_file` signed the certificate, and that the host of `nats.urls` is a name in it"
+          runbook: docs/troubles.md#nats_untrusted
+      - alert: MusterNatsRefusesLogin
+        expr: muster_trouble{code="NATS_REFUSES"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "NATS_REFUSES at {{ $labels.instance }}: nats-server runs, but the node cannot use it"
+          next_step: "correct what it names: this node's login in `nats`, its user's rights, or the server's version"
+          runbook: docs/troubles.md#nats_refuses
+      - alert: MusterNatsUnreachable
+        expr: muster_trouble{code="NATS_UNREACHABLE"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "NATS_UNREACHABLE at {{ $labels.instance }}: NATS cannot be reached"
+          next_step: "see that a NATS server of `nats.urls` runs"
+          runbook: docs/troubles.md#nats_unreachable
+      - alert: MusterNatsDropsAnswers
+        expr: muster_trouble{code="NATS_DROPS_ANSWERS"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "NATS_DROPS_ANSWERS at {{ $labels.instance }}: nats-server does not let the node answer, so terminals get no verdicts"
+          next_step: "give the nodes' user the right to publish that `muster source` writes, and reload the server"
+          runbook: docs/troubles.md#nats_drops_answers
+      - alert: MusterNatsServerFails
+        expr: muster_trouble{code="NATS_SERVER_FAILS"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "NATS_SERVER_FAILS at {{ $labels.instance }}: a NATS server takes no new connections"
+          next_step: "check that server: whether it runs, its certificate, and its limits of connections and open files"
+          runbook: docs/troubles.md#nats_server_fails
+      - alert: MusterGateFails
+        expr: muster_trouble{code="GATE_FAILS"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "GATE_FAILS at {{ $labels.instance }}: the node cannot admit terminals to NATS"
+          next_step: "give nats-server the configuration that `muster source gate` writes with this keyring, and restart it"
+          runbook: docs/troubles.md#gate_fails
+      - alert: MusterSecretsWithoutKey
+        expr: muster_trouble{code="KEYS_LACKING"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "KEYS_LACKING at {{ $labels.instance }}: the keyring lacks a key, so the node refuses terminals"
+          next_step: "give it the keyring that has the key, and restart it"
+          runbook: docs/troubles.md#keys_lacking
+      - alert: MusterTerminalsRefused
+        expr: muster_trouble{code="TERMINALS_REFUSED"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "TERMINALS_REFUSED at {{ $labels.instance }}: terminals reach the cluster, and all of them are refused"
+          next_step: "look at `muster source bans`, and run `muster-agent doctor` on a terminal"
+          runbook: docs/troubles.md#terminals_refused
+      - alert: MusterTerminalsSilent
+        expr: max(muster_trouble{code="TERMINALS_SILENT"}) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "TERMINALS_SILENT: all terminals are silent"
+          next_step: "check the address, the certificate and the logins of NATS with `muster-agent doctor` on a terminal"
+          runbook: docs/troubles.md#terminals_silent
+      - alert: MusterHeartbeatsFell
+        expr: max(muster_trouble{code=~"HEARTBEATS_FELL|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "HEARTBEATS_FELL: fewer than half of the terminals are heard that were before"
+          next_step: "check NATS and the network of the regions that `muster top` shows as silent"
+          runbook: docs/troubles.md#heartbeats_fell
+      - alert: MusterDevicesSilent
+        expr: max(muster_trouble{code=~"DEVICES_SILENT|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "DEVICES_SILENT: more devices than usual are silent"
+          next_step: "check NATS and the network of their regions; `muster device list --silent` names the devices"
+          runbook: docs/troubles.md#devices_silent
+      - alert: MusterVerdictsSlow
+        expr: muster_trouble{code="VERDICTS_SLOW"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "VERDICTS_SLOW at {{ $labels.instance }}: one in a hundred verdicts takes longer than a second"
+          next_step: "look at `muster_disk_fsync_seconds`, and at the load of the nodes"
+          runbook: docs/troubles.md#verdicts_slow
+      - alert: MusterStateDiffers
+        expr: muster_trouble{code="STATE_DIFFERS"} == 1
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "STATE_DIFFERS at {{ $labels.instance }}: the members differ in their states or logs, so automation stopped"
+          next_step: "run `muster log verify` with the folders of all nodes"
+          runbook: docs/troubles.md#state_differs
+      - alert: MusterBreakerOpen
+        expr: max(muster_trouble{code="BREAKER_OPEN"}) == 1
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "BREAKER_OPEN: the breaker stopped automation"
+          next_step: "look at `muster case list` and `muster operation held`; then `muster operation reset-breaker --reason …` lets it go on"
+          runbook: docs/troubles.md#breaker_open
+      - alert: MusterHarmfulRule
+        expr: max(muster_trouble{code="HARMFUL_RULE"}) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "HARMFUL_RULE: a rule in force harms honest customers"
+          next_step: "adopt the rule that `muster cluster status` names as the remedy"
+          runbook: docs/troubles.md#harmful_rule
+      - alert: MusterRolloutStalled
+        expr: max(muster_trouble{code="ROLLOUT_STALLED"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "ROLLOUT_STALLED: a rollout does not go on by itself"
+          next_step: "`muster update status` says what it waits for"
+          runbook: docs/troubles.md#rollout_stalled
       - alert: MusterWebhookWaits
-        expr: max by (webhook) (muster_webhook_waiting_entries) > 1000
+        expr: muster_trouble{code="WEBHOOK_WAITS"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The receiver {{ $labels.webhook }} is slow or dead"
-          runbook: docs/operating.md#webhook-waits
+          summary: "WEBHOOK_WAITS at {{ $labels.instance }}: a receiver of webhooks is slow or dead"
+          next_step: "run `muster webhook test` on the leader to see what the receiver answers"
+          runbook: docs/troubles.md#webhook_waits
       - alert: MusterWebhooksDiffer
         expr: max(muster_webhook_receivers_digest) != min(muster_webhook_receivers_digest)
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: The nodes would tell different receivers
-          runbook: docs/operating.md#webhooks-differ
+          summary: "WEBHOOKS_DIFFER: after a change of leader other receivers would get the events"
+          next_step: "give every node the same `[[webhooks]]`"
+          runbook: docs/troubles.md#webhooks_differ

@@ -2,7 +2,6 @@
 
 mod backup;
 mod certify;
-mod regions;
 mod status;
 mod transfer;
 

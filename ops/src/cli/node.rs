@@ -6,9 +6,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use control::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
 use control::files::read_node_config;
-use control::output::joined;
+use control::output::{joined, name_of};
 use control::random::random_text;
-use nodes::api::shapes::Readiness;
+use nodes::api::shapes::{NotReadyReason, Readiness, TroubleView};
 use nodes::config::{NodeConfig, TokenDigest};
 use nodes::entropy::OsEntropy;
 use nodes::node::NodeError;
@@ -121,15 +121,25 @@ async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) 
         coded(UNREACHABLE, format!("the node at {} does not answer: {error:#}", config.api.listen))
     })?;
     let ready = serde_json::from_slice::<Readiness>(&body).ok().filter(|_| path != "live");
-    let why = joined(ready.iter().flat_map(|ready| &ready.why_not).map(why_not), "\n");
-    let text = if healthy { format!("the node is {is}") } else { format!("the node is not {is}\n{why}") };
+    let head = if healthy { format!("the node is {is}") } else { format!("the node is not {is}") };
+    let text = joined([head].into_iter().chain(ready.iter().flat_map(reasons)), "\n");
     // A supervisor asks for the exit code, which counts also if the words cannot be written.
     let _ = global.answer(fields! { healthy, ready }, &text);
     if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
 }
 
-fn why_not(why: &nodes::api::shapes::NotReadyReason) -> String {
-    format!("  {}: {}; {}", control::output::name_of(&why.code), why.message, why.what_to_do)
+/// A line for each trouble. A node of an earlier version says only why it is not ready.
+fn reasons(ready: &Readiness) -> Vec<String> {
+    let reason =
+        |why: &NotReadyReason| format!("  {}: {}; {}", name_of(&why.code), why.message, why.what_to_do);
+    let trouble = |TroubleView { code, what, next_step, not_ready, .. }: &TroubleView| {
+        let reason = not_ready.as_ref().map(name_of).filter(|reason| reason != code);
+        format!("  {}{code}: {what}; {next_step}", reason.map_or_else(String::new, |reason| reason + ": "))
+    };
+    match ready.troubles.is_empty() {
+        true => ready.why_not.iter().map(reason).collect(),
+        false => ready.troubles.iter().map(trouble).collect(),
+    }
 }
 
 /// The certificate is not verified as a client would: it may be a wildcard, name only addresses, or come from an authority that
@@ -218,12 +228,22 @@ mod tests {
 
     #[test]
     fn why_a_node_is_not_ready_is_said_by_the_documented_name() {
-        let why = nodes::api::shapes::NotReadyReason {
+        let why = NotReadyReason {
             code: nodes::api::shapes::NotReadyCode::NoRoom,
             message: "the disk is nearly full".to_owned(),
             what_to_do: "make room".to_owned(),
         };
-        assert_eq!(why_not(&why), "  NO_ROOM: the disk is nearly full; make room");
+        let mut ready = Readiness {
+            ready: false,
+            why_not: vec![why],
+            leader: None,
+            applied: 0,
+            lag_entries: 0,
+            troubles: Vec::new(),
+        };
+        assert_eq!(reasons(&ready), ["  NO_ROOM: the disk is nearly full; make room"]);
+        ready.troubles = vec![nodes::troubles::NATS_UNREACHABLE.because("refused").into()];
+        assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; see that"));
     }
 
     #[test]

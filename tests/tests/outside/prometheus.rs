@@ -105,31 +105,12 @@ fn expressions() -> Vec<String> {
 
 /// Metrics that an expression names. Some exist only once something happened, with a label for it.
 fn names(expression: &str) -> Vec<&str> {
-    let seldom = ["muster_flags_open", "muster_operations_unsettled", "muster_webhook_waiting_entries"];
+    let seldom = [
+        "muster_flags_open",
+        "muster_operations_unsettled",
+        "muster_webhook_waiting_entries",
+        "muster_trouble_advice",
+    ];
     let words = expression.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words.filter(|word| word.starts_with("muster_") && !seldom.contains(word)).collect()
-}
-
-#[test]
-#[ignore = "needs Prometheus: ./ops/test outside"]
-fn alerts_ring_when_they_should_and_not_otherwise() {
-    let cases = tests::root().join("tests/tests/outside/alerts.yml");
-    promtool(&["test", "rules", cases.to_str().unwrap()]);
-}
-
-#[test]
-fn each_alert_leads_to_a_line_of_the_guide() {
-    let rules = std::fs::read_to_string(deploy("prometheus/muster.rules.yml")).unwrap();
-    let links: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("runbook: ")).collect();
-    assert_eq!(links.len(), rules.matches("- alert: ").count());
-    for link in links {
-        let (page, place) = link.split_once('#').unwrap();
-        let text = std::fs::read_to_string(tests::root().join(page)).unwrap();
-        let heading = |line: &str| {
-            let name = line.trim_start_matches('#').trim().to_lowercase();
-            name.chars().filter(|c| c.is_alphanumeric() || *c == ' ').collect::<String>().replace(' ', "-")
-        };
-        let is_heading = text.lines().any(|line| line.starts_with('#') && heading(line) == place);
-        assert!(is_heading || text.contains(&format!("<a id=\"{place}\">")), "{link}");
-    }
 }

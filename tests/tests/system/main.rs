@@ -29,6 +29,7 @@ mod sales;
 mod starting_points;
 mod support;
 mod trace;
+mod troubles;
 mod typed_input;
 mod undo;
 mod update;

@@ -4,20 +4,23 @@
 //! The table of names stands in `docs/metrics.md` beside this crate's manifest; a test holds it against what is served.
 
 use crate::api::census::FleetCounts;
-use crate::api::{ApiDeps, ApiState, health};
+use crate::api::troubles::readiness::hanging_disk;
+use crate::api::{ApiDeps, ApiState, status, troubles};
 use crate::bus::BusHealth;
 use crate::ingress::IngressLevels;
 use crate::leader::automation::Automation;
 use crate::leader::distance::Distance;
 use crate::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
 use crate::telemetry::measures::Measures;
+use crate::troubles::{ALL, Finding, Seen, Trouble};
 use crate::webhooks::{WebhookReading, receivers_digest};
 use openraft::async_runtime::watch::WatchReceiver;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use std::fmt;
 use std::path::Path;
@@ -30,14 +33,35 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
     let mut page = Page::default();
     raft(&state.deps, &mut page);
     fold(&state.deps, counted, &mut page);
-    disk(&state.deps.config.data_directory, &mut page);
+    // Otherwise the scrape could hang with the disk.
+    if hanging_disk(state).is_none() {
+        disk(&state.deps.config.data_directory, &mut page);
+    }
     serving(state, &mut page);
     webhooks(&state.deps, &mut page);
     counters(state, &mut page);
     let (mut registry, mut text) = (measured(&state.deps.measures), String::new());
+    let found = troubles::all(state, &status::without_troubles(state, counted), counted);
+    present(&found, &mut page, &mut registry);
     registry.register_collector(Box::new(page));
     text::encode(&mut text, &registry)?;
     Ok(text)
+}
+
+fn present(found: &[Finding], page: &mut Page, registry: &mut Registry) {
+    let is_ready = found.iter().all(|finding| finding.trouble.unready.is_none());
+    page.gauge("node_ready", "1 if what devices send can be committed and answered", is_ready);
+    let of_nodes = ALL.iter().filter(|trouble| trouble.seen != Seen::FromOutside);
+    let each =
+        of_nodes.map(|trouble| (trouble.code, found.iter().any(|finding| finding.trouble == *trouble)));
+    page.gauges("trouble", "1 while this node has the trouble; see docs/troubles.md", "code", each);
+    let advice = Family::<Vec<(Text, Text)>, Gauge>::default();
+    for Trouble { code, severity, next_step, .. } in found.iter().map(|finding| finding.trouble) {
+        advice
+            .get_or_create(&vec![("code", *code), ("severity", severity.as_str()), ("next_step", *next_step)])
+            .set(1);
+    }
+    registry.register("trouble_advice", "1 for each trouble that this node has, with the next step", advice);
 }
 
 fn measured(measures: &Measures) -> Registry {
@@ -68,6 +92,13 @@ fn measured(measures: &Measures) -> Registry {
     registry.register_with_unit("archive", help, Unit::Bytes, measures.archived_bytes.clone());
     let help = "The last entry of this node's own log that is archived";
     registry.register("archive_log_index", help, measures.archived_through.clone());
+    let waiting = measures.archive.lock().as_ref().map_or(0, |archive| archive.waiting_segments);
+    let help = "Sealed segments that are not archived yet, since raft still needs their entries";
+    registry.register(
+        "archive_waiting_segments",
+        help,
+        ConstGauge::new(i64::try_from(waiting).unwrap_or(i64::MAX)),
+    );
     let help = "How often the archive could not be written since the start";
     registry.register("archive_failures", help, measures.archive_failures.clone());
     let help = "How often no snapshot was made because there was no room for it";
@@ -152,11 +183,6 @@ fn disk(data: &Path, page: &mut Page) {
 }
 
 fn serving(state: &ApiState, page: &mut Page) {
-    page.gauge(
-        "node_ready",
-        "1 if what devices send can be committed and answered",
-        health::judge(state).ready,
-    );
     let bus = state.deps.bus.borrow().clone();
     let states = [
         ("connected", matches!(bus, BusHealth::Connected)),

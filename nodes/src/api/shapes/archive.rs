@@ -14,10 +14,12 @@ pub struct ArchiveView {
     pub mixed: Option<String>,
     /// Folders of the histories that restores ended.
     pub earlier_histories: Vec<String>,
+    /// Sealed segments that are archived only once raft does not need their entries any more.
+    pub waiting_segments: u64,
 }
 
 impl From<ArchiveReport> for ArchiveView {
-    fn from(ArchiveReport { failure, mixed, earlier_histories }: ArchiveReport) -> Self {
-        ArchiveView { failure, mixed, earlier_histories }
+    fn from(ArchiveReport { failure, mixed, earlier_histories, waiting_segments }: ArchiveReport) -> Self {
+        ArchiveView { failure, mixed, earlier_histories, waiting_segments }
     }
 }

@@ -1,5 +1,7 @@
 //! Answers of the health checks.
 
+use super::TroubleView;
+pub use crate::troubles::NotReadyCode;
 use events::ids::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,6 +25,10 @@ pub struct Readiness {
     pub applied: LogIndex,
     /// Entries that a leader is known to have committed and this node has not applied.
     pub lag_entries: u64,
+    /// The node's troubles, also those with which it is ready. Without details and without those of automation, since
+    /// anybody may ask: `GET /v1/status` has all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub troubles: Vec<TroubleView>,
 }
 
 /// One reason why a node is not ready.
@@ -32,28 +38,4 @@ pub struct NotReadyReason {
     pub code: NotReadyCode,
     pub message: String,
     pub what_to_do: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-#[schema(as = WhyNotCode)]
-pub enum NotReadyCode {
-    /// The log is being opened, or repaired.
-    Starting,
-    /// It is about to stop, and answers what it took in.
-    Draining,
-    /// Storage or raft failed: the process is about to end.
-    Stopped,
-    /// No node leads, as far as this one knows.
-    NoLeader,
-    /// It leads, but no majority answers it or its clock is off; or the leader does not answer it.
-    NoQuorum,
-    /// The disk is nearly full, so it takes nothing in.
-    NoRoom,
-    /// It is too far behind the leader.
-    Lagging,
-    /// NATS cannot be reached, or must not be used.
-    NoBus,
-    /// It is not in the NATS queue group, so that nothing of what terminals send comes to it.
-    NotJoined,
 }

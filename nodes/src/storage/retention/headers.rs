@@ -71,6 +71,11 @@ impl Headers {
         self.segments[..self.history].iter().map(|(header, _)| header.identity)
     }
 
+    /// How many segments are sealed and still needed by an open of the log.
+    pub(super) fn sealed_and_needed(&self) -> u64 {
+        self.segments.len().saturating_sub(self.history + 1) as u64
+    }
+
     /// The last entry that the log held at the end of a segment of history, as the next one says.
     pub(super) fn last_after(&self, segment: u64) -> Option<LogIndex> {
         self.find(segment + 1)?.standing.last.map(|last| last.index)

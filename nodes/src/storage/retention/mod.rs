@@ -86,6 +86,8 @@ pub struct Holdings {
     pub archived_bytes: u64,
     /// The last entry that is archived.
     pub archived_through: Option<LogIndex>,
+    /// Sealed segments that are not archived yet, since raft may still read or cut them.
+    pub waiting_segments: u64,
     /// Those that may be removed, oldest first.
     pub removable: Vec<RemovableSegment>,
     /// Why nothing after them is archived, if the reason is damage or a full disk.
@@ -147,9 +149,15 @@ impl Retention {
             RetiredSegments::restore(&*self.disk, &self.log, &self.owner, known)?;
         }
         let headers = Headers::read(&*self.disk, &self.log, &self.owner)?;
+        let waiting_segments = headers.sealed_and_needed();
         let mut unfinished = headers.damage.as_ref().map(ToString::to_string);
         if headers.history().next().is_none() && names_in(&*self.disk, &self.archive)?.is_empty() {
-            return Ok(Holdings { log_bytes: headers.bytes(), unfinished, ..Holdings::default() });
+            return Ok(Holdings {
+                log_bytes: headers.bytes(),
+                waiting_segments,
+                unfinished,
+                ..Holdings::default()
+            });
         }
         let survey = self.keep_apart(self.survey(headers)?)?;
         let history_that_is = |archived| {
@@ -189,7 +197,13 @@ impl Retention {
             Some(RemovableSegment { segment, bytes: line.bytes, last_stamp: line.last_stamp })
         });
         let removable = removable.collect();
-        Ok(Holdings { log_bytes: headers.bytes(), removable, unfinished, ..manifest.holdings() })
+        Ok(Holdings {
+            log_bytes: headers.bytes(),
+            waiting_segments,
+            removable,
+            unfinished,
+            ..manifest.holdings()
+        })
     }
 
     /// The present state of log and archive, without archiving or removing anything.

@@ -104,6 +104,10 @@ fn every_closed_segment_is_copied_with_a_line_about_its_contents() {
     let (history, _) = history_in(&disk, LOG_DIR).unwrap();
     let holdings = retention(&disk).archive().unwrap();
     assert!(holdings.removable.len() > 3, "{holdings:?}");
+    let segments =
+        disk.as_disk().list(Path::new(LOG_DIR)).unwrap().iter().filter(|it| it.ends_with(".log")).count();
+    assert!(holdings.waiting_segments > 0, "entries above the floor fill several");
+    assert_eq!(holdings.archived_segments + holdings.waiting_segments + 1, segments as u64);
     let manifest = Manifest::read(&*disk.as_disk(), Path::new(ARCHIVE_DIR)).unwrap().unwrap();
     let mut next = 0;
     for (line, removable) in manifest.lines().iter().zip(&holdings.removable) {

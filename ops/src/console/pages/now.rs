@@ -13,6 +13,7 @@ use control::views::series;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::Role;
+use nodes::troubles::Severity;
 use projector::view::BreakerView;
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
@@ -60,8 +61,8 @@ fn state(now: &Overview, headline: &str) -> Markup {
     let work = now.work().filter(|work| work != headline);
     let is_calm = now.undecided == 0 && now.flags.values().all(|count| *count == 0);
     let (sign, picture) = match (now.troubles.is_empty(), is_calm) {
-        (false, _) => ("bad", "look"),
-        (true, false) => ("warn", "look"),
+        (false, _) if now.troubles[0].trouble.severity > Severity::Warning => ("bad", "look"),
+        (false, _) | (true, false) => ("warn", "look"),
         (true, true) => ("good", "well"),
     };
     html! {
@@ -72,8 +73,11 @@ fn state(now: &Overview, headline: &str) -> Markup {
         }
         @if !now.troubles.is_empty() || work.is_some() {
             ul.troubles {
-                @for trouble in &now.troubles {
-                    li { strong { (sentence(&trouble.what)) } p { (sentence(&trouble.next_step)) } }
+                @for one in &now.troubles {
+                    li.warn[one.trouble.severity == Severity::Warning] {
+                        strong { (sentence(&one.cause())) }
+                        p { (sentence(&one.trouble.next_step)) " " code title=(one.trouble.guide) { (one.trouble.code) } }
+                    }
                 }
                 @if let Some(work) = &work { li.work { strong { a href="/cases" { (work) } } } }
             }

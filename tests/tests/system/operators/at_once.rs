@@ -36,7 +36,10 @@ async fn operators_lose_no_change_and_take_no_old_state_for_new() {
     assert!(ran.stderr.contains("no node with a quorum") && ran.stderr.contains("s old"), "{}", ran.stderr);
     wait_until("a page that says its age", || browser.get("/device").contains("may lack changes"));
     let top = office.operator("alone", &[1]).json("top");
-    assert!(text(&top["troubles"][0]["what"]).contains("s old"), "{top}");
+    assert!(
+        top["troubles"].as_array().unwrap().iter().any(|it| text(&it["what"]).contains("s old")),
+        "{top}"
+    );
     office.heal().await;
 }
 

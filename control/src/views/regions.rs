@@ -1,14 +1,14 @@
 //! The cluster by region: nodes, terminals, round trips, and the effect of losing the region now.
 
-use control::output::Table;
-use control::views::leader;
+use super::leader;
+use crate::output::Table;
 use nodes::api::shapes::{MemberView, Status};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of one region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct RegionStatus {
+pub struct RegionStatus {
     pub region: String,
     /// Members that another member or the operator reaches, and all members.
     pub nodes_well: usize,
@@ -68,14 +68,14 @@ pub(super) fn by_region(answered: &[&Status], leader: Option<u64>) -> Vec<Region
     regions.into_iter().map(of).collect()
 }
 
-/// The table of regions with warnings; empty if there is only one region.
-pub(super) fn human_regions(regions: &[RegionStatus]) -> String {
+/// The table of regions; empty if there is only one region.
+#[must_use]
+pub fn human_regions(regions: &[RegionStatus]) -> String {
     if regions.len() < 2 {
         return String::new();
     }
     let mut table =
         Table::with_head(&["region", "nodes", "NATS", "terminals", "from the leader", "if it were lost now"]);
-    let mut dark = String::new();
     for region in regions {
         let distance = match region.from_leader_ms {
             _ if region.leads => "leads".to_owned(),
@@ -94,27 +94,8 @@ pub(super) fn human_regions(regions: &[RegionStatus]) -> String {
             distance,
             if region.dark { "it is lost".to_owned() } else { loss.to_owned() },
         ]);
-        if region.dark {
-            let effect = match region.others_go_on {
-                true => "the others go on, and its terminals keep their heartbeats until it is back",
-                false => "the others have no majority, so nothing can be decided until it is back",
-            };
-            dark.push_str(&format!(
-                "REGION {} IS DARK: none of its nodes answers; {effect}\n",
-                region.region
-            ));
-        }
     }
-    format!("{table}{dark}")
-}
-
-/// Configuration fields that do not match the measured round trips, each with the node's name.
-pub(super) fn misfits(answered: &[&Status]) -> Vec<String> {
-    let misfit = |status: &&Status| {
-        let why = status.distance.as_ref()?.misfit.as_ref()?;
-        Some(format!("{}: {why}", status.name))
-    };
-    answered.iter().filter_map(misfit).collect()
+    table.to_string()
 }
 
 #[cfg(test)]
@@ -137,12 +118,10 @@ mod tests {
     }
 
     #[test]
-    fn a_dark_region_is_named_with_the_effect_of_its_loss() {
+    fn each_region_is_shown_with_the_effect_of_its_loss() {
         let text = human_regions(&[region("ap", 0, true), region("eu", 1, false), region("us", 1, false)]);
-        assert!(text.contains("REGION ap IS DARK: none of its nodes answers; the others go on"), "{text}");
+        assert!(text.contains("it is lost"), "{text}");
         assert_eq!(text.matches("NOTHING COULD BE DECIDED").count(), 2, "{text}");
-        let text = human_regions(&[region("ap", 0, false), region("eu", 1, false), region("us", 0, false)]);
-        assert_eq!(text.matches("nothing can be decided until it is back").count(), 2, "{text}");
     }
 
     #[test]

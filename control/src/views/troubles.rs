@@ -1,0 +1,240 @@
+//! The troubles of a whole cluster: those that its nodes report, and those that only somebody who asks them all can see.
+//! `nodes::troubles` has the list.
+
+use super::leader::{agreed_leader, voters};
+use super::regions::{RegionStatus, by_region};
+use crate::api::Api;
+use crate::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, code_of, in_words, refusal_of};
+use anyhow::Result;
+use nodes::api::shapes::{DigestAt, NatsView, Role, Status, TroubleView};
+use nodes::api::troubles_in;
+use nodes::troubles::{self, Finding, Severity, position};
+use serde::Serialize;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// A trouble, with the nodes that have it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ClusterTrouble {
+    #[serde(flatten)]
+    pub trouble: TroubleView,
+    /// Their names; none for a trouble of the whole cluster.
+    pub nodes: Vec<String>,
+}
+
+impl ClusterTrouble {
+    /// The cause, after the nodes that have it.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        match self.nodes.is_empty() {
+            true => self.trouble.what.clone(),
+            false => format!("{}: {}", self.nodes.join(", "), self.trouble.what),
+        }
+    }
+}
+
+impl From<Finding> for ClusterTrouble {
+    fn from(finding: Finding) -> Self {
+        ClusterTrouble { trouble: finding.into(), nodes: Vec::new() }
+    }
+}
+
+impl fmt::Display for ClusterTrouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TroubleView { code, severity, next_step, guide, .. } = &self.trouble;
+        write!(f, "{} {code}: {}\n  → {next_step} ({guide})", severity.as_str(), self.cause())
+    }
+}
+
+/// The exit code of `muster cluster status` with a trouble of this severity.
+#[must_use]
+pub const fn exit_code(severity: Severity) -> i32 {
+    match severity {
+        Severity::Warning => 0,
+        Severity::Failure => CHECK_FAILED,
+        Severity::Outage => UNREACHABLE,
+    }
+}
+
+/// The answers of all nodes of a context to one question for their status.
+pub struct Survey {
+    /// By URL.
+    pub answers: Vec<(String, Result<Status>)>,
+}
+
+impl Survey {
+    pub async fn of(api: &Api) -> Self {
+        Survey { answers: api.get_from_each("/v1/status").await }
+    }
+
+    #[must_use]
+    pub fn answered(&self) -> Vec<&Status> {
+        self.answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect()
+    }
+
+    /// The status of the node with the newest state.
+    #[must_use]
+    pub fn newest(&self) -> Option<&Status> {
+        self.answered().into_iter().max_by_key(|status| status.applied)
+    }
+
+    /// The leader that a majority of the voters names.
+    #[must_use]
+    pub fn leader(&self) -> Option<u64> {
+        let answered = self.answered();
+        agreed_leader(&answered, voters(&answered)?)
+    }
+
+    #[must_use]
+    pub fn regions(&self) -> Vec<RegionStatus> {
+        by_region(&self.answered(), self.leader())
+    }
+
+    /// The worst first, and of equally bad ones causes before their effects.
+    #[must_use]
+    pub fn troubles(&self) -> Vec<ClusterTrouble> {
+        let mut found: Vec<ClusterTrouble> = self.seen_from_outside().into_iter().map(Into::into).collect();
+        let (newest, limit) = (self.newest().map(|status| status.node), self.limit_of_unready());
+        if newest.is_some() {
+            // The nodes that answer tell what the silence of another means.
+            found.iter_mut().for_each(|one| one.trouble.severity = Severity::Warning);
+        }
+        found.extend(self.between_nodes().into_iter().map(Into::into));
+        let has_no_leader = found.iter().any(|one| one.trouble.code == troubles::NO_LEADER.code);
+        for status in self.answered() {
+            for mut trouble in reported_by(status) {
+                let is_said = has_no_leader && trouble.code == troubles::NO_LEADER.code;
+                if is_said || (trouble.of_cluster && Some(status.node) != newest) {
+                    continue;
+                }
+                if trouble.not_ready.is_some() {
+                    trouble.severity = trouble.severity.min(limit);
+                }
+                let node = (!trouble.of_cluster).then(|| status.name.clone());
+                match found.iter_mut().find(|one| one.trouble == trouble) {
+                    Some(same) => same.nodes.extend(node),
+                    None => found.push(ClusterTrouble { trouble, nodes: node.into_iter().collect() }),
+                }
+            }
+        }
+        found.sort_by_key(|one| (Reverse(one.trouble.severity), position(&one.trouble.code)));
+        found
+    }
+
+    /// How bad it is that nodes are not ready: as bad as the node that is best off.
+    fn limit_of_unready(&self) -> Severity {
+        let answered = self.answered();
+        let worst = |status: &&Status| {
+            let unready = reported_by(status).into_iter().filter(|trouble| trouble.not_ready.is_some());
+            unready.map(|trouble| trouble.severity).max().unwrap_or(Severity::Warning)
+        };
+        let was_asked = |id| answered.iter().any(|status| status.node == id);
+        let mut members = answered.iter().flat_map(|status| &status.members);
+        let another_may_serve = members.any(|member| member.reachable && !was_asked(member.id));
+        let has_terminals = answered.iter().any(|status| status.counts.burned > 0);
+        match answered.iter().map(worst).min() {
+            Some(Severity::Outage) if !another_may_serve => Severity::Outage,
+            Some(Severity::Failure) if !another_may_serve && has_terminals => Severity::Failure,
+            _ => Severity::Warning,
+        }
+    }
+
+    fn seen_from_outside(&self) -> Vec<Finding> {
+        let failed =
+            self.answers.iter().filter_map(|(url, answer)| Some(without_answer(url, answer.as_ref().err()?)));
+        let unknown = crate::unknown_kinds::left_out().into_values();
+        failed.chain(unknown.map(|part| troubles::PROGRAM_OLDER.because(part))).collect()
+    }
+
+    fn between_nodes(&self) -> Vec<Finding> {
+        let answered = self.answered();
+        let mut found = Vec::from_iter(self.without_leader());
+        let is_reported = answered.iter().any(|status| !status.automation.running);
+        if !is_reported && differ(answered.iter().flat_map(|status| &status.digests)) {
+            found.push(troubles::STATE_DIFFERS.because("the state digests of the nodes differ"));
+        }
+        for RegionStatus { region, others_go_on, .. } in self.regions().iter().filter(|region| region.dark) {
+            let effect = match others_go_on {
+                true => "the others go on, and its terminals keep their heartbeats until it is back",
+                false => "the others have no majority, so nothing can be decided until it is back",
+            };
+            found
+                .push(troubles::REGION_DARK.because(format!("no node of region {region} answers; {effect}")));
+        }
+        let groups = self.by_receivers();
+        if groups.len() > 1 {
+            let what = format!("the receivers of webhooks differ between {}", groups.join(" and "));
+            found.push(troubles::WEBHOOKS_DIFFER.because(what));
+        }
+        found
+    }
+
+    fn without_leader(&self) -> Option<Finding> {
+        let answered = self.answered();
+        let voters = voters(&answered).filter(|_| self.leader().is_none())?;
+        let count = answered.iter().filter(|status| status.role != Role::Learner).count();
+        let sees_a_cluster = |status: &&Status| {
+            let reached =
+                status.members.iter().filter(|member| member.reachable && super::leader::votes(member));
+            status.leader.is_some() && 2 * reached.count() > voters
+        };
+        Some(match 2 * count <= voters && answered.iter().any(sees_a_cluster) {
+            true => troubles::TOO_FEW_ANSWER.because(format!(
+                "only {count} of {voters} voters answer this program, though the nodes reach each other"
+            )),
+            false => {
+                troubles::NO_LEADER.because("the nodes agree on no leader: the cluster accepts no changes")
+            }
+        })
+    }
+
+    /// The names of the nodes, in groups with the same receivers of webhooks. Older nodes do not report them.
+    #[must_use]
+    pub fn by_receivers(&self) -> Vec<String> {
+        let mut alike: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
+        for status in self.answered() {
+            if let Some(receivers) = status.webhook_receivers {
+                alike.entry(receivers).or_default().push(&status.name);
+            }
+        }
+        alike.values().map(|names| names.join(", ")).collect()
+    }
+}
+
+fn reported_by(status: &Status) -> Vec<TroubleView> {
+    status.troubles.clone().unwrap_or_else(|| {
+        let nats = status.nats.as_ref().and_then(NatsView::trouble);
+        troubles_in(status).into_iter().chain(nats).map(Into::into).collect()
+    })
+}
+
+/// The client has only the words of the TLS library's errors.
+fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
+    let why = in_words(error);
+    let says = |words: &[&str]| words.iter().any(|words| why.contains(words));
+    let is_refusal = code_of(error) == REFUSED;
+    let (trouble, does) = if says(&["invalid peer certificate"]) {
+        (&troubles::API_UNTRUSTED, "shows a certificate that does not fit this context")
+    } else if (is_refusal && refusal_of(error).is_some())
+        || says(&["alert: UnknownCA", "Certificate", "DecryptError"])
+    {
+        (&troubles::ACCESS_REFUSED, "refuses this context")
+    } else if is_refusal || says(&["corrupt message", "another shape"]) {
+        (&troubles::NOT_A_NODE, "is not the API of a node")
+    } else {
+        (&troubles::NODE_AWAY, "does not answer")
+    };
+    trouble.because(format!("{url} {does}: {why}"))
+}
+
+/// Whether two nodes of one level have different digests at one index.
+fn differ<'a>(digests: impl Iterator<Item = &'a DigestAt> + Clone) -> bool {
+    let all = || digests.clone();
+    all().any(|one| {
+        all().any(|other| (one.level, one.index) == (other.level, other.index) && one.digest != other.digest)
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+use super::*;
+use anyhow::anyhow;
+use nodes::troubles::{
+    ARCHIVE_MIXED, BREAKER_OPEN, CLOCK_OFF, DISK_HANGS, KEYS_LACKING, NATS_UNREACHABLE, NO_LEADER, NO_QUORUM,
+    NO_ROOM, TERMINALS_SILENT, Trouble,
+};
+use projector::view::{BreakerView, Counts};
+use serde_json::json;
+
+/// One of three nodes in three regions, which all reach each other and follow node 1.
+fn status(node: u64, troubles: &[&'static Trouble]) -> Status {
+    let member = |id: u64| json!({"id": id, "name": format!("node-{id}"), "region": format!("r{id}"), "address": "", "reachable": true});
+    let troubles: Vec<TroubleView> = troubles.iter().map(|trouble| trouble.found().into()).collect();
+    let status = json!({
+        "cluster": events::ids::ClusterId::from_bytes([1; 16]), "node": node, "name": format!("node-{node}"), "region": "",
+        "version": "", "role": "follower", "leader": 1, "term": 1, "applied": 7, "stamp": 1, "digests": [],
+        "automation": {"running": true}, "breaker": BreakerView::default(), "clock": {"verdict": "agrees"},
+        "members": ([1, 2, 3].map(member)), "counts": Counts { burned: 20, ..Counts::default() }, "counters": {},
+        "troubles": troubles,
+    });
+    serde_json::from_value(status).unwrap()
+}
+
+fn three(troubles: [&[&'static Trouble]; 3]) -> Vec<Status> {
+    (1..).zip(troubles).map(|(node, troubles)| status(node, troubles)).collect()
+}
+
+fn survey(statuses: Vec<Status>) -> Survey {
+    let mut answers: Vec<_> = statuses.into_iter().map(|status| (status.name.clone(), Ok(status))).collect();
+    answers.resize_with(3, || ("https://away".to_owned(), Err(anyhow!("connection refused"))));
+    Survey { answers }
+}
+
+/// The exit code, and the trouble that decides it.
+fn verdict(statuses: Vec<Status>) -> String {
+    let troubles = survey(statuses).troubles();
+    let first = troubles.first().map(|first| &first.trouble);
+    first.map_or_else(|| "0".to_owned(), |first| format!("{} {}", exit_code(first.severity), first.code))
+}
+
+fn each(mut statuses: Vec<Status>, change: impl Fn(&mut Status)) -> Vec<Status> {
+    statuses.iter_mut().for_each(change);
+    statuses
+}
+
+#[test]
+fn an_outage_decides_the_exit_code_before_a_failure_and_a_failure_before_a_warning() {
+    assert_eq!(verdict(three([&[], &[], &[]])), "0");
+    assert_eq!(verdict(three([&[&CLOCK_OFF], &[], &[]])), "0 CLOCK_OFF");
+    for failure in [&KEYS_LACKING, &ARCHIVE_MIXED, &BREAKER_OPEN, &TERMINALS_SILENT] {
+        let failed = three([&[&CLOCK_OFF], &[], &[failure]]);
+        assert_eq!(verdict(failed.clone()), format!("5 {}", failure.code));
+        assert_eq!(verdict(each(failed, |status| status.leader = None)), "3 NO_LEADER");
+    }
+    assert_eq!(verdict(Vec::new()), "3 NODE_AWAY");
+}
+
+#[test]
+fn a_node_that_is_not_ready_is_a_warning_while_another_serves() {
+    assert_eq!(verdict(three([&[], &[&NO_ROOM], &[&NO_LEADER]])), "0 NO_ROOM");
+    assert_eq!(verdict(three([&[&NATS_UNREACHABLE], &[&NO_ROOM], &[&NO_LEADER]])), "5 NO_ROOM");
+    assert_eq!(verdict(three([&[&NO_QUORUM], &[&DISK_HANGS], &[&DISK_HANGS]])), "3 DISK_HANGS");
+    let not_asked = vec![status(1, &[&NO_ROOM]), status(2, &[&NO_ROOM])];
+    assert_eq!(verdict(not_asked), "0 NODE_AWAY", "the others reach node 3, which may serve");
+}
+
+#[test]
+fn a_cluster_without_terminals_needs_no_nats() {
+    let without_nats = three([&[&NATS_UNREACHABLE]; 3]);
+    assert_eq!(verdict(without_nats.clone()), "5 NATS_UNREACHABLE");
+    assert_eq!(verdict(each(without_nats, |status| status.counts.burned = 0)), "0 NATS_UNREACHABLE");
+}
+
+#[test]
+fn nodes_that_this_program_does_not_reach_are_not_taken_for_a_lost_quorum() {
+    assert_eq!(verdict(vec![status(1, &[])]), "3 TOO_FEW_ANSWER");
+    let reaches = |up_to: u64| {
+        move |status: &mut Status| status.members.iter_mut().for_each(|it| it.reachable = it.id <= up_to)
+    };
+    assert_eq!(verdict(each(vec![status(1, &[])], reaches(1))), "3 NO_LEADER");
+    let dark = survey(each(vec![status(1, &[]), status(2, &[])], reaches(2))).troubles();
+    assert!(
+        dark[0]
+            .to_string()
+            .starts_with("failure REGION_DARK: no node of region r3 answers; the others go on")
+    );
+}
+
+#[test]
+fn a_node_of_an_earlier_version_is_judged_by_its_status() {
+    let earlier = || each(three([&[]; 3]), |status| status.troubles = None);
+    assert_eq!(verdict(earlier()), "0");
+    assert_eq!(verdict(each(earlier(), |status| status.breaker.open = true)), "5 BREAKER_OPEN");
+    let nats = NatsView { connected: false, refused: None, server: None, is_far: false };
+    assert_eq!(verdict(each(earlier(), |status| status.nats = Some(nats.clone()))), "5 NATS_UNREACHABLE");
+}
+
+#[test]
+fn the_same_trouble_of_several_nodes_is_one_line_and_a_fact_of_the_log_comes_from_the_newest() {
+    let mut statuses = three([&[&NO_ROOM], &[&NO_ROOM, &BREAKER_OPEN], &[]]);
+    statuses[1].applied = 3;
+    let causes: Vec<_> = survey(statuses).troubles().iter().map(ClusterTrouble::cause).collect();
+    assert_eq!(causes, [format!("node-1, node-2: {}", NO_ROOM.cause)]);
+}
+
+#[test]
+fn nodes_that_would_tell_other_receivers_are_named_by_whom_they_agree_with() {
+    let statuses =
+        each(three([&[]; 3]), |status| status.webhook_receivers = Some(7 * (status.node % 2) as u32));
+    assert!(survey(statuses).troubles()[0].cause().ends_with("differ between node-2 and node-1, node-3"));
+}
+
+#[test]
+fn digests_differ_at_one_index_of_one_level_and_not_because_none_is_in_common() {
+    let at = |level, index, byte| DigestAt { level, index, digest: projector::StateDigest([byte; 32]) };
+    assert!(!differ([at(6, 64, 1), at(6, 64, 1), at(6, 128, 2)].iter()));
+    assert!(!differ([at(5, 64, 1), at(6, 64, 2)].iter()), "an upgrade is under way");
+    let statuses = each(three([&[]; 3]), |status| status.digests = vec![at(6, 128, status.node as u8)]);
+    assert_eq!(verdict(statuses), "5 STATE_DIFFERS");
+}

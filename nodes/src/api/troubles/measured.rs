@@ -1,0 +1,82 @@
+//! The troubles that a node detects in what its status does not contain.
+
+use super::reported::FLEET_MIN;
+use crate::api::ApiState;
+use crate::api::census::FleetCounts;
+use crate::storage::LOG_FOLDER;
+use crate::troubles::{self, Finding};
+use projector::{Projector, RegionTerminals};
+use std::time::Duration;
+
+const DISK_LOW_BYTES: u64 = 5_000_000_000;
+/// The sync of a large snapshot may take a while.
+const FOLDER_HANGS_AFTER: Duration = Duration::from_secs(60);
+const WEBHOOK_WAITING_MAX: u64 = 1_000;
+
+pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> {
+    let deps = &state.deps;
+    let mut found = Vec::new();
+    let free_bytes = deps.disk_space.borrow().free_bytes;
+    if free_bytes < DISK_LOW_BYTES {
+        found
+            .push(troubles::DISK_LOW.because(format!("{} MB are left for its data", free_bytes / 1_000_000)));
+    }
+    let log = deps.config.data_directory.join(LOG_FOLDER);
+    let stuck = deps.measures.disk_calls.stuck(FOLDER_HANGS_AFTER, |path| !path.starts_with(&log));
+    found.extend(stuck.map(|what| troubles::FOLDER_HANGS.because(what)));
+    if deps.measures.damaged_segments.get() > 0 {
+        found.push(troubles::LOG_DAMAGED.found());
+    }
+    found.extend(unusually_silent(counted).map(|what| troubles::DEVICES_SILENT.because(what)));
+    if state.read(Projector::stalled_rollouts) > 0 {
+        found.push(troubles::ROLLOUT_STALLED.found());
+    }
+    for webhook in (deps.webhooks)().into_iter().filter(|webhook| webhook.waiting > WEBHOOK_WAITING_MAX) {
+        let what =
+            format!("the changes of {} entries wait for the receiver {}", webhook.waiting, webhook.name);
+        found.push(troubles::WEBHOOK_WAITS.because(what));
+    }
+    found
+}
+
+/// In many fleets people switch a large part of the devices off every night, so twice the number of a day ago is usual. A
+/// whole region that is silent never becomes usual.
+fn unusually_silent(counted: &FleetCounts) -> Option<String> {
+    let (mut all, mut count, mut regions) = (0, 0, Vec::new());
+    for (region, &RegionTerminals { heard, silent }) in &counted.terminals {
+        let a_day_ago = counted.silent_a_day_ago.get(region).copied().unwrap_or(0);
+        let usual = if heard == 0 && silent >= FLEET_MIN { 0 } else { 2 * a_day_ago };
+        all += heard + silent;
+        if silent > usual {
+            count += silent - usual;
+            // Terminals of an earlier version have no region.
+            regions.push(if region.is_empty() { "no region" } else { region });
+        }
+    }
+    // One in a hundred is normal, because people unplug terminals.
+    (count * 100 > all.max(100))
+        .then(|| format!("{count} more devices than usual are silent ({})", regions.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn devices_that_are_silent_every_night_are_no_trouble_and_a_region_that_stays_silent_is() {
+        let judged = |heard, silent| {
+            unusually_silent(&FleetCounts {
+                terminals: [
+                    ("eu".to_owned(), RegionTerminals { heard, silent }),
+                    ("us".to_owned(), RegionTerminals { heard: 1_000, silent: 3 }),
+                ]
+                .into(),
+                silent_a_day_ago: [("eu".to_owned(), 400)].into(),
+                ..FleetCounts::default()
+            })
+        };
+        assert_eq!(judged(600, 500), None);
+        assert_eq!(judged(100, 1_000).unwrap(), "203 more devices than usual are silent (eu, us)");
+        assert_eq!(judged(0, 400).unwrap(), "403 more devices than usual are silent (eu, us)");
+    }
+}

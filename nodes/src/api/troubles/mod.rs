@@ -1,0 +1,107 @@
+//! Detects this node's troubles (`crate::troubles` has the list), and writes their beginning and end to the log.
+//!
+//! | file | looks at |
+//! |---|---|
+//! | `readiness` | what keeps the node from serving now, and the board |
+//! | `reported` | the node's status |
+//! | `measured` | what the status does not contain |
+//! | `trends` | how the status changes |
+
+mod measured;
+pub(super) mod readiness;
+mod reported;
+mod trends;
+
+pub use reported::troubles_in;
+
+use super::census::FleetCounts;
+use super::shapes::Status;
+use super::{ApiState, status};
+use crate::troubles::{
+    DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL, NO_ROOM, NotReadyCode, Severity,
+    TERMINALS_REFUSED, TERMINALS_SILENT, Trouble, position,
+};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use trends::{Sample, Trends};
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A trouble is logged at this look, so that an election or a reconnection is not.
+const LOGGED_AT_LOOK: u32 = 3;
+/// It is logged again after so many looks, if its text changed.
+const LOOKS_PER_LINE: u32 = 60;
+
+/// While the first exists, the second would add nothing.
+static INCLUDES: [(&Trouble, &Trouble); 6] = [
+    (&NO_ROOM, &DISK_LOW),
+    (&TERMINALS_REFUSED, &TERMINALS_SILENT),
+    (&TERMINALS_REFUSED, &HEARTBEATS_FELL),
+    (&TERMINALS_REFUSED, &DEVICES_SILENT),
+    (&TERMINALS_SILENT, &HEARTBEATS_FELL),
+    (&TERMINALS_SILENT, &DEVICES_SILENT),
+];
+
+/// All troubles of this node now, in the order of the list.
+pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> Vec<Finding> {
+    let mut found = readiness::troubles(state);
+    found.extend(troubles_in(status));
+    found.extend(measured::troubles(state, counted));
+    let has = |trouble: &Trouble| found.iter().any(|finding| finding.trouble == trouble);
+    let mut included: Vec<_> =
+        INCLUDES.iter().filter(|(worse, _)| has(worse)).map(|(_, lesser)| *lesser).collect();
+    if found.iter().any(|finding| finding.trouble.unready == Some(NotReadyCode::NoBus)) {
+        included.push(&GATE_FAILS);
+    }
+    found.retain(|finding| !included.contains(&finding.trouble));
+    found.sort_by_key(|finding| position(finding.trouble.code));
+    found
+}
+
+/// Looks once a second, also while nobody asks.
+pub(super) async fn watch(state: ApiState) {
+    let (mut trends, mut log) = (Trends::default(), TroubleLog::default());
+    loop {
+        let counted = state.census.now(&state).await;
+        let status = status::without_troubles(&state, &counted);
+        for (trouble, what) in trends.after(Sample::of(&status, &state.deps.measures)) {
+            state.deps.measures.troubles.set(trouble, what);
+        }
+        let found = all(&state, &status, &counted);
+        log.follow(&found);
+        *state.last_troubles.lock() = found;
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// By code, the looks that a trouble has lasted, and its last line.
+#[derive(Default)]
+struct TroubleLog(BTreeMap<&'static str, (u32, Option<String>)>);
+
+impl TroubleLog {
+    fn follow(&mut self, found: &[Finding]) {
+        self.0.retain(|code, (_, logged)| {
+            let lasts = found.iter().any(|finding| finding.trouble.code == *code);
+            if !lasts && logged.is_some() {
+                tracing::info!(trouble = code, "the trouble is over");
+            }
+            lasts
+        });
+        for same in found.chunk_by(|one, other| one.trouble == other.trouble) {
+            let Trouble { code, severity, next_step, .. } = same[0].trouble;
+            let what = same.iter().map(|finding| finding.what.as_str()).collect::<Vec<_>>().join("; ");
+            let (looks, logged) = self.0.entry(code).or_default();
+            *looks = (*looks + 1) % LOOKS_PER_LINE;
+            if *looks != LOGGED_AT_LOOK || logged.as_ref() == Some(&what) {
+                continue;
+            }
+            let guide = same[0].trouble.guide();
+            match severity {
+                Severity::Warning => tracing::warn!(trouble = code, next_step, guide, "{what}"),
+                Severity::Failure | Severity::Outage => {
+                    tracing::error!(trouble = code, next_step, guide, "{what}")
+                }
+            }
+            *logged = Some(what);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! What keeps this node from serving now. Health checks ask without a token, so all of this is cheap.
+
+use crate::api::ApiState;
+use crate::bus::BusHealth;
+use crate::raft::leadership::Leadership;
+use crate::raft_types::TypeConfig;
+use crate::storage::LOG_FOLDER;
+use crate::storage::disk_space::DiskSpace;
+use crate::troubles::{self, Finding, NotReadyCode};
+use events::ids::NodeId;
+use openraft::RaftMetrics;
+use openraft::async_runtime::watch::WatchReceiver;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// A write to the log takes milliseconds.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
+
+/// The troubles that make this node not ready, and all that its parts raised.
+pub fn troubles(state: &ApiState) -> Vec<Finding> {
+    let deps = &state.deps;
+    let metrics = deps.raft.metrics().borrow_watched().clone();
+    let mut found = deps.measures.troubles.raised();
+    if state.draining.load(Ordering::Relaxed) {
+        found.push(troubles::DRAINING.found());
+    }
+    found.extend(hanging_disk(state));
+    found.extend(against_commits(state, &metrics));
+    let has = |found: &[Finding], code| found.iter().any(|finding| finding.trouble.unready == Some(code));
+    let bus = deps.bus.borrow().clone();
+    match bus {
+        BusHealth::Refused(why) => found.push(troubles::NATS_REFUSES.because(why)),
+        // The probe of the servers usually knows more.
+        BusHealth::Disconnected if !has(&found, NotReadyCode::NoBus) => {
+            found.push(troubles::NATS_UNREACHABLE.found());
+        }
+        BusHealth::Disconnected | BusHealth::Connected => {}
+    }
+    // A node that cannot commit leaves the group by itself, so this is reported only without another cause.
+    if found.iter().all(|finding| finding.trouble.unready.is_none()) && !*deps.joined.borrow() {
+        found.push(troubles::NOT_JOINED.found());
+    }
+    found
+}
+
+pub fn hanging_disk(state: &ApiState) -> Option<Finding> {
+    let log = state.deps.config.data_directory.join(LOG_FOLDER);
+    let what = state.deps.measures.disk_calls.stuck(HANGS_AFTER, |path| path.starts_with(&log))?;
+    Some(troubles::DISK_HANGS.because(what))
+}
+
+fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<Finding> {
+    if let Err(error) = &metrics.running_state {
+        return vec![troubles::STOPPED.because(error.to_string())];
+    }
+    let deps = &state.deps;
+    let space = *deps.disk_space.borrow();
+    let DiskSpace { free_bytes, reserve_bytes } = space;
+    let (lag, bound) = (lag_entries(state, metrics), deps.config.api.limits.ready_lag_entries);
+    let mut is_behind = lag > bound;
+    let mut found = Vec::new();
+    match Leadership::of(metrics) {
+        _ if !space.is_enough() => found.push(troubles::NO_ROOM.because(format!(
+            "the disk is nearly full: {free_bytes} bytes are left, less than {reserve_bytes}, so the node accepts nothing"
+        ))),
+        Leadership::Nobody => found.push(troubles::NO_LEADER.because("no node leads, as far as this one knows")),
+        _ if *deps.serving.borrow() => {}
+        Leadership::Here { .. } | Leadership::HereSoon => {
+            found.push(troubles::NO_QUORUM.because(why_the_leader_waits(state, metrics)));
+        }
+        Leadership::Elsewhere(leader) if answers(state, leader.node) => is_behind = true,
+        Leadership::Elsewhere(leader) => {
+            found.push(troubles::NO_QUORUM.because(format!("the leader (node {}) does not answer", leader.node)));
+        }
+    }
+    if is_behind {
+        found.push(troubles::LAGGING.because(format!("it is {lag} entries behind the leader")));
+    }
+    found
+}
+
+fn answers(state: &ApiState, peer: NodeId) -> bool {
+    state.deps.reports.borrow().get(&peer).is_some_and(|report| report.reachable)
+}
+
+/// Names the members that the leader waits for, so that nobody looks for the fault at the leader.
+fn why_the_leader_waits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> String {
+    if state.deps.clock_guard.verdict().is_off() {
+        return "it leads, but its clock is off those of the others".to_owned();
+    }
+    let peers = metrics.replication.iter().flatten().filter(|(peer, _)| **peer != metrics.id);
+    let waited_for = peers.filter_map(|(&peer, matched)| match answers(state, peer) {
+        false => Some(format!("node {peer} does not answer")),
+        true if matched.map(|at| at.index) < metrics.last_log_index => {
+            Some(format!("node {peer} answers, but stores no entries"))
+        }
+        true => None,
+    });
+    ["it leads, and waits for a majority".to_owned()]
+        .into_iter()
+        .chain(waited_for)
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Entries that are known to be committed, from the leader or from what another node applied, and are not applied here.
+pub fn lag_entries(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> u64 {
+    let told = metrics.cluster_committed.map_or(0, |log_id| log_id.index);
+    let reports = state.deps.reports.borrow().clone();
+    let peers = reports.values().filter_map(|report| report.status.as_ref()).map(|status| status.applied);
+    peers.max().unwrap_or(0).max(told).saturating_sub(state.read(|fold| fold.applied()))
+}

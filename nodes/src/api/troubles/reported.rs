@@ -1,0 +1,117 @@
+//! The troubles that a node's status shows.
+
+use crate::api::shapes::{ClockView, KeyUse, NatsView, Status};
+use crate::troubles::{self, Finding};
+use events::time::Timestamp;
+use projector::PartView;
+use projector::view::BreakerView;
+use std::time::Duration;
+
+/// Fewer terminals may well be switched off all at once.
+pub(super) const FLEET_MIN: u64 = 10;
+
+/// The troubles that follow from the other fields of a status. A node of an earlier version reports no troubles, so its
+/// clients call this.
+#[must_use]
+pub fn troubles_in(status: &Status) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if let Some(archive) = &status.archive {
+        found.extend(archive.mixed.iter().map(|why| troubles::ARCHIVE_MIXED.because(why)));
+        let fails = |why| troubles::ARCHIVE_FAILS.because(format!("the log cannot be archived: {why}"));
+        found.extend(archive.failure.iter().map(fails));
+    }
+    if let ClockView::Off { by_millis } = status.clock {
+        // A positive difference of the others means that this clock is behind.
+        let way = if by_millis < 0 { "ahead of" } else { "behind" };
+        let time = humantime::format_duration(Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000));
+        found.push(troubles::CLOCK_OFF.because(format!("its clock is {time} {way} those of the others")));
+    }
+    for member in status.members.iter().filter(|member| !member.reachable) {
+        let lost = |why| troubles::PEER_LOST.because(format!("it does not reach {}: {why}", member.name));
+        found.extend(member.why.iter().map(lost));
+    }
+    let misfit = status.distance.iter().flat_map(|distance| &distance.misfit);
+    found.extend(misfit.map(|why| troubles::TIMERS_DO_NOT_FIT.because(why)));
+    for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
+        found.push(troubles::KEYS_LACKING.because(format!(
+            "its keyring lacks {purpose} key {key}, which encrypts {secrets} secrets: it refuses their terminals"
+        )));
+    }
+    let (heard, silent) = heard_and_silent(status);
+    if are_all_silent(heard, silent) {
+        let what = format!("{silent} of {} terminals are silent", heard + silent);
+        found.push(troubles::TERMINALS_SILENT.because(what));
+    }
+    let differs = |why| troubles::STATE_DIFFERS.because(format!("automation stopped: {why}"));
+    found.extend(status.automation.why.iter().map(differs));
+    found.extend(at_the_breaker(status).map(|what| troubles::BREAKER_OPEN.because(what)));
+    found.extend(status.harmful_rules.iter().map(|rule| troubles::HARMFUL_RULE.because(rule)));
+    found
+}
+
+impl NatsView {
+    /// For the status of a node of an earlier version, which does not say more.
+    #[must_use]
+    pub fn trouble(&self) -> Option<Finding> {
+        match &self.refused {
+            Some(why) => Some(troubles::NATS_REFUSES.because(why)),
+            None => (!self.connected).then(|| troubles::NATS_UNREACHABLE.found()),
+        }
+    }
+}
+
+pub(super) fn heard_and_silent(status: &Status) -> (u64, u64) {
+    let regions = status.terminals.values();
+    regions.fold((0, 0), |(heard, silent), region| (heard + region.heard, silent + region.silent))
+}
+
+/// A few that are still connected, or that somebody runs in a lab, do not hide an outage.
+pub(super) fn are_all_silent(heard: u64, silent: u64) -> bool {
+    silent >= FLEET_MIN && heard * 100 < silent
+}
+
+fn at_the_breaker(status: &Status) -> Option<String> {
+    let BreakerView { open, tripped, restricted, limit, period, until, .. } = status.breaker;
+    let part = |PartView { part, restricted, limit, period, until, .. }: &PartView| {
+        let until = stopped_until(*until);
+        format!(
+            "for {part}{until} after it restricted {restricted} of at most {limit} devices there within {period}"
+        )
+    };
+    let stopped = if tripped {
+        "a person stopped automation".to_owned()
+    } else if open {
+        let until = stopped_until(until);
+        format!(
+            "automation stopped{until} after it restricted {restricted} of at most {limit} devices within {period}"
+        )
+    } else if status.stopped_parts.is_empty() {
+        return None;
+    } else {
+        format!(
+            "automation stopped {}",
+            status.stopped_parts.iter().map(part).collect::<Vec<_>>().join(", and ")
+        )
+    };
+    Some(match status.held_steps {
+        0 => stopped,
+        1 => format!("{stopped}; 1 more step waits"),
+        steps => format!("{stopped}; {steps} more steps wait"),
+    })
+}
+
+/// Nodes of earlier versions do not say when a breaker closes.
+fn stopped_until(until: Timestamp) -> String {
+    if until == Timestamp::ZERO { String::new() } else { format!(" until {until}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fleet_is_silent_even_if_a_few_are_heard_and_a_handful_of_terminals_is_no_fleet() {
+        assert!(are_all_silent(0, 10) && are_all_silent(50, 1_000_000));
+        assert!(!are_all_silent(0, 0) && !are_all_silent(0, 9) && !are_all_silent(50_000, 950_000));
+    }
+}

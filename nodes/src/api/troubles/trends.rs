@@ -1,0 +1,176 @@
+//! The troubles that show only over time. Time is counted in looks, one a second, so that a process that was suspended finds
+//! nothing because of that.
+
+use super::reported::{FLEET_MIN, are_all_silent, heard_and_silent};
+use crate::api::shapes::{MemberStanding, MemberView, Status};
+use crate::telemetry::measures::Measures;
+use crate::troubles::{self, Trouble};
+use events::ids::LogIndex;
+use std::collections::{BTreeMap, VecDeque};
+
+/// A leader commits at least one entry a second.
+const STILL_LOOKS_MAX: u64 = 10;
+const MINUTE: usize = 60;
+const HOUR: usize = 3_600;
+/// Fewer slow verdicts or refusals in a minute mean nothing.
+const COUNT_MIN: u64 = 3;
+
+/// What one look found.
+#[derive(Clone, Default)]
+pub(super) struct Sample {
+    /// The last entry that any member applied; none unless a leader and a majority of the voters answer.
+    applied: Option<LogIndex>,
+    heard: u64,
+    silent: u64,
+    /// Since the start, as the two below.
+    verdicts: u64,
+    slow_verdicts: u64,
+    /// Messages and logins, by the name of their counter.
+    refused: BTreeMap<String, u64>,
+}
+
+impl Sample {
+    pub fn of(status: &Status, measures: &Measures) -> Self {
+        let votes = |member: &&MemberView| {
+            matches!(member.standing, Some(MemberStanding::Voter | MemberStanding::Leaving))
+        };
+        let voters: Vec<_> = status.members.iter().filter(votes).collect();
+        let answering: Vec<_> = voters.iter().filter(|member| member.reachable).collect();
+        let could_commit = 2 * answering.len() > voters.len()
+            && answering.iter().any(|member| Some(member.id) == status.leader);
+        let (heard, silent) = heard_and_silent(status);
+        let refused = status.counters.iter().filter(|(name, _)| {
+            // A node that cannot commit has another trouble.
+            name.starts_with("gate_refused_")
+                || (name.starts_with("ingress_refused_") && !name.ends_with("UNAVAILABLE"))
+        });
+        Sample {
+            applied: status.members.iter().filter_map(|member| member.applied).max().filter(|_| could_commit),
+            heard,
+            silent,
+            verdicts: status.counters.get("ingress_verdicts").copied().unwrap_or(0),
+            slow_verdicts: measures.slow_verdicts.get(),
+            refused: refused.map(|(name, count)| (name.to_lowercase(), *count)).collect(),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Trends {
+    /// The samples of the last minute, the oldest first.
+    minute: VecDeque<Sample>,
+    /// The terminals that were heard at each look of the last hour.
+    hour: VecDeque<u64>,
+    still_looks: u64,
+}
+
+impl Trends {
+    /// Each trouble of this file, with its cause if it exists after this look.
+    pub fn after(&mut self, now: Sample) -> [(&'static Trouble, Option<String>); 4] {
+        let stands =
+            now.applied.is_some() && self.minute.back().is_some_and(|last| last.applied == now.applied);
+        self.still_looks = if stands { self.still_looks + 1 } else { 0 };
+        let found = [
+            (&troubles::LOG_STANDS_STILL, self.stands_still(&now)),
+            (&troubles::TERMINALS_REFUSED, self.refused(&now)),
+            (&troubles::HEARTBEATS_FELL, self.fell(&now)),
+            (&troubles::VERDICTS_SLOW, self.slow(&now)),
+        ];
+        keep(&mut self.hour, now.heard, HOUR);
+        keep(&mut self.minute, now, MINUTE);
+        found
+    }
+
+    fn stands_still(&self, now: &Sample) -> Option<String> {
+        let applied = now.applied.filter(|_| self.still_looks >= STILL_LOOKS_MAX)?;
+        Some(format!("a leader and a majority answer, but nothing was committed after entry {applied}"))
+    }
+
+    /// Refusals alone raise nothing, since anybody can cause them. They only tell why a fleet is silent.
+    fn refused(&self, now: &Sample) -> Option<String> {
+        let is_silent = |sample: &&Sample| are_all_silent(sample.heard, sample.silent);
+        let since = self.minute.iter().rev().take_while(is_silent).last().filter(|_| is_silent(&now))?;
+        let lately = |(name, count): (&String, &u64)| {
+            (count.saturating_sub(since.refused.get(name).copied().unwrap_or(0)), name.clone())
+        };
+        let (count, name) = now.refused.iter().map(lately).max()?;
+        // Terminals try again within minutes, and each node sees its share.
+        (count >= COUNT_MIN.max(now.silent / 50)).then(|| {
+            format!(
+                "{} terminals are silent, and it refused {count} attempts within a minute ({name})",
+                now.silent
+            )
+        })
+    }
+
+    fn fell(&self, now: &Sample) -> Option<String> {
+        let before = *self.hour.front().filter(|_| self.hour.len() == HOUR)?;
+        (2 * now.heard < before && before - now.heard >= FLEET_MIN)
+            .then(|| format!("{} terminals are heard; an hour ago {before} were", now.heard))
+    }
+
+    fn slow(&self, now: &Sample) -> Option<String> {
+        let before = self.minute.front()?;
+        let (slow, all) = (now.slow_verdicts - before.slow_verdicts, now.verdicts - before.verdicts);
+        (slow >= COUNT_MIN && slow * 100 > all)
+            .then(|| format!("{slow} of {all} verdicts of the last minute took longer than a second"))
+    }
+}
+
+fn keep<T>(values: &mut VecDeque<T>, value: T, count: usize) {
+    if values.len() == count {
+        values.pop_front();
+    }
+    values.push_back(value);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The codes after so many looks, each with the sample of its number.
+    fn after(trends: &mut Trends, looks: u64, sample: impl Fn(u64) -> Sample) -> Vec<&'static str> {
+        let last = (0..looks).map(|look| trends.after(sample(look))).last().unwrap();
+        last.into_iter().filter(|(_, what)| what.is_some()).map(|(trouble, _)| trouble.code).collect()
+    }
+
+    #[test]
+    fn a_log_stands_still_only_if_it_could_move() {
+        let (trends, at) = (&mut Trends::default(), |applied| Sample { applied, ..Sample::default() });
+        assert!(after(trends, 30, |look| at(Some(look / 5))).is_empty());
+        assert!(after(trends, 30, |_| at(None)).is_empty(), "there is no leader, which is another trouble");
+        assert!(after(trends, 10, |_| at(Some(7))).is_empty());
+        assert_eq!(after(trends, 1, |_| at(Some(7))), ["LOG_STANDS_STILL"]);
+        assert!(after(trends, 1, |_| at(Some(8))).is_empty());
+    }
+
+    #[test]
+    fn a_flood_of_refusals_is_no_trouble_while_terminals_are_served_and_is_not_blamed_for_a_later_silence() {
+        let trends = &mut Trends::default();
+        let at = |heard, count| {
+            let refused = [("gate_refused_unproven".to_owned(), count)].into();
+            Sample { heard, silent: 1_000 - heard, refused, ..Sample::default() }
+        };
+        assert!(after(trends, 100, |look| at(900, look * 1_000)).is_empty());
+        assert!(after(trends, 10, |look| at(0, 100_000 + look)).is_empty(), "too few to be the fleet");
+        assert_eq!(after(trends, 10, |look| at(0, 100_010 + 5 * look)), ["TERMINALS_REFUSED"]);
+        assert!(after(trends, 1, |_| at(900, 200_000)).is_empty());
+    }
+
+    #[test]
+    fn heartbeats_fell_if_fewer_than_half_are_heard_and_a_quiet_hour_is_no_trouble() {
+        let (trends, at) = (&mut Trends::default(), |heard| Sample { heard, ..Sample::default() });
+        assert!(after(trends, 4_000, |_| at(600)).is_empty());
+        assert!(after(trends, 1_000, |_| at(400)).is_empty());
+        assert_eq!(after(trends, 1_000, |_| at(100)), ["HEARTBEATS_FELL"]);
+    }
+
+    #[test]
+    fn verdicts_are_slow_if_more_than_one_in_a_hundred_is() {
+        let with = |slow| {
+            move |look| Sample { verdicts: 1_000 * look, slow_verdicts: slow * look, ..Sample::default() }
+        };
+        assert!(after(&mut Trends::default(), 100, with(10)).is_empty());
+        assert_eq!(after(&mut Trends::default(), 100, with(11)), ["VERDICTS_SLOW"]);
+    }
+}

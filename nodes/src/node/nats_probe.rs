@@ -1,0 +1,113 @@
+//! Connects anew to the NATS servers, as a terminal would. The node's own connection is old and stays open, so it shows
+//! neither an expired certificate nor a server that takes no more connections.
+
+use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
+use crate::telemetry::measures::Measures;
+use crate::troubles::{
+    Finding, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_SERVER_FAILS, NATS_UNREACHABLE,
+    NATS_UNTRUSTED,
+};
+use events::time::Timestamp;
+use rustls::CertificateError;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+const PROBE_EVERY: Duration = Duration::from_secs(5);
+/// The server reports each dropped answer, and nothing when the right is back.
+const DROPS_FOR: Duration = Duration::from_secs(10);
+
+/// Probes at an interval, and whenever the node's own connection changes.
+pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
+    let (mut health, mut failed_before, board) = (bus.health(), false, &measures.troubles);
+    loop {
+        let is_away = *health.borrow_and_update() == BusHealth::Disconnected;
+        if !is_away {
+            [&NATS_UNREACHABLE, &NATS_UNTRUSTED].into_iter().for_each(|trouble| board.set(trouble, None));
+        }
+        let probe = async {
+            let BusProbe { servers, dropped_answer } = bus.probe().await;
+            if dropped_answer {
+                board.raise_for(NATS_DROPS_ANSWERS.found(), DROPS_FOR);
+            }
+            let found = judge(&servers, is_away);
+            // A busy server may miss one probe.
+            let is_repeated = std::mem::replace(&mut failed_before, found.is_some());
+            let found = found.filter(|found| is_repeated || *found.trouble != NATS_SERVER_FAILS);
+            for trouble in [&NATS_CERTIFICATE_EXPIRED, &NATS_UNTRUSTED, &NATS_UNREACHABLE, &NATS_SERVER_FAILS]
+            {
+                let own = found.as_ref().filter(|found| found.trouble == trouble);
+                board.set(trouble, own.map(|found| found.what.clone()));
+            }
+            tokio::time::sleep(PROBE_EVERY).await;
+        };
+        tokio::select! {
+            () = probe => {}
+            Ok(()) = health.changed() => {}
+        }
+    }
+}
+
+/// `is_away`: the node has no connection itself.
+fn judge(servers: &[ServerProbe], is_away: bool) -> Option<Finding> {
+    let failed: Vec<_> =
+        servers.iter().filter_map(|server| Some((&server.address, server.outcome.as_ref().err()?))).collect();
+    let certificates = || failed.iter().filter_map(|(_, error)| certificate_error(error));
+    let trouble = if failed.is_empty() {
+        return None;
+    } else if failed.len() == servers.len() && certificates().any(|error| ended_at(error).is_some()) {
+        &NATS_CERTIFICATE_EXPIRED
+    } else if !is_away {
+        &NATS_SERVER_FAILS
+    } else if certificates().next().is_some() {
+        &NATS_UNTRUSTED
+    } else {
+        &NATS_UNREACHABLE
+    };
+    let each = failed.iter().map(|(address, error)| match certificate_error(error).and_then(ended_at) {
+        Some(end) => format!("{address}: valid until {end}"),
+        None => format!("{address}: {error}"),
+    });
+    Some(trouble.because(format!("{} ({})", trouble.cause, each.collect::<Vec<_>>().join("; "))))
+}
+
+fn certificate_error(error: &io::Error) -> Option<&CertificateError> {
+    match error.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(error) => Some(error),
+        _ => None,
+    }
+}
+
+fn ended_at(error: &CertificateError) -> Option<Timestamp> {
+    let CertificateError::ExpiredContext { not_after, .. } = error else { return None };
+    Some(Timestamp::from_millis(not_after.as_secs().saturating_mul(1_000)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustls::pki_types::UnixTime;
+
+    fn server(error: Option<io::Error>) -> ServerProbe {
+        ServerProbe { address: "nats:4222".to_owned(), outcome: error.map_or(Ok(Vec::new()), Err) }
+    }
+
+    fn with(error: CertificateError) -> ServerProbe {
+        server(Some(io::Error::other(rustls::Error::InvalidCertificate(error))))
+    }
+
+    #[test]
+    fn one_bad_server_among_good_ones_does_not_make_the_node_unready() {
+        let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let expired = || with(CertificateError::ExpiredContext { time: at(9), not_after: at(7) });
+        let (foreign, down) =
+            (|| with(CertificateError::UnknownIssuer), || server(Some(io::ErrorKind::TimedOut.into())));
+        let code = |servers: &[ServerProbe], is_away| judge(servers, is_away).map(|found| found.trouble.code);
+        assert_eq!(code(&[server(None)], false), None);
+        assert_eq!(code(&[expired(), down()], false), Some("NATS_CERTIFICATE_EXPIRED"));
+        assert_eq!(code(&[expired(), server(None)], false), Some("NATS_SERVER_FAILS"));
+        assert_eq!(code(&[foreign()], false), Some("NATS_SERVER_FAILS"), "its own connection still serves");
+        assert_eq!(code(&[foreign(), down()], true), Some("NATS_UNTRUSTED"));
+        assert_eq!(code(&[down()], true), Some("NATS_UNREACHABLE"));
+    }
+}

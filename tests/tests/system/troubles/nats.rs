@@ -1,0 +1,220 @@
+//! What can be wrong between terminals and nodes, with TLS and the gate.
+
+use super::observer::Observer;
+use control::cluster::certificates::{Authority, CertificateWithKey};
+use edge_agent::machine::Settings;
+use nodes::gate::{GatePublic, SpeaksFor};
+use nodes::troubles::{
+    GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_REFUSES, NATS_UNREACHABLE, NATS_UNTRUSTED,
+    TERMINALS_REFUSED, TERMINALS_SILENT,
+};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use testbed::children::Child;
+use testbed::cluster::members::DevCluster;
+use testbed::cluster::nats::{User, spawn_server};
+use testbed::cluster::sales::{import, issue_codes};
+use testbed::cluster::{LocalCluster, LocalPlan, region};
+use testbed::factory::{BurnedLot, burn};
+use testbed::fleet::{FleetConnection, FleetOptions, task::specs};
+use tokio::task::JoinHandle;
+
+const TERMINALS: u32 = 10;
+const ALL: &[u64] = &[1, 2, 3];
+
+/// A cluster whose server has TLS and can be started with any configuration.
+struct Site {
+    cluster: DevCluster,
+    server: Option<Child>,
+    fleet: Option<JoinHandle<()>>,
+    /// The server's right one.
+    config: String,
+    url: String,
+    authority: Authority,
+    public: events::keyring::ClusterPublic,
+    gate: GatePublic,
+    shop: User,
+    burned: BurnedLot,
+    codes: Vec<String>,
+    dir: TempDir,
+}
+
+impl Site {
+    async fn start() -> Self {
+        let (dir, programs) = (tempfile::tempdir().unwrap(), tests::programs());
+        let plan = LocalPlan::new(&programs.muster, &programs.nats_server, dir.path(), 3);
+        let local = LocalCluster::start(plan).await.unwrap();
+        let shop = local.source(&region(), "shop", &SpeaksFor::Token("shop".to_owned())).unwrap();
+        let LocalCluster { nodes: mut cluster, nats, public, keyring, .. } = local;
+        let burned = burn(dir.path(), &public, TERMINALS, &|_| {}).await.unwrap();
+        import(&cluster.api, &burned).await.unwrap();
+        let codes = issue_codes(&cluster.api, dir.path(), TERMINALS).await.unwrap();
+        let (url, at) = (nats.url(), dir.path().display());
+        drop(nats);
+        let authority = Authority::generate_for_nats(public.cluster, control::times::this_year()).unwrap();
+        std::fs::write(dir.path().join("nats-ca.pem"), &authority.own().certificate).unwrap();
+        for (node, file) in (1..).zip(cluster.files.node_configs.clone()) {
+            cluster.kill(node).unwrap();
+            let text = std::fs::read_to_string(&file).unwrap();
+            std::fs::write(
+                file,
+                text.replacen("[nats]\n", &format!("[nats]\nca_file = \"{at}/nats-ca.pem\"\n"), 1),
+            )
+            .unwrap();
+        }
+        let config = std::fs::read_to_string(dir.path().join("nats/nats.conf")).unwrap()
+            + &format!("tls {{ cert_file: \"{at}/tls.pem\", key_file: \"{at}/tls.key\", timeout: 5 }}\n");
+        let (server, fleet, gate) = (None, None, GatePublic::of(&keyring));
+        let mut site =
+            Site { cluster, server, fleet, config, url, authority, public, gate, shop, burned, codes, dir };
+        site.mend_server();
+        site.cluster.launch().await.unwrap();
+        site.mend_fleet().await;
+        let heard = async || {
+            Ok(site
+                .cluster
+                .statuses()
+                .await
+                .iter()
+                .any(|it| it.terminals.values().any(|it| it.heard == u64::from(TERMINALS)))
+                .then_some(()))
+        };
+        testbed::wait::answer("all terminals are heard", Duration::from_secs(90), heard).await.unwrap();
+        site
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn certify(&self, authority: &Authority) {
+        let certified = authority.certify_host("nats".to_owned(), vec!["127.0.0.1".to_owned()]).unwrap();
+        std::fs::write(self.file("tls.pem"), certified.certificate).unwrap();
+        std::fs::write(self.file("tls.key"), certified.key.as_bytes()).unwrap();
+    }
+
+    /// Starts the server anew, with these parts of its configuration replaced.
+    fn restart_server(&mut self, changes: &[(&str, &str)]) {
+        let config = changes.iter().fold(self.config.clone(), |config, (right, wrong)| {
+            assert!(config.contains(right), "{right}");
+            config.replace(right, wrong)
+        });
+        self.server = None;
+        self.server = Some(spawn_server(&tests::nats_server(), &self.file("nats"), &config).unwrap());
+    }
+
+    fn mend_server(&mut self) {
+        self.certify(&self.authority);
+        self.restart_server(&[]);
+    }
+
+    /// Boots the terminals with these settings. They try again for ever, as agents do.
+    async fn restart_fleet(&mut self, url: &str, password: &str) {
+        if let Some(fleet) = self.fleet.take() {
+            fleet.abort();
+            let _aborted = fleet.await;
+        }
+        let connection = FleetConnection {
+            url: url.to_owned(),
+            user: self.shop.name.clone(),
+            password: password.to_owned().into(),
+            authority: Some(self.file("nats-ca.pem")),
+            region: region(),
+            source: self.shop.name.parse().unwrap(),
+            token: "shop".to_owned(),
+            traces_file: None,
+        };
+        let (cluster, firmware) = (Arc::new(self.public.clone()), Arc::new(self.burned.lot_firmware.clone()));
+        let (terminals, codes, flash) =
+            (self.burned.terminals.clone(), self.codes.clone(), self.file("flash"));
+        self.fleet = Some(tokio::spawn(async move {
+            loop {
+                let options = FleetOptions {
+                    connection: connection.clone(),
+                    cluster: cluster.clone(),
+                    firmware: firmware.clone(),
+                    settings: Settings {
+                        reply_timeout: 1_000,
+                        backoff_first: 200,
+                        backoff_max: 1_000,
+                        ..Settings::default()
+                    },
+                    ramp: Duration::ZERO,
+                    state_dir: Some(flash.clone()),
+                    drain: Duration::ZERO,
+                    progress_every: Duration::from_secs(60),
+                };
+                let terminals = specs(&terminals, &codes).unwrap();
+                let _refused = testbed::fleet::run(options, terminals, std::future::pending(), |_| ()).await;
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+        }));
+    }
+
+    async fn mend_fleet(&mut self) {
+        self.restart_fleet(&self.url.clone(), &self.shop.password.clone()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_is_gone_expired_or_foreign_is_named_everywhere() {
+    let mut site = Site::start().await;
+    let mut observer = Observer::of(&site.cluster).await;
+
+    // The connections of the nodes stay, as they do when a certificate ends.
+    let own = site.authority.own();
+    let own = CertificateWithKey { certificate: own.certificate.clone(), key: own.key.clone() };
+    site.certify(&Authority::load_for_nats(site.public.cluster, own, 2010).unwrap());
+    site.server.as_ref().unwrap().signal(libc::SIGHUP);
+    observer.sees(&NATS_CERTIFICATE_EXPIRED, ALL, 5).await;
+    assert!(observer.scrape(1).await.unwrap().contains("muster_nats_state{state=\"connected\"} 1"));
+    site.mend_server();
+    observer.sees_all_clear().await;
+
+    site.server = None;
+    observer.sees(&NATS_UNREACHABLE, ALL, 5).await;
+    let status = observer.sees(&TERMINALS_SILENT, ALL, 5).await;
+    assert!(status.contains("muster: NATS_UNREACHABLE"), "the cause comes first: {status}");
+
+    site.certify(&Authority::generate(site.public.cluster, control::times::this_year()).unwrap());
+    site.restart_server(&[]);
+    let status = observer.sees(&NATS_UNTRUSTED, ALL, 5).await;
+    assert!(!status.contains(NATS_UNREACHABLE.code), "{status}");
+    site.mend_server();
+    observer.sees_all_clear().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
+    let mut site = Site::start().await;
+    let mut observer = Observer::of(&site.cluster).await;
+
+    let nobody = format!("nats://{}", testbed::ports::free(1).unwrap()[0]);
+    site.restart_fleet(&nobody, &site.shop.password.clone()).await;
+    observer.sees(&TERMINALS_SILENT, ALL, 5).await;
+    site.restart_fleet(&site.url.clone(), "of last year").await;
+    observer.sees(&TERMINALS_REFUSED, ALL, 5).await;
+
+    let other = events::keyring::Keyring::generate(
+        &mut nodes::entropy::EntropyRng(&nodes::entropy::OsEntropy),
+        site.public.cluster,
+    );
+    site.restart_server(&[(&site.gate.xkey.clone(), &GatePublic::of(&other).xkey)]);
+    site.mend_fleet().await;
+    assert!(observer.sees(&GATE_FAILS, ALL, 5).await.contains("another `xkey`"));
+    site.restart_server(&[("user: \"nodes\", password: \"", "user: \"nodes\", password: \"new")]);
+    observer.sees(&NATS_REFUSES, ALL, 5).await;
+    site.mend_server();
+    observer.sees_all_clear().await;
+
+    // The nodes may answer the server, and no terminal: heartbeats are committed, and no verdict arrives.
+    site.restart_server(&[(
+        r#""*.*", "*.*.*", "*.*.*.*""#,
+        r#""$SYS._INBOX.>", "_INBOX_gate.>", "muster.v1.networks""#,
+    )]);
+    observer.sees(&NATS_DROPS_ANSWERS, ALL, 5).await;
+    site.mend_server();
+    observer.sees_all_clear().await;
+}
