@@ -11,6 +11,7 @@
 //!                  batch.rs    what one raft entry carries
 //!                  text.rs     what people and their programs saved, typed and pasted
 //!                  span.rs     spans of time, as people type and read them
+//!                  spread.rs   over how long terminals spread their logins after an outage
 //!                  armored.rs  keys, certificates, manifests and offers in text files
 //!                  json.rs     JSON files, with errors for people
 //!                  case_number.rs  what a customer says on the telephone
@@ -37,6 +38,7 @@ mod reader;
 pub mod schema;
 mod secret;
 pub mod span;
+pub mod spread;
 pub mod text;
 pub mod time;
 pub mod update;

@@ -186,7 +186,8 @@ def answer_body(fields):
     body = b"\x01" + u32(fields["epoch"]) + unhex(fields["server_nonce"]) + bytes([SUITES[fields["suite"]]])
     body += u32(fields["generation"]) + u64(fields["stamp"]) + u32(fields["interval_millis"])
     body += bytes([LEGITIMACY[fields["legitimacy"]]]) + u32(fields["lease"])
-    return body + u16(len(token)) + token
+    spread = u32(fields["spread_millis"]) if "spread_millis" in fields else b""
+    return body + u16(len(token)) + token + spread
 
 
 def check_answers(part, kind, key, request):
@@ -225,8 +226,7 @@ def check_activated(part, answers, epoch):
     return secret
 
 
-def check_resume(secret):
-    part, epoch = ALL["resume"], ALL["epochs"]["resumed"]
+def check_resume_messages(part, secret):
     client_nonce, from_epoch = unhex(part["client_nonce"]), u32(part["from_epoch"])
     derive = lambda label: hkdf(client_nonce, secret, label + DEVICE + from_epoch, 32)
     key, answer_key = derive(b"muster v1 resume"), derive(b"muster v1 resume answer")
@@ -237,7 +237,13 @@ def check_resume(secret):
     message = aad + AESGCM(key).encrypt(bytes(12), body, aad)
     assert message == unhex(part["message"]) and len(message) == 148
     check_answers(part, RESUME_ANSWER, answer_key, message)
-    salt = client_nonce + unhex(epoch["server_nonce"])
+
+
+def check_resume(secret):
+    part, epoch = ALL["resume"], ALL["epochs"]["resumed"]
+    check_resume_messages(part, secret)
+    check_resume_messages(ALL["resume_with_spread"], secret)
+    salt = unhex(part["client_nonce"]) + unhex(epoch["server_nonce"])
     assert hkdf(salt, secret, b"muster v1 ratchet" + binding(epoch), 48).hex() == epoch["resumption_secret"]
     check_epoch(epoch)
 

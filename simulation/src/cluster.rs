@@ -246,4 +246,5 @@ const LIMITS: Limits = Limits {
     checkpoint_ms: 0,
     danger_explain_refusals: false,
     adopt_shipped: true,
+    logins_per_second: None,
 };

@@ -105,9 +105,10 @@ fn describe(status: &Status) -> String {
 }
 
 fn describe_network(network: &NetworkState) -> String {
-    let connection = match network.connected {
-        true => "connected to NATS",
-        false => "no NATS server is reached (`muster-agent doctor` says why)",
+    let connection = match (network.connected, network.waits_seconds) {
+        (true, _) => "connected to NATS".to_owned(),
+        (false, Some(seconds)) => format!("waits {} more for its turn to log in", in_words(seconds)),
+        (false, None) => "no NATS server is reached (`muster-agent doctor` says why)".to_owned(),
     };
     match network.answered_seconds_ago {
         Some(seconds) => format!("{connection}, the cluster answered {} ago", in_words(seconds)),
@@ -132,7 +133,7 @@ mod tests {
     #[test]
     fn a_terminal_tells_whether_it_is_connected_and_since_when_nobody_answers() {
         let said = |connected, answered_seconds_ago| {
-            describe_network(&NetworkState { connected, answered_seconds_ago })
+            describe_network(&NetworkState { connected, answered_seconds_ago, waits_seconds: None })
         };
         assert_eq!(said(true, Some(12)), "connected to NATS, the cluster answered 12 s ago");
         assert!(said(true, None).ends_with("has not answered since the agent started"));

@@ -36,6 +36,7 @@ mod exchange;
 mod hello;
 mod known_time;
 mod license;
+mod login_delay;
 mod now;
 mod phase;
 mod plan;
@@ -56,6 +57,7 @@ pub use effects::{
     AgentEvent, Command, RequestId, SessionOrigin, Snapshot, Standing, Transmit, TransmitKind,
 };
 pub use license::HandedLicense;
+pub use login_delay::login_delay;
 pub use now::Now;
 pub use saved::{SavedError, ShownCase, StateSummary};
 pub use screen::{PendingCode, WhyNot};

@@ -24,11 +24,9 @@ use zeroize::Zeroizing;
 
 /// First byte of the payload. A layout that only adds fields at its end gets the next number. If a boot loader falls
 /// back to an older agent, that agent reads the fields that it knows.
-const LAYOUT: u8 = 7;
-/// The same without `case_words` at its end.
-const LAYOUT_WITHOUT_WORDS: u8 = 6;
-/// The same without `case` and `code_asked`, too.
-const LAYOUT_WITHOUT_CASE: u8 = 5;
+const LAYOUT: u8 = 8;
+/// Earlier layouts, and how many fields each lacks at its end.
+const EARLIER_LAYOUTS: [(u8, usize); 3] = [(5, 4), (6, 2), (7, 1)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -100,6 +98,9 @@ pub(super) struct SavedState {
     pub code_asked: bool,
     /// The reason of this case, if the cluster gave it in words.
     pub case_words: Option<(CaseNumber, String)>,
+    /// Over how long the terminals of this region spread their logins. It is on flash, since a power cut starts them
+    /// all at once.
+    pub spread_millis: u32,
 }
 
 impl SavedState {
@@ -126,6 +127,7 @@ impl SavedState {
             case: None,
             code_asked: false,
             case_words: None,
+            spread_millis: 0,
         }
     }
 
@@ -144,13 +146,13 @@ impl SavedState {
         let whole;
         let body = match *layout {
             LAYOUT..LAYOUT_OF_ANOTHER_KIND => body,
-            LAYOUT_WITHOUT_WORDS | LAYOUT_WITHOUT_CASE => {
-                // Each missing field is none or false, which is one zero.
-                let missing: &[u8] = if *layout == LAYOUT_WITHOUT_CASE { &[0; 3] } else { &[0] };
-                whole = Zeroizing::new([body, missing].concat());
+            other => {
+                let earlier = EARLIER_LAYOUTS.into_iter().find(|(earlier, _)| *earlier == other);
+                let (_, missing) = earlier.ok_or(SavedError::Layout(other))?;
+                // Each missing field is none, false or 0, which is one zero.
+                whole = Zeroizing::new([body, &vec![0; missing]].concat());
                 &whole[..]
             }
-            unknown => return Err(SavedError::Layout(unknown)),
         };
         let (saved, rest) =
             postcard::take_from_bytes::<SavedState>(body).map_err(|_| SavedError::Malformed)?;
@@ -210,6 +212,8 @@ pub struct StateSummary {
     /// The cluster asks for the activation code. `muster-agent activate` sends it, also while the terminal is
     /// restricted.
     pub code_asked: bool,
+    /// After a start or an outage the terminal waits for a random part of this before it logs in, unless a person waits.
+    pub spread_millis: u32,
     /// For `doctor`, which checks the lease against it.
     #[serde(skip)]
     pub time_reached: Timestamp,
@@ -236,6 +240,7 @@ impl StateSummary {
             time_floor: saved.time_floor,
             case: saved.shown_case(),
             code_asked: saved.code_asked,
+            spread_millis: saved.spread_millis,
             time_reached: saved.time_reached,
             licensed: saved.license_token.is_some(),
             spooled: saved.spool.len(),
@@ -252,7 +257,7 @@ mod tests {
     fn a_state_of_the_released_layout_is_read_as_one_without_a_case() {
         let saved = SavedState { boot_count: 7, ..SavedState::fresh(DeviceId::from_bytes([4; 16])) };
         let newest = saved.encode();
-        for (layout, missing) in [(LAYOUT_WITHOUT_CASE, 3), (LAYOUT_WITHOUT_WORDS, 1)] {
+        for (layout, missing) in EARLIER_LAYOUTS {
             let mut released = newest[..newest.len() - missing].to_vec();
             released[0] = layout;
             let read = SavedState::decode(&released).unwrap();

@@ -8,6 +8,7 @@ use events::envelope::answer::GrantBody;
 use events::envelope::session::EpochBinding;
 use events::envelope::{ResumptionSecret, SessionKeys, SuiteSet};
 use events::ids::DeviceId;
+use events::spread::SPREAD_MILLIS_MAX;
 
 /// The grant has a suite that this terminal did not offer. The agent refuses it, although it is sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +65,9 @@ pub(super) fn take_grant(
     }
     core.rekey_due = core.rekey_due.filter(|_| core.rekey_owed);
     core.saved.spool.interval_millis = u64::from(grant.interval_millis);
+    if let Some(spread) = grant.spread_millis {
+        core.saved.spread_millis = spread.min(SPREAD_MILLIS_MAX);
+    }
     core.must_persist();
     core.events.push_back(AgentEvent::Granted {
         epoch: grant.epoch,

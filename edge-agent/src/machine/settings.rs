@@ -2,7 +2,7 @@
 
 use events::envelope::SuiteSet;
 use events::identity::key::PublicKey;
-use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS};
+use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
 
 /// All durations are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             firmware: 1,
-            offered: SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES | SHOWS_WORDS),
+            offered: SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS),
             license_keys: Vec::new(),
             reply_timeout: 5_000,
             backoff_first: 1_000,

@@ -137,7 +137,9 @@ impl Agent {
         let machine = machine_from(config, boot::cluster(config)?, check, persisted);
         let known = persisted.and_then(|state| StateSummary::parse(state).ok());
         let certificates = CertificateClock::of_boot(config.files_of_image(), known.as_ref());
-        let bus = Bus::open(config, address, &certificates, &login).await?;
+        // The first `settle` ends the wait if the terminal may not wait.
+        let spread = known.map_or(0, |known| known.spread_millis);
+        let bus = Bus::open(config, address, &certificates, &login, spread).await?;
         let clock = Clock::start();
         let update_answers = Vec::new();
         Ok(Agent {
@@ -204,9 +206,15 @@ impl Agent {
             let check = boot::check(&self.config)?;
             self.machine.handle_hardware(check, self.clock.now(), &mut Entropy);
         }
+        // The spread depends on the license token, whose check is too costly for every heartbeat.
+        let mut needs_spread = !self.bus.is_connected();
         while let Some(snapshot) = self.machine.poll_persist() {
             self.state.iter_mut().try_for_each(|state| state.save(&snapshot.bytes))?;
             self.machine.handle_persisted(snapshot.revision);
+            needs_spread = true;
+        }
+        if needs_spread {
+            self.bus.set_spread(self.machine.spread_millis(self.clock.now()));
         }
         self.certificates.learn(self.machine.time_reached(self.clock.now()));
         while let Some(transmit) = self.machine.poll_transmit() {
@@ -232,6 +240,7 @@ impl Agent {
         NetworkState {
             connected: self.bus.is_connected(),
             answered_seconds_ago: self.answered.map(|at| at.elapsed().as_secs()),
+            waits_seconds: self.bus.waits().map(|wait| wait.as_secs()),
         }
     }
 

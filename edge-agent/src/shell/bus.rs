@@ -18,7 +18,7 @@ use crate::machine::{RequestId, Transmit, TransmitKind};
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
 use async_nats::connection::State;
-use async_nats::{Client, Event, HeaderMap, StatusCode, Subscriber};
+use async_nats::{Client, Event, HeaderMap, ServerError, StatusCode, Subscriber};
 use bytes::Bytes;
 use events::ids::{DeviceId, LotId};
 use futures::StreamExt;
@@ -75,33 +75,39 @@ pub struct Bus {
     connected: Arc<Notify>,
     /// The newest request that could not be sent. It leaves as soon as there is a connection.
     held: Option<Transmit>,
-    /// The last answer was the server's word that no node listens.
+    /// The last answer was the server's word that no node listens, or that it refuses this terminal's requests.
     unheard: Arc<AtomicBool>,
+    order: Arc<ServerOrder>,
     _home: Option<HomeServer>,
 }
 
 impl Bus {
-    /// Connects in the background, with full jitter and without a limit of attempts. It returns before the server is
-    /// reached.
+    /// Connects in the background, at a random moment of the spread and without a limit of attempts. It returns before
+    /// the server is reached.
     pub async fn open(
         config: &Config,
         address: Address,
         clock: &CertificateClock,
         login: &GateLogin,
+        spread_millis: u32,
     ) -> Result<Self, BusError> {
         let servers = &config.nats.url;
         let refused = |why: String| BusError::Connect { servers: servers.to_string(), why };
         let connected = Arc::new(Notify::new());
         let connector = Connector::new(&config.nats, clock, login)?;
-        let order = Arc::new(ServerOrder::new(config.nats.user.is_none()));
-        let asked = order.clone();
+        let order = Arc::new(ServerOrder::new(config.nats.user.is_none(), spread_millis));
+        let (asked, unheard) = (order.clone(), Arc::<AtomicBool>::default());
+        let shuffled = config.nats.shuffled_servers();
         let options = connector
             .options(&order.sent)
             .retry_on_initial_connect()
             .max_reconnects(None)
-            .reconnect_to_server_callback(move |servers, _| ready(asked.next(&servers)))
-            .event_callback(notify_connected(connected.clone()));
-        let client = options.connect(servers.as_slice()).await;
+            .reconnect_to_server_callback(move |servers, _| {
+                let asked = asked.clone();
+                async move { asked.next(&servers).await }
+            })
+            .event_callback(handle_events(connected.clone(), order.clone(), unheard.clone()));
+        let client = options.connect(shuffled.as_slice()).await;
         let client = client.map_err(|error| refused(error.to_string()))?;
         let token = format!("{:016x}", Entropy.next_u64());
         // A terminal without a device receives the answers to its lot's requests.
@@ -110,12 +116,11 @@ impl Bus {
         let subject_prefix = format!("muster.v1.{}.up.{}.", config.region, config.source_name());
         let spans = config.traces_file.as_deref().map(open_spans).transpose()?;
         let traces = config.traces || spans.is_some();
-        let unheard = Arc::<AtomicBool>::default();
         let _home = HomeServer::look_for(HomeSearch {
             client: client.clone(),
             connector,
-            order,
-            servers: servers.as_slice().to_vec(),
+            order: order.clone(),
+            servers: shuffled,
             region: config.region.clone(),
             subject_prefix: subject_prefix.clone(),
             device: address.device,
@@ -135,6 +140,7 @@ impl Bus {
             connected,
             held: None,
             unheard,
+            order,
             _home,
         })
     }
@@ -142,6 +148,17 @@ impl Bus {
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.client.connection_state() == State::Connected
+    }
+
+    /// Sets over how long the next logins are spread. 0 also ends a wait that has begun.
+    pub fn set_spread(&self, spread_millis: u32) {
+        self.order.set_spread(spread_millis);
+    }
+
+    /// The time until this terminal's turn to log in, while it waits for it.
+    #[must_use]
+    pub fn waits(&self) -> Option<Duration> {
+        self.order.waits()
     }
 
     /// Publishes a request. Without a connection only the newest one is kept, because a queue of old attempts would
@@ -255,15 +272,26 @@ fn open_spans(file: &Path) -> Result<Spans<RequestId>, BusError> {
     Spans::open(file, "muster-agent").map_err(|source| BusError::Spans { file: file.to_owned(), source })
 }
 
-fn notify_connected(connected: Arc<Notify>) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
+fn handle_events(
+    connected: Arc<Notify>,
+    order: Arc<ServerOrder>,
+    unheard: Arc<AtomicBool>,
+) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
     move |event| {
         match event {
             // It has no cause; `ServerOrder` logs that.
             Event::ClientError(_) => tracing::debug!(%event, "NATS"),
             _ => tracing::info!(%event, "NATS"),
         }
-        if matches!(event, Event::Connected) {
-            connected.notify_one();
+        let says = |error: &ServerError, words| error.to_string().to_ascii_lowercase().contains(words);
+        match &event {
+            Event::Connected => connected.notify_one(),
+            // The gate lets each login end at a time of its own.
+            Event::ServerError(error) if says(error, "authentication expired") => order.skip_wait(),
+            Event::ServerError(error) if says(error, "permissions violation") => {
+                unheard.store(true, Ordering::Relaxed)
+            }
+            _ => {}
         }
         ready(())
     }

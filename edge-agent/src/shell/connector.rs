@@ -6,7 +6,6 @@ use super::config::NatsConfig;
 use super::gate_login::GateLogin;
 use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
-use crate::platform::entropy::jitter;
 use async_nats::{Auth, AuthError, ConnectOptions};
 use events::text::is_blank;
 use fileio::text_file::{read_bytes, read_text};
@@ -69,7 +68,6 @@ impl Connector {
             .name("muster-agent")
             // A server announces every address of its cluster's hosts, also those that terminals cannot reach.
             .ignore_discovered_servers()
-            .reconnect_delay_callback(reconnect_delay)
             // For each address of a name.
             .connection_timeout(Duration::from_secs(10));
         if let Some(file) = &self.nats.ca_file {
@@ -117,10 +115,4 @@ fn password(nats: &NatsConfig) -> Result<Option<Zeroizing<String>>, BusError> {
         "" => Err(unread(std::io::Error::other("it is empty"))),
         password => Ok(Some(Zeroizing::new(password.to_owned()))),
     }
-}
-
-/// Full jitter: uniform below 250 ms doubled with each attempt, at most 30 s.
-fn reconnect_delay(attempt: usize) -> Duration {
-    let bound = (250_u64 << attempt.min(10)).min(30_000);
-    jitter(Duration::from_millis(bound))
 }

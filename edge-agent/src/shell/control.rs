@@ -76,6 +76,9 @@ pub struct NetworkState {
     pub connected: bool,
     /// The age of the cluster's last sealed answer; none if this start of the agent got none.
     pub answered_seconds_ago: Option<u64>,
+    /// The time until its turn to log in, while it waits for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_seconds: Option<u64>,
 }
 
 /// The result of an activation.

@@ -1,6 +1,6 @@
 //! Moves a connected terminal to a better NATS server:
 //!
-//! - from a server behind which no node listens, to another one;
+//! - from a server behind which no node listens, or which refuses its requests, to another one;
 //! - from another region's server back to its own. A distant server takes longer to answer, and the terminal would lose
 //!   its connection when that other region fails.
 //!
@@ -34,7 +34,7 @@ pub(super) struct HomeSearch {
     pub client: Client,
     pub connector: Arc<Connector>,
     pub order: Arc<ServerOrder>,
-    /// The first one is the own region's.
+    /// The first one is of the own region.
     pub servers: Vec<ServerAddr>,
     pub region: RegionName,
     /// Up to the device id.
@@ -64,6 +64,8 @@ impl HomeSearch {
         let (count, mut in_vain) = (self.servers.len(), 0_u32);
         loop {
             let half = (LOOK_EVERY_MILLIS.min(self.backoff_max_millis) / 2).max(1);
+            // All terminals of a region may want to move.
+            let half = half.max(self.order.spread_millis().into());
             let half = half << (in_vain / count as u32).min(DOUBLINGS_MAX);
             sleep(Duration::from_millis(half + Entropy.next_u64() % half)).await;
             let (current, unheard) = (self.order.current(), self.unheard.load(Ordering::Relaxed));
@@ -78,7 +80,7 @@ impl HomeSearch {
                 in_vain = if unheard { in_vain.saturating_add(1) } else { 0 };
                 continue;
             }
-            let why = if unheard { "no node listens behind the present one" } else { "it is this region's" };
+            let why = if unheard { "no node answers through the present one" } else { "it is this region's" };
             tracing::info!(server = self.servers[other].as_url_str(), why, "moving to another NATS server");
             self.unheard.store(false, Ordering::Relaxed);
             self.order.want(other);

@@ -1,10 +1,19 @@
-//! The order in which NATS servers are tried, and the log of why an attempt failed. The client by itself would begin
-//! with the first server again after each refused login, and so never reach another region.
+//! When NATS servers are tried and in which order, and the log of why an attempt failed. The client by itself would
+//! begin with the first server again after each refused login, and so never reach another region.
 
 use super::connector::{LastLogin, no_node_decided};
+use crate::machine::login_delay;
+use crate::platform::entropy::Entropy;
 use async_nats::{ReconnectToServer, Server};
+use rand_core::Rng as _;
 use std::sync::Mutex;
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// A connection that ends sooner after the login counts as refused. The client takes any word of the server for
+/// consent, also a ping that comes before the refusal.
+const LASTS_MIN: Duration = Duration::from_secs(5);
 
 /// After a lost connection the first server is tried, and after each failure the next one.
 #[derive(Default)]
@@ -13,6 +22,7 @@ pub(super) struct ServerOrder {
     /// The terminal logs in by the key that the factory burned.
     by_own_key: bool,
     turn: Mutex<Rotation>,
+    pace: watch::Sender<Pace>,
 }
 
 #[derive(Default)]
@@ -21,11 +31,29 @@ struct Rotation {
     last: Option<(usize, usize)>,
     /// The index of the server that is tried next, out of order.
     wanted: Option<usize>,
+    /// Since the last connection.
+    attempts: usize,
+    /// The terminal waits until then, as the cluster told it.
+    waits_until: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Pace {
+    spread_millis: u32,
+    /// The connection ends for a reason that concerns no other terminal.
+    is_alone: bool,
+}
+
+impl Pace {
+    fn spread(self) -> u32 {
+        if self.is_alone { 0 } else { self.spread_millis }
+    }
 }
 
 impl ServerOrder {
-    pub fn new(by_own_key: bool) -> Self {
-        ServerOrder { by_own_key, ..ServerOrder::default() }
+    pub fn new(by_own_key: bool, spread_millis: u32) -> Self {
+        let pace = watch::Sender::new(Pace { spread_millis, is_alone: false });
+        ServerOrder { by_own_key, pace, ..ServerOrder::default() }
     }
 
     /// The index of the server that is used or being tried.
@@ -33,24 +61,73 @@ impl ServerOrder {
         self.turn.lock().ok().and_then(|turn| turn.last).map_or(0, |(index, _)| index)
     }
 
-    /// The next attempt goes to this server.
+    /// The next attempt goes to this server, at once.
     pub fn want(&self, index: usize) {
         if let Ok(mut turn) = self.turn.lock() {
             turn.wanted = Some(index);
         }
+        self.skip_wait();
     }
 
-    /// The client calls this before each attempt.
-    pub fn next(&self, servers: &[Server]) -> Option<ReconnectToServer> {
+    /// The next attempt does not wait for this terminal's turn.
+    pub fn skip_wait(&self) {
+        self.pace.send_modify(|pace| pace.is_alone = true);
+    }
+
+    pub fn spread_millis(&self) -> u32 {
+        self.pace.borrow().spread_millis
+    }
+
+    /// 0 also ends a wait that has begun.
+    pub fn set_spread(&self, spread_millis: u32) {
+        self.pace.send_modify(|pace| pace.spread_millis = spread_millis);
+    }
+
+    /// The time until this terminal's turn, while it waits for it.
+    pub fn waits(&self) -> Option<Duration> {
+        self.turn.lock().ok()?.waits_until?.checked_duration_since(Instant::now())
+    }
+
+    /// The client calls this before each attempt. It returns when the attempt is due.
+    pub async fn next(&self, servers: &[Server]) -> Option<ReconnectToServer> {
+        let (server, attempt) = self.choose(servers)?;
+        let delay = |attempt, spread| {
+            Duration::from_millis(login_delay(attempt, spread, servers.len(), Entropy.next_u64()))
+        };
+        let mut pace = self.pace.subscribe();
+        let spread = pace.borrow().spread();
+        let wait = delay(attempt, spread);
+        if spread == 0 {
+            sleep(wait).await;
+        } else {
+            let until = Instant::now() + wait;
+            if attempt == 1 && wait.as_secs() > 0 {
+                tracing::info!(seconds = wait.as_secs(), "waiting for this terminal's turn to log in");
+                self.turn.lock().ok()?.waits_until = Some(until);
+            }
+            let is_ended = timeout_at(until, pace.wait_for(|pace| pace.spread() == 0)).await.is_ok();
+            self.turn.lock().ok()?.waits_until = None;
+            if is_ended {
+                sleep(delay(1, 0)).await;
+            }
+        }
+        self.pace.send_modify(|pace| pace.is_alone = false);
+        Some(ReconnectToServer { addr: server.addr.clone(), delay: Some(Duration::ZERO) })
+    }
+
+    /// The next server, and the number of the attempt.
+    fn choose<'a>(&self, servers: &'a [Server]) -> Option<(&'a Server, usize)> {
         let mut turn = self.turn.lock().ok()?;
-        let waited = self.sent.take();
+        let (waited, wanted) = (self.sent.take(), turn.wanted.take());
         let failed = turn.last.filter(|&(index, failures)| {
-            servers.get(index).is_some_and(|server| self.has_failed(server, failures, waited))
+            wanted.is_none()
+                && servers.get(index).is_some_and(|server| self.has_failed(server, failures, waited))
         });
-        let index = turn.wanted.take().unwrap_or(failed.map_or(0, |(index, _)| (index + 1) % servers.len()));
+        let index = wanted.unwrap_or(failed.map_or(0, |(index, _)| (index + 1) % servers.len()));
         let server = servers.get(index)?;
         turn.last = Some((index, server.failed_attempts));
-        Some(ReconnectToServer { addr: server.addr.clone(), delay: None })
+        turn.attempts = if failed.is_some() { turn.attempts.saturating_add(1) } else { 1 };
+        Some((server, turn.attempts))
     }
 
     /// Whether the last attempt failed. If so, it logs why.
@@ -59,7 +136,8 @@ impl ServerOrder {
         let is_refused =
             error.is_some_and(|error| error.to_ascii_lowercase().contains("authorization violation"));
         match error {
-            None if waited.is_some() => return false,
+            None if waited.is_some_and(|waited| waited >= LASTS_MIN) => return false,
+            None if waited.is_some() => tracing::info!(%server, "a NATS server closed a new connection"),
             // The client does not count this failure.
             None => tracing::info!(%server, "cannot use a NATS server: its name cannot be resolved"),
             Some(_) if is_refused && no_node_decided(waited) => tracing::warn!(

@@ -3,7 +3,7 @@
 //! ```text
 //! message  down header 22 │ ciphertext │ tag 16            associated data: down header ‖ SHA-384(request)
 //! granted  1 u8 │ epoch u32 │ server nonce 32 │ suite u8 │ generation u32 │ stamp u64 │ interval, ms u32 │
-//!          legitimacy u8 │ lease u32 │ token length u16 │ license token
+//!          legitimacy u8 │ lease u32 │ token length u16 │ license token │ spread, ms u32, or nothing
 //! refused  2 u8 │ reason u8
 //! ```
 //!
@@ -39,6 +39,8 @@ pub struct GrantBody {
     pub lease: u32,
     /// JWT ES384; none if the device has no license, or nothing changed. An oversized token is left out.
     pub license_token: Option<String>,
+    /// See [`crate::spread`]. Only agents that say so can read a grant that has it. None changes nothing.
+    pub spread_millis: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +140,7 @@ fn encode_answer(answer: &Answer, message: &mut Vec<u8>) {
     let token = token.unwrap_or_default().as_bytes();
     message.extend_from_slice(&(token.len() as u16).to_le_bytes());
     message.extend_from_slice(token);
+    message.extend(grant.spread_millis.into_iter().flat_map(u32::to_le_bytes));
 }
 
 fn parse_answer(bytes: &[u8]) -> Result<Answer, EnvelopeError> {
@@ -162,6 +165,7 @@ fn parse_grant(reader: &mut Reader<'_>) -> Result<GrantBody, EnvelopeError> {
         legitimacy: Legitimacy::from_number(reader.u8()?).ok_or(EnvelopeError::Malformed)?,
         lease: reader.u32()?,
         license_token: parse_token(reader)?,
+        spread_millis: if reader.is_at_end() { None } else { Some(reader.u32()?) },
     })
 }
 
@@ -207,6 +211,7 @@ mod tests {
             legitimacy: Legitimacy::Legitimate,
             lease: 1,
             license_token,
+            spread_millis: Some(90_000),
         })
     }
 
@@ -226,11 +231,25 @@ mod tests {
         assert_eq!(sealed(usize::from(u16::MAX) + 2).0, grant(None), "a length must not wrap around");
     }
 
+    #[test]
+    fn a_spread_cannot_be_changed_or_cut_off() {
+        let message = seal_activation_answer(&exporter(1), b"request", 9, [3; 12], &grant(None));
+        let (spread, tag) = (message.len() - 20, message.len() - 16);
+        let mut changed = message.clone();
+        changed[spread] ^= 1;
+        for forged in [changed, [&message[..spread], &message[tag..]].concat()] {
+            assert_eq!(
+                open_activation_answer(&exporter(1), b"request", &forged),
+                Err(EnvelopeError::NotAuthentic)
+            );
+        }
+    }
+
     proptest! {
         #[test]
         fn every_grant_survives_its_seal(
             epoch: u32, server_nonce: [u8; 32], generation: u32, stamp: u64, interval_millis: u32, lease: u32,
-            index: u64, token in proptest::option::of("[a-zA-Z0-9._-]{1,600}"),
+            index: u64, token in proptest::option::of("[a-zA-Z0-9._-]{1,600}"), spread_millis: Option<u32>,
         ) {
             let grant = GrantBody {
                 epoch,
@@ -242,6 +261,7 @@ mod tests {
                 legitimacy: Legitimacy::Suspect,
                 lease,
                 license_token: token,
+                spread_millis,
             };
             let answer = Answer::Granted(grant);
             let message = seal_activation_answer(&exporter(1), b"request", index, [3; 12], &answer);

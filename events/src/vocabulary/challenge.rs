@@ -34,4 +34,6 @@ pub mod abilities {
     pub const ANSWERS_CHALLENGES: u8 = 1;
     /// It reads verdicts that have words for the screen behind their body.
     pub const SHOWS_WORDS: u8 = 2;
+    /// It reads grants that end with a spread, and waits for its turn to log in.
+    pub const SPREADS_LOGINS: u8 = 4;
 }

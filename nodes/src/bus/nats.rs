@@ -42,7 +42,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(3);
 /// Messages that were delivered before this node left the queue group arrive within this time, unless the connection
 /// broke.
 const LEAVES_WITHIN: Duration = Duration::from_secs(5);
-const RECONNECT_DELAY_MILLIS_MAX: u64 = 2_000;
+/// In a storm of logins a server takes connections only at the start of each second, also those of nodes. With this
+/// pause the attempts reach every part of a second soon.
+const RECONNECT_DELAY_MILLIS_MAX: u64 = 382;
 /// After a server refused a subscription, it is tried again after this time.
 const FORBIDDEN_AGAIN: Duration = Duration::from_secs(5);
 

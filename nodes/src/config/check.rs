@@ -208,6 +208,9 @@ impl Checker<'_> {
         self.within("limits.activations_parallel", limits.activations_parallel as u64, 1, 256)?;
         self.within("limits.disk_reserve_bytes", limits.disk_reserve_bytes, 0, 1 << 50)?;
         self.within("limits.checkpoint_ms", limits.checkpoint_ms, 0, 86_400_000)?;
+        if let Some(logins) = limits.logins_per_second {
+            self.within("limits.logins_per_second", logins.into(), 1, 1_000_000)?;
+        }
         Ok(limits)
     }
 

@@ -250,6 +250,8 @@ pub struct Limits {
     pub danger_explain_refusals: bool,
     /// A cluster that never adopted policies begins with the shipped ones.
     pub adopt_shipped: bool,
+    /// What the NATS servers of this region take together. None is the usual figure for each of `nats.urls`.
+    pub logins_per_second: Option<u32>,
 }
 
 impl Default for Limits {
@@ -263,6 +265,7 @@ impl Default for Limits {
             checkpoint_ms: 300_000,
             danger_explain_refusals: false,
             adopt_shipped: false,
+            logins_per_second: None,
         }
     }
 }

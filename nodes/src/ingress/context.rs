@@ -36,7 +36,7 @@ use events::vocabulary::{ConnectionSeen, Event, RejectionSummary, Tick};
 use parking_lot::Mutex;
 use projector::Projector;
 use projector::view::CodeState;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -89,6 +89,8 @@ pub(super) struct IngressContext {
     pub looks: AtomicBool,
     /// Refusals name the failed check; for development.
     pub explains_refusals: bool,
+    /// Over how many milliseconds terminals spread their logins, by region.
+    pub spreads: Mutex<BTreeMap<String, u32>>,
 }
 
 /// A lagging node checks the end of the log at most this often, in milliseconds. Any holder of a key can claim to

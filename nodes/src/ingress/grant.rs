@@ -25,6 +25,7 @@ pub(super) fn grant_body(
     stamp: Timestamp,
     grant: &Grant,
     key: Option<&PublicKey>,
+    spread_millis: Option<u32>,
 ) -> GrantBody {
     let lease = grant.license.as_ref().zip(key);
     let token = lease.and_then(|(license, key)| license_token(context, stamp, grant, license, key));
@@ -38,6 +39,7 @@ pub(super) fn grant_body(
         legitimacy: grant.legitimacy,
         lease: token.as_ref().and(grant.license.as_ref()).map_or(0, |license| license.lease),
         license_token: token,
+        spread_millis,
     }
 }
 

@@ -20,6 +20,7 @@
 //! | `rejections`, `window` | what an attack leaves in the log |
 //! | `in_progress`, `recent_digests` | work in progress and finished answers, so that repeated requests cost no second operation |
 //! | `queue`, `batcher`, `settle` | natural batching, and answers from outcomes |
+//! | `spread` | over how long terminals are told to spread their logins |
 //! | `context`, `counters`, `trace` | what all of them share |
 //! | `stepped` | the same without tasks and threads, for simulation |
 //!
@@ -50,6 +51,7 @@ mod resume;
 mod reused_codes;
 mod sessions;
 mod settle;
+mod spread;
 pub mod stepped;
 mod tamper;
 #[doc(hidden)]
@@ -80,6 +82,7 @@ use counters::Counters;
 use events::ids::NodeId;
 use events::keyring::Keyring;
 use events::limits::REJECTION_WINDOW_MILLIS;
+use events::spread::LOGINS_PER_SECOND;
 use in_progress::RequestsInProgress;
 use inbound_message::InboundMessage;
 use intake::{Intake, Signals};
@@ -148,6 +151,8 @@ pub struct IngressLimits {
     pub explains_refusals: bool,
     /// Terminals connect through the gate, so each of them is a source of its own.
     pub gate: bool,
+    /// What the NATS servers of a region take together.
+    pub logins_per_second: u32,
 }
 
 impl From<&Limits> for IngressLimits {
@@ -157,6 +162,7 @@ impl From<&Limits> for IngressLimits {
             parked_per_source,
             activations_parallel,
             danger_explain_refusals,
+            logins_per_second,
             // The node reads these for the leader and the disk.
             heartbeat_ms: _,
             checkpoint_ms: _,
@@ -173,6 +179,7 @@ impl From<&Limits> for IngressLimits {
             window: Duration::from_millis(REJECTION_WINDOW_MILLIS),
             explains_refusals: danger_explain_refusals,
             gate: false,
+            logins_per_second: logins_per_second.unwrap_or(LOGINS_PER_SECOND),
         }
     }
 }
@@ -184,6 +191,7 @@ pub struct Ingress {
     stop: watch::Sender<bool>,
     intake: JoinHandle<()>,
     window: JoinHandle<()>,
+    spread: JoinHandle<()>,
     batcher: JoinHandle<()>,
     outbox: JoinHandle<()>,
 }
@@ -228,6 +236,11 @@ impl Ingress {
         let intake = Intake::new(Arc::clone(&context), deps.bus, limits, signals, is_member);
         Ingress {
             intake: tokio::spawn(intake.run()),
+            spread: tokio::spawn(spread::run(
+                Arc::clone(&context),
+                limits.logins_per_second,
+                stopped.clone(),
+            )),
             window: tokio::spawn(window::run(Arc::clone(&context), limits.window, stopped)),
             batcher,
             outbox: writing,
@@ -264,8 +277,8 @@ impl Ingress {
     /// Leaves the queue group, answers all accepted messages, and ends; in bounded time even if bus or log hang.
     pub async fn drain(self) {
         self.stop.send_replace(true);
-        let Ingress { context, intake, window, batcher, outbox, stop: _stop, joined: _joined } = self;
-        for task in [intake, window] {
+        let Ingress { context, intake, window, spread, batcher, outbox, stop: _stop, joined: _joined } = self;
+        for task in [intake, window, spread] {
             ended(task).await;
         }
         // Activations on the P-384 threads still go into a batch; grants come back to those threads.
@@ -288,6 +301,7 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         decoy: context::make_decoy(&keyring, &*entropy),
         failures: failures::Failures::new(limits.failures),
         lacking: Mutex::default(),
+        spreads: Mutex::default(),
         looks_ahead_at: AtomicU64::new(0),
         looks: AtomicBool::new(false),
         explains_refusals: limits.explains_refusals,

@@ -397,9 +397,13 @@ fn answer(
     stamp: Timestamp,
     grant: Box<Grant>,
 ) -> Vec<Outgoing> {
+    // All of them wait with the same message.
+    let spread = waiters
+        .first()
+        .and_then(|first| context.spread_for(first.verified.head.offered, &first.received.source_id()));
     if grant.license.is_none() {
         context.counters.resumes.add(waiters.len());
-        let answer = Answer::Granted(grant_body(context, stamp, &grant, None));
+        let answer = Answer::Granted(grant_body(context, stamp, &grant, None, spread));
         let seal = |waiter: ResumeWaiter| {
             let (request, sealed) = waiter.seal(context, grant.granted, &answer);
             Outgoing::to(request.inbox, sealed)
@@ -414,7 +418,7 @@ fn answer(
     place.submit(move || {
         let key = context.projector.read(|fold| fold.device(grant.slot).map(|d| d.public_key().to_vec()));
         let key = key.and_then(|key| PublicKey::from_bytes(&key).ok());
-        let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref()));
+        let answer = Answer::Granted(grant_body(&context, stamp, &grant, key.as_ref(), spread));
         for waiter in waiters {
             let (request, sealed) = waiter.seal(&context, grant.granted, &answer);
             context

@@ -18,6 +18,7 @@ use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster,
 use crate::storage::backup::RESTORING_FILE;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
+use events::spread::LOGINS_PER_SECOND;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -150,7 +151,12 @@ impl Node {
             clock: deps.clock,
             entropy: deps.entropy.clone(),
             node: config.node,
-            limits: IngressLimits { gate: config.nats.gate, ..IngressLimits::from(&config.limits) },
+            limits: IngressLimits {
+                gate: config.nats.gate,
+                logins_per_second: (config.limits.logins_per_second)
+                    .unwrap_or(LOGINS_PER_SECOND * config.nats.urls.len() as u32),
+                ..IngressLimits::from(&config.limits)
+            },
         };
         let ingress = Ingress::start(IngressDeps {
             parts,

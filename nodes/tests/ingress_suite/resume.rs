@@ -4,6 +4,7 @@ use crate::world::{World, answered, reason};
 use events::envelope::Answer;
 use events::ids::Epoch;
 use events::vocabulary::Event;
+use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use nodes::bus::subject::UpKind;
@@ -24,6 +25,36 @@ async fn every_boot_resumes_into_the_next_epoch_without_p384_gates() {
         terminal.beat(&world, &mut live).await;
     }
     assert_eq!(world.nodes[0].ingress.counters().resumes, 4);
+}
+
+#[tokio::test]
+async fn only_an_agent_that_reads_it_is_told_the_spread_of_its_region() {
+    let mut world = World::new().await;
+    let (released, mut new) = (world.burn(), world.burn());
+    new.offered = new.offered.with_abilities(SPREADS_LOGINS);
+    let lives = [released.activate(&mut world).await, new.activate(&mut world).await];
+    let mut told = Vec::new();
+    for (terminal, mut live) in [released, new].into_iter().zip(lives) {
+        terminal.beat(&world, &mut live).await;
+        let (head, message) = terminal.seal_resume(&live, &terminal.hello(&world).await, 9);
+        told.push((terminal, live, head, message));
+    }
+    let spread = async |at: usize| {
+        let (terminal, live, head, message) = &told[at];
+        match terminal.ask_resume(&world, 0, live, head, message).await {
+            (_, Answer::Granted(grant)) => grant.spread_millis,
+            (_, refused) => panic!("{refused:?}"),
+        }
+    };
+    // Two terminals, and one login a second. The node counts them each second, and answers only a few repetitions.
+    let mut pauses = [1, 1, 2, 4, 8, 16, 32].into_iter();
+    while let other = spread(1).await
+        && other != Some(2_352)
+    {
+        let pause = pauses.next().unwrap_or_else(|| panic!("{other:?}"));
+        tokio::time::sleep(std::time::Duration::from_secs(pause)).await;
+    }
+    assert_eq!(spread(0).await, None);
 }
 
 #[tokio::test]

@@ -373,6 +373,7 @@ pub(crate) fn limits() -> IngressLimits {
         failures: Rate { burst: 100, every_millis: 60_000 },
         window: Duration::from_millis(50),
         explains_refusals: false,
+        logins_per_second: 1,
     }
 }
 

@@ -44,6 +44,7 @@ mod rivals;
 mod rule_files;
 mod scenarios;
 mod shipped;
+mod silence;
 mod simulators;
 mod spool;
 mod steering;

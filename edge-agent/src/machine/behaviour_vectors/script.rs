@@ -305,6 +305,7 @@ impl<'a> Script<'a> {
             legitimacy: Legitimacy::Legitimate,
             lease: 0,
             license_token: None,
+            spread_millis: None,
         };
         let device = self.world.device();
         let binding = EpochBinding { device, epoch, offered: self.offered, suite: Suite::Aes256Gcm };

@@ -1,6 +1,8 @@
 //! `[nats]`: the servers, and the login.
 
+use crate::platform::entropy::Entropy;
 use async_nats::ServerAddr;
+use rand_core::Rng as _;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
@@ -11,6 +13,8 @@ use zeroize::Zeroizing;
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
     pub url: NatsServers,
+    /// So many of the first servers share the terminals of this region.
+    pub own_servers: Option<usize>,
     pub user: Option<String>,
     #[serde(default, deserialize_with = "quoted_password")]
     pub password: Option<Zeroizing<String>>,
@@ -28,8 +32,20 @@ fn quoted_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Zeroizin
 }
 
 impl NatsConfig {
+    /// The servers in the order of the attempts: this region's at random, then the others as they are listed.
+    pub(crate) fn shuffled_servers(&self) -> Vec<ServerAddr> {
+        let mut servers = self.url.0.clone();
+        if let Some(own) = servers.get_mut(..self.own_servers.unwrap_or(1)) {
+            own.sort_by_cached_key(|_| Entropy.next_u64());
+        }
+        servers
+    }
+
     /// Checks that concern several fields.
     pub(super) fn check(&self) -> Result<(), &'static str> {
+        if self.own_servers.is_some_and(|own| !(1..=self.url.0.len()).contains(&own)) {
+            return Err("`[nats] own_servers`: expected 1 to the number of servers in `url`");
+        }
         if self.password.is_some() && self.password_file.is_some() {
             return Err("table `[nats]`: expected `password` or `password_file`, got both");
         }
@@ -113,4 +129,26 @@ fn server(text: &str) -> Result<ServerAddr, String> {
         return Err(refused("it names no host"));
     }
     Ok(server)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn config(more: &str) -> NatsConfig {
+        toml::from_str(&format!("url = [\"a:1\", \"b:1\", \"c:1\", \"far:1\"]\n{more}")).unwrap()
+    }
+
+    #[test]
+    fn the_servers_of_a_region_share_its_terminals_and_other_regions_come_last() {
+        let orders = |config: NatsConfig| {
+            let order = |_| config.shuffled_servers().iter().map(ServerAddr::host).collect::<String>();
+            (0..500).map(order).collect::<BTreeSet<_>>()
+        };
+        assert_eq!(orders(config("")), ["abcfar".to_owned()].into());
+        let shared = orders(config("own_servers = 3"));
+        assert!(shared.len() == 6 && shared.iter().all(|order| order.ends_with("far")), "{shared:?}");
+        assert!(config("own_servers = 5").check().is_err() && config("own_servers = 0").check().is_err());
+    }
 }

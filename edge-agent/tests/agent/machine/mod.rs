@@ -11,4 +11,5 @@ mod power_cuts;
 mod restarts;
 mod restricted;
 mod spool;
+mod spread;
 mod unread;

@@ -13,6 +13,7 @@ mod refusals;
 mod renewed;
 mod servers;
 mod spool;
+mod spread;
 mod story;
 mod supervisor;
 mod unread;

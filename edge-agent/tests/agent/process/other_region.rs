@@ -1,10 +1,12 @@
-//! A terminal whose own NATS server reaches no node.
+//! A terminal whose own NATS server reaches no node, or refuses it.
 
 use super::agent::Terminal;
 use super::bus::{Bus, StrictServer};
 use events::identity::nkey::{NkeyKind, public_text};
 use futures::StreamExt;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 /// A server that asks the nodes about every login, as `muster source gate` sets it up.
@@ -58,5 +60,31 @@ async fn a_connected_terminal_that_no_node_hears_moves_only_to_a_server_where_on
     timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
     let log = terminal.logged("no node listens behind this NATS server").await;
     assert!(log.contains(&bus.url) && !log.contains(&no_better.url), "{log}");
+    running.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminal_leaves_servers_that_refuse_its_login_its_connection_or_its_requests() {
+    let bus = Bus::start(84).await;
+    let terminal = Terminal::new(&bus, 84);
+    terminal.activate(&bus).await;
+    let no_login = StrictServer::start("authorization { user: other, password: other }").await;
+    let no_requests = StrictServer::start(
+        "no_auth_user: all\nauthorization { users: [{ user: all, password: all, permissions: { publish: { deny: \">\" } } }] }",
+    );
+    let no_requests = no_requests.await;
+    // A server that waits for a node pings the client, which takes that for consent.
+    let late = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let late_url = format!("nats://{}", late.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = late.accept().await {
+            let _gone = stream.write_all(b"INFO {\"max_payload\":8192,\"headers\":true}\r\n").await;
+            let _login = stream.read(&mut [0; 2048]).await;
+            let _gone = stream.write_all(b"PING\r\n-ERR 'Authorization Violation'\r\n").await;
+        }
+    });
+    terminal.with_nats(&format!("url = {:?}", [&no_login.url, &late_url, &no_requests.url, &bus.url]));
+    let mut running = terminal.run();
+    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with one of them");
     running.terminate().await;
 }

@@ -22,7 +22,7 @@ async fn update_requests_of_an_outage_neither_hold_up_the_agent_nor_leave_once_i
     bus.stop_server();
     let address = Address { device: Some(terminal.device), lot: LotId::from_bytes([1; 4]) };
     let clock = CertificateClock::knowing(Timestamp::ZERO);
-    let agent = AgentBus::open(&config, address, &clock, &GateLogin::default()).await.unwrap();
+    let agent = AgentBus::open(&config, address, &clock, &GateLogin::default(), 0).await.unwrap();
     let asking = async {
         for request in 0..ASKED_IN_THE_OUTAGE {
             agent.ask_update(request, vec![0; 64]).await;

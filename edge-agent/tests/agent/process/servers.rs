@@ -19,7 +19,7 @@ const YEAR_2041: Timestamp = Timestamp::from_millis(2_240_611_200_000);
 
 /// Whether the agent's own connection comes to be within this time.
 async fn connects(config: &Config, address: Address, clock: &CertificateClock, within: Duration) -> bool {
-    let agent = AgentBus::open(config, address, clock, &GateLogin::default()).await.unwrap();
+    let agent = AgentBus::open(config, address, clock, &GateLogin::default(), 0).await.unwrap();
     let connected = async {
         while !agent.ask_update(1, vec![0; 64]).await {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -34,6 +34,7 @@ pub struct ModelCluster {
     pub license_key: Option<SigningKey>,
     /// Grants come without a license token, as while no lease is due.
     pub withholds_tokens: bool,
+    pub spread_millis: Option<u32>,
     /// Names this suite in every grant, whatever was offered.
     pub imposed: Option<Suite>,
     pub devices: BTreeMap<DeviceId, ModelDevice>,
@@ -135,6 +136,7 @@ impl ModelCluster {
             allowed: vec![Suite::Aes256Gcm, Suite::ChaCha20Poly1305],
             license_key: None,
             withholds_tokens: false,
+            spread_millis: None,
             imposed: None,
             devices: BTreeMap::new(),
             tamper_reports: Vec::new(),
@@ -463,6 +465,7 @@ impl ModelCluster {
             legitimacy: self.device(id).legitimacy,
             lease: u32::from(!self.withholds_tokens),
             license_token: (!self.withholds_tokens).then(|| self.license_token(id)),
+            spread_millis: self.spread_millis,
         }
     }
 

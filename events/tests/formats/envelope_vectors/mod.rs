@@ -43,6 +43,7 @@ fn grant(epoch: &Epoch) -> GrantBody {
         legitimacy: Legitimacy::Legitimate,
         lease: 0,
         license_token: None,
+        spread_millis: None,
     }
 }
 
@@ -57,6 +58,7 @@ fn computed() -> Value {
         "rekey": activation::vector(&rekey),
         "rekey_answer": activation::answers(&rekey),
         "resume": session::resume(&activation),
+        "resume_with_spread": session::resume_with_spread(&activation),
         "epochs": {
             "activated": activation::granted(&activation).vector(None),
             "resumed": session::resumed(&activation).vector(None),

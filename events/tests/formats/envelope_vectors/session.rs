@@ -8,11 +8,12 @@ use events::envelope::heartbeat::HeartbeatHead;
 use events::envelope::resume::{ResumeBody, ResumeHead};
 use events::envelope::session::EpochBinding;
 use events::envelope::{
-    Answer, Directive, HeartbeatStatus, RequestDigest, ResumptionSecret, SuiteSet, VerdictBody, after_resume,
-    content_digest, seal_resume, seal_resume_answer,
+    Answer, Directive, GrantBody, HeartbeatStatus, RequestDigest, ResumptionSecret, SuiteSet, VerdictBody,
+    after_resume, content_digest, seal_resume, seal_resume_answer,
 };
 use events::ids::LogIndex;
 use events::time::Timestamp;
+use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind, Suite};
@@ -160,7 +161,17 @@ pub fn resumed(sealed: &Sealed) -> Epoch {
 }
 
 pub fn resume(sealed: &Sealed) -> Value {
-    let (head, secret) = (resume_head(), activation::granted(sealed).secret);
+    resume_vector(sealed, resume_head(), None)
+}
+
+/// Of an agent that reads the spread.
+pub fn resume_with_spread(sealed: &Sealed) -> Value {
+    let offered = SuiteSet::ALL.with_abilities(SPREADS_LOGINS);
+    resume_vector(sealed, ResumeHead { offered, client_nonce: [0x68; 16], ..resume_head() }, Some(588_235))
+}
+
+fn resume_vector(sealed: &Sealed, head: ResumeHead, spread_millis: Option<u32>) -> Value {
+    let secret = activation::granted(sealed).secret;
     let body = ResumeBody { boot: world::boot(), boot_count: 4, firmware: 10_201 };
     let message = seal_resume(&secret, &head, &body);
     let info =
@@ -168,7 +179,7 @@ pub fn resume(sealed: &Sealed) -> Value {
     let derive = |label| hkdf(&head.client_nonce, secret.as_bytes(), &[&info(label)], 32);
     let (key, answer_key) = (derive(b"muster v1 resume"), derive(b"muster v1 resume answer"));
     let (aad, ciphertext) = message.split_at(108);
-    let granted = Answer::Granted(grant(&resumed(sealed)));
+    let granted = Answer::Granted(GrantBody { spread_millis, ..grant(&resumed(sealed)) });
     let refused = Answer::Refused(RejectionReason::EpochStale);
     let seal =
         |index, nonce, answer: &Answer| seal_resume_answer(&secret, &head, &message, index, nonce, answer);
@@ -201,7 +212,7 @@ pub fn answer_vector(
     let message = seal(index, nonce, answer);
     let (header, sealed) = message.split_at(22);
     let aad = [header, &sha384(request)].concat();
-    json!({
+    let mut vector = json!({
         "index": index,
         "nonce": hex(nonce),
         "body_fields": match answer {
@@ -220,5 +231,9 @@ pub fn answer_vector(
         },
         "body": hex(by_hand::open(Suite::Aes256Gcm, key, &nonce, &aad, sealed)),
         "message": hex(&message),
-    })
+    });
+    if let Answer::Granted(GrantBody { spread_millis: Some(spread), .. }) = answer {
+        vector["body_fields"]["spread_millis"] = json!(spread);
+    }
+    vector
 }

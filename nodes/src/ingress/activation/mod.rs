@@ -195,7 +195,9 @@ impl ActivationWaiter {
         context.counters.activations.add(1);
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
-        let answer = Answer::Granted(grant_body(context, moment.stamp, grant, Some(&self.public_key)));
+        let spread = context.spread_for(self.verified.offered, &self.received.source_id());
+        let answer =
+            Answer::Granted(grant_body(context, moment.stamp, grant, Some(&self.public_key), spread));
         self.seal(context, grant.granted, &answer, &AnswerBasis::Granted(grant.epoch))
     }
 

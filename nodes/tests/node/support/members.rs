@@ -389,6 +389,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             checkpoint_ms: 0,
             danger_explain_refusals: false,
             adopt_shipped: false,
+            logins_per_second: None,
         },
         retention: None,
         telemetry: TelemetryConfig {

@@ -5,7 +5,9 @@ use crate::apply::step::Step;
 use crate::rules::signal::{Signal, SignalKind, minutes_between};
 use crate::state::row::{Row, marks};
 use events::ids::Slot;
+use events::spread::spread_millis;
 use events::time::Timestamp;
+use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 use events::vocabulary::shared::Legitimacy;
 
 /// The duration of a round over all devices, in milliseconds.
@@ -47,10 +49,20 @@ impl Step<'_> {
     fn fell_silent(&self, slot: Slot, row: &Row) -> bool {
         let interval = self.state.interval_in(slot, row);
         let after = (INTERVALS * u64::from(interval)).max(SILENCE_MILLIS_MIN);
+        let unheard = self.now.millis_since(row.last_heard.max(self.state.round.listens_since));
         row.last_heard > Timestamp::ZERO
             && !row.has(marks::SILENT)
-            && self.now.millis_since(row.last_heard.max(self.state.round.listens_since)) >= after
+            && unheard >= after
+            && unheard >= after + self.longest_wait(slot)
             && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+    }
+
+    /// For how long a terminal may have waited for its turn to log in. The log does not have the spread that it was
+    /// told, so this is the longest that a node can tell.
+    fn longest_wait(&self, slot: Slot) -> u64 {
+        let link = self.state.records.get(slot).and_then(|record| record.session.current.as_ref());
+        let waits = self.state.has_level(11) && link.is_some_and(|link| link.abilities & SPREADS_LOGINS != 0);
+        if waits { spread_millis(self.state.rows.len() as u64, 1).into() } else { 0 }
     }
 
     fn signal_silence(&mut self, slot: Slot) {

@@ -1,0 +1,75 @@
+//! When a terminal logs in to NATS (protocol.md 5.15).
+//!
+//! ```text
+//!   start, or the connection is lost
+//!   ├── a random part of the spread ──▶ │ a few quick attempts │── the whole spread ──▶ │ a few quick attempts │ …
+//! ```
+//!
+//! The pause between two rounds is not random. So each terminal keeps its place, and the logins of a region are even
+//! whenever its servers come back.
+
+use super::Machine;
+use super::now::Now;
+use super::phase::Phase;
+
+/// The mean of the longest back-off. It keeps a fleet with a shorter spread apart by itself.
+const SHORT_SPREAD_MILLIS: u64 = 15_000;
+/// A round tries every server, and has so many attempts more: a server that sheds a login takes it a moment later.
+const MORE_ATTEMPTS: usize = 3;
+/// The back-off within a round grows as far as that of this attempt.
+const QUICK_ATTEMPTS: usize = 4;
+
+/// Milliseconds to wait before attempt number `attempt` (from 1) to log in at one of `servers`. With a spread of 0 this
+/// is the back-off of released agents.
+#[must_use]
+pub fn login_delay(attempt: usize, spread_millis: u32, servers: usize, random: u64) -> u64 {
+    let back_off = |attempt: usize| (250_u64 << attempt.min(10)).min(30_000);
+    let spread = u64::from(spread_millis);
+    match attempt.saturating_sub(1) % (servers + MORE_ATTEMPTS) {
+        _ if attempt <= 1 => random % spread.max(back_off(1)),
+        _ if spread <= SHORT_SPREAD_MILLIS => random % back_off(attempt),
+        0 => spread,
+        failed => random % back_off((failed + 1).min(QUICK_ATTEMPTS)),
+    }
+}
+
+impl Machine {
+    /// The spread that applies to this terminal now. It is 0 if a person may be waiting: the terminal needs or has a
+    /// code, is restricted, shows a case, or its lease would end before its turn.
+    #[must_use]
+    pub fn spread_millis(&self, now: Now) -> u32 {
+        let saved = &self.core.saved;
+        let has_code = matches!(&self.phase, Phase::Hello(hello) if hello.has_code())
+            || saved.activation.as_ref().is_some_and(|activation| activation.has_code);
+        if saved.spread_millis == 0 || has_code || saved.code_asked || saved.case.is_some() {
+            return 0;
+        }
+        let last_turn = self.known_time(now).plus_millis(saved.spread_millis.into());
+        if self.license(now).is_ok_and(|claims| claims.expires > last_turn) { saved.spread_millis } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The delay is below this.
+    fn bound(attempt: usize, spread_millis: u32, servers: usize) -> u64 {
+        (1..).find(|&random| login_delay(attempt, spread_millis, servers, random) != random).unwrap()
+    }
+
+    #[test]
+    fn without_a_spread_and_in_a_small_fleet_the_back_off_is_that_of_released_agents() {
+        for spread in [0, 470] {
+            let bounds = [1, 2, 3, 6, 7, 500].map(|attempt| bound(attempt, spread, 1));
+            assert_eq!(bounds, [500, 1_000, 2_000, 16_000, 30_000, 30_000]);
+        }
+    }
+
+    #[test]
+    fn a_terminal_tries_every_server_at_its_turn_and_keeps_its_place_for_the_next() {
+        let bounds = [1, 2, 3, 4, 5, 7].map(|attempt| bound(attempt, 90_000, 2));
+        assert_eq!(bounds, [90_000, 1_000, 2_000, 4_000, 4_000, 1_000]);
+        assert_eq!([6, 11].map(|attempt| login_delay(attempt, 90_000, 2, 17)), [90_000; 2]);
+    }
+}

@@ -1,0 +1,34 @@
+//! A terminal that waits for its turn to log in is not silent.
+
+use crate::challenges::MINUTE;
+use crate::terminal::{COMMITTED, Terminal};
+use crate::world::{World, code};
+use events::vocabulary::ScenariosAdopted;
+use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
+
+/// After how many minutes without a heartbeat a terminal is found, in a fleet whose spread may be 20 minutes.
+fn found_after(level: u16, abilities: u8) -> u64 {
+    let mut world = World::of_level(level);
+    let rule = "[scenario.never-used]\non = \"silent\"\nwhere = { minutes = \"<1440\" }\ngroup_by = \"device\"\n\
+                capacity = 0\nleak_every = \"1d\"\nraises = \"silence\"\n";
+    world.accept(ScenariosAdopted { text: rule.into(), by: "ada".into(), reason: "a test".into() });
+    let mut terminal = Terminal { abilities, ..Terminal::burned(&mut world, 1) };
+    for unit in 2..1_100 {
+        world.import(unit);
+    }
+    terminal.activate(&mut world, code(1));
+    assert_eq!(terminal.beat(&mut world), COMMITTED);
+    let is_found = |_: &u64| {
+        world.wait(MINUTE);
+        !world.flags().is_empty()
+    };
+    (1..120).find(is_found).unwrap()
+}
+
+#[test]
+fn waiting_as_told_is_no_silence_and_the_past_is_judged_as_before() {
+    // A round over all devices takes ten minutes.
+    assert!((50..=61).contains(&found_after(11, SPREADS_LOGINS)));
+    assert!((30..=41).contains(&found_after(11, 0)));
+    assert!((30..=41).contains(&found_after(10, SPREADS_LOGINS)));
+}
