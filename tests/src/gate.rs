@@ -36,11 +36,12 @@ impl GateStage {
         nodes: u64,
         terminals: u32,
     ) -> Result<Self> {
-        let shop = sources::crowd_user("shop", "crowd");
-        let plan = LocalPlan {
-            users: std::slice::from_ref(&shop),
-            ..LocalPlan::new(muster, nats_server, dir, nodes)
-        };
+        GateStage::of(LocalPlan::new(muster, nats_server, dir, nodes), terminals).await
+    }
+
+    pub async fn of(plan: LocalPlan<'_>, terminals: u32) -> Result<Self> {
+        let (shop, dir) = (sources::crowd_user("shop", "crowd"), plan.dir);
+        let plan = LocalPlan { users: std::slice::from_ref(&shop), ..plan };
         let LocalCluster { nodes: cluster, nats, keyring, public, .. } = LocalCluster::start(plan).await?;
         let burned = burn(dir, &public, terminals, &|_| {}).await?;
         import(&cluster.api, &burned).await?;

@@ -51,7 +51,7 @@ pub(super) fn lay_out_region(
     write_secret(&own.join("tls.key"), key.as_bytes())?;
     write_public(&own.join("ca.pem"), authority.own().certificate.as_bytes())?;
     // Relative to the server's working directory.
-    let tls = ServerTls { certificate: "tls.pem".into(), key: "tls.key".into() };
+    let tls = ServerTls::new("tls.pem".into(), "tls.key".into());
     let mut registry =
         Registry::create_with(&own, region.clone(), "0.0.0.0:4222", Some(tls), nodes_password)?;
     if let Some(keyring) = gate {
@@ -136,9 +136,15 @@ fn server_text(regions: &Regions, server: &NatsHost, number: usize, beside: &[&N
 fn terminals_text(regions: &Regions, region: &RegionName) -> String {
     let (own, far) = regions.for_terminals().nats_urls(region);
     let urls: Vec<String> = own.iter().chain(&far).map(|url| format!("\"{url}\"")).collect();
+    let shared = match own.len() {
+        0 | 1 => String::new(),
+        own => format!(
+            "# They share the terminals. Agents of 0.1.0 and 8917827 do not know this line.\nown_servers = {own}\n"
+        ),
+    };
     format!(
         "# For `muster-agent` in this region; its own servers first, and other regions' for when these are gone.\n\
-         region = \"{region}\"\n\n[nats]\nurl = [{}]\nca_file = \"ca.pem\"\n",
+         region = \"{region}\"\n\n[nats]\nurl = [{}]\n{shared}ca_file = \"ca.pem\"\n",
         urls.join(", ")
     )
 }
@@ -184,5 +190,7 @@ mod tests {
             text.contains(r#"url = ["nats://n-us:4222", "nats://n-eu:4222", "nats://n-ap:4222""#),
             "{text}"
         );
+        assert!(!text.contains("own_servers"), "{text}");
+        assert!(terminals_text(&three_regions(), &"ap".parse().unwrap()).contains("\nown_servers = 2\n"));
     }
 }

@@ -2,6 +2,7 @@
 
 use super::accounts::accounts_text;
 use super::config_string::ConfigString;
+use events::spread::LOGINS_PER_SECOND;
 use nodes::gate::GatePublic;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
@@ -32,9 +33,8 @@ const SUBSCRIPTIONS_MAX: u32 = 64;
 const CONTROL_LINE_BYTES_MAX: u32 = 1_024;
 /// Below this limit a node that is slow for a moment loses nothing.
 const PENDING_BYTES_MAX: u32 = 64 * 1024 * 1024;
-/// TLS handshakes per second. After an outage of a region all terminals reconnect within a short time, and the server
-/// must still serve the existing connections.
-const TLS_HANDSHAKES_PER_SECOND: u32 = 1_000;
+/// The limit of a list that a released version wrote. It stays, because a server refuses a reload that changes it.
+const RELEASED_LOGINS_PER_SECOND: u32 = 1_000;
 
 /// A static user of the server.
 #[derive(Clone)]
@@ -61,6 +61,18 @@ pub enum Permissions {
 pub struct ServerTls {
     pub certificate: PathBuf,
     pub key: PathBuf,
+    /// The server refuses further connections of the same second before their handshake, so that it finishes the others
+    /// and still serves those that it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logins_per_second: Option<u32>,
+}
+
+impl ServerTls {
+    /// With the limit that fits two cores.
+    #[must_use]
+    pub fn new(certificate: PathBuf, key: PathBuf) -> Self {
+        ServerTls { certificate, key, logins_per_second: Some(LOGINS_PER_SECOND) }
+    }
 }
 
 /// The server's configuration, which allows only what is listed. `listen` is `host:port`. With `tls` the server
@@ -79,12 +91,13 @@ pub fn config_text(
          max_pending: {PENDING_BYTES_MAX}\nping_interval: \"20s\"\nping_max: 2\n{NO_MEMORY_OF_SUBJECTS}\n",
         ConfigString(listen)
     );
-    if let Some(ServerTls { certificate, key }) = tls {
+    if let Some(ServerTls { certificate, key, logins_per_second }) = tls {
+        let limit = logins_per_second.unwrap_or(RELEASED_LOGINS_PER_SECOND);
         let (certificate, key) = (ConfigString(certificate.display()), ConfigString(key.display()));
         let _ = writeln!(
             text,
             "tls {{\n  cert_file: {certificate}\n  key_file: {key}\n  timeout: {TLS_SECONDS}\n  \
-             connection_rate_limit: {TLS_HANDSHAKES_PER_SECOND}\n}}"
+             connection_rate_limit: {limit}\n}}"
         );
     }
     text.push_str(&accounts_text(region, users, gate));

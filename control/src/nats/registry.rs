@@ -160,9 +160,17 @@ impl Registry {
         Ok(Registry { dir: dir.to_owned(), ..registry })
     }
 
-    /// Gives the server another certificate, or its first.
+    /// Gives the server another certificate, or its first. A limit of logins that it has stays.
     pub fn certify(&mut self, tls: ServerTls) -> Result<()> {
-        self.tls = Some(tls);
+        let logins_per_second = self.tls.as_ref().unwrap_or(&tls).logins_per_second;
+        self.tls = Some(ServerTls { logins_per_second, ..tls });
+        self.save()
+    }
+
+    /// Sets how many logins each server takes in a second.
+    pub fn limit(&mut self, logins_per_second: u32) -> Result<()> {
+        let why = "nats-server limits only encrypted connections; run `muster source certify` first";
+        self.tls.as_mut().ok_or_else(|| usage(why))?.logins_per_second = Some(logins_per_second);
         self.save()
     }
 
@@ -408,7 +416,7 @@ mod tests {
     #[test]
     fn the_servers_certificate_stays_in_its_configuration_whoever_is_let_in_or_shut_out() {
         let dir = tempfile::tempdir().unwrap();
-        let tls = ServerTls { certificate: "/etc/nats/tls.pem".into(), key: "/etc/nats/tls.key".into() };
+        let tls = ServerTls::new("/etc/nats/tls.pem".into(), "/etc/nats/tls.key".into());
         let region = "home".parse().unwrap();
         Registry::create(dir.path(), region, "0.0.0.0:4222", Some(tls), &OsEntropy).unwrap();
         let encrypted = || {
@@ -422,6 +430,27 @@ mod tests {
         assert!(encrypted());
         Registry::load(dir.path()).unwrap().remove(&name).unwrap();
         assert!(encrypted());
+    }
+
+    /// A server refuses a reload that changes its limit.
+    #[test]
+    fn the_limit_of_logins_changes_only_when_it_is_asked_for() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut sources, tls) = (registry(dir.path()), ServerTls::new("a.pem".into(), "a.key".into()));
+        let has = |limit: u32| {
+            let config = std::fs::read_to_string(dir.path().join("nats.conf")).unwrap();
+            config.contains(&format!("connection_rate_limit: {limit}\n"))
+        };
+        assert_eq!(code_of(&sources.limit(500).unwrap_err()), USAGE);
+        sources.certify(tls.clone()).unwrap();
+        assert!(has(250));
+        sources.tls =
+            Some(json::read(r#"{ "certificate": "released.pem", "key": "released.key" }"#).unwrap());
+        sources.certify(tls.clone()).unwrap();
+        assert!(has(1_000));
+        sources.limit(500).unwrap();
+        Registry::load(dir.path()).unwrap().certify(tls).unwrap();
+        assert!(has(500));
     }
 
     #[test]

@@ -22,6 +22,7 @@ pub(crate) enum SourceCommand {
     Certify(CertifyArguments),
     Gate(gate::GateArguments),
     Websocket(websocket::WebsocketArguments),
+    Limit(LimitArguments),
     Add(AddArguments),
     /// Remove a source
     Remove {
@@ -77,7 +78,7 @@ struct Tls {
 
 /// Give the server its first or another certificate; from then on it accepts only encrypted connections
 ///
-/// The server uses it after a reload. Before the first one, give nodes (`nats.ca_file`) and agents (`[nats] ca_file`) the
+/// The server uses another one after a reload, and its first after a restart. Before the first one, give nodes (`nats.ca_file`) and agents (`[nats] ca_file`) the
 /// authority that signed it.
 #[derive(Args)]
 pub(crate) struct CertifyArguments {
@@ -85,6 +86,18 @@ pub(crate) struct CertifyArguments {
     place: FolderArgument,
     #[command(flatten)]
     tls: Tls,
+}
+
+/// Set how many logins each server of the region takes in a second
+///
+/// A server refuses further ones before their handshake, and they come again. It needs a restart for a new limit.
+#[derive(Args)]
+pub(crate) struct LimitArguments {
+    #[command(flatten)]
+    place: FolderArgument,
+    /// 125 for each core of a server; a new list has 250
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=100_000))]
+    logins_per_second: u32,
 }
 
 /// Add a source
@@ -144,6 +157,7 @@ pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
     match command {
         SourceCommand::Init(arguments) => init(global, arguments),
         SourceCommand::Certify(arguments) => certify(global, &arguments),
+        SourceCommand::Limit(arguments) => limit(global, &arguments),
         SourceCommand::Add(arguments) => add(global, arguments),
         SourceCommand::Remove { source, place } => remove(global, &source, &place.dir),
         SourceCommand::List(place) => list(global, &place.dir),
@@ -185,8 +199,7 @@ fn output(source: String, password_file: PathBuf, registry: &Registry, reload: b
 
 fn server_tls(given: &Tls) -> Result<Option<ServerTls>> {
     let (Some(certificate), Some(key)) = (&given.tls_cert, &given.tls_key) else { return Ok(None) };
-    let tls =
-        ServerTls { certificate: for_server("--tls-cert", certificate)?, key: for_server("--tls-key", key)? };
+    let tls = ServerTls::new(for_server("--tls-cert", certificate)?, for_server("--tls-key", key)?);
     if tls.certificate.exists() && tls.key.exists() {
         check_pair(&tls).map_err(usage)?;
     }
@@ -241,10 +254,26 @@ fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
     let tls = server_tls(&arguments.tls)?;
     let tls = tls.ok_or_else(|| usage("give the certificate: --tls-cert and --tls-key"))?;
     let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
+    let is_first = !registry.is_encrypted();
     registry.certify(tls)?;
     let output = serde_json::json!({ "config": registry.config_file(), "encrypted": true });
+    global.print(&output, |_| match is_first {
+        // A reload cannot add the limit of logins.
+        true => "Restart the server: from then on it accepts only encrypted connections".to_owned(),
+        false => "Reload the servers, one after the other".to_owned(),
+    })
+}
+
+fn limit(global: &Global, arguments: &LimitArguments) -> Result<()> {
+    let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
+    let limit = arguments.logins_per_second;
+    registry.limit(limit)?;
+    let output = serde_json::json!({ "config": registry.config_file(), "logins_per_second": limit });
     global.print(&output, |_| {
-        "Reload the server: from then on it accepts only encrypted connections".to_owned()
+        format!(
+            "Restart the servers, one after the other: they refuse a reload until then.\n\
+             On the region's nodes, set `logins_per_second` in `[limits]` to {limit} times the number of its servers"
+        )
     })
 }
 

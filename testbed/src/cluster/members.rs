@@ -42,7 +42,12 @@ struct DevNode {
 
 impl DevCluster {
     /// Writes the cluster's files and starts nothing.
-    pub(super) fn lay_out(plan: &LocalPlan<'_>, nats_url: String, nats_user: &User) -> Result<Self> {
+    pub(super) fn lay_out(
+        plan: &LocalPlan<'_>,
+        nats_url: String,
+        nats_user: &User,
+        authority: Option<String>,
+    ) -> Result<Self> {
         let dir = plan.dir.join("cluster");
         let count = usize::try_from(plan.nodes).context("too many nodes")?;
         let ports = ports::free(2 * count)?;
@@ -56,12 +61,7 @@ impl DevCluster {
         let login = (nats_user.name.clone(), Zeroizing::new(nats_user.password.clone()));
         let cluster_plan = ClusterPlan {
             nodes: planned.collect(),
-            nats: NatsAccess {
-                urls: vec![nats_url.clone()],
-                login: Some(login),
-                authority: None,
-                gate: plan.gate,
-            },
+            nats: NatsAccess { urls: vec![nats_url.clone()], login: Some(login), authority, gate: plan.gate },
             terminal_nats: vec![nats_url],
             archive: None,
             heartbeat_millis: plan.heartbeat_millis,

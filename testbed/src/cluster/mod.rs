@@ -16,6 +16,7 @@ pub mod tap;
 
 use crate::ports;
 use anyhow::{Context as _, Result};
+use control::files::read_text;
 use control::offline::read_keyring;
 use events::ids::RegionName;
 use events::keyring::{ClusterPublic, GateSecret, Keyring};
@@ -50,6 +51,8 @@ pub struct LocalPlan<'a> {
     pub users: &'a [User],
     /// The server asks the nodes about everybody else.
     pub gate: bool,
+    /// With it the server takes only encrypted connections, and so many in a second.
+    pub tls_logins_per_second: Option<u32>,
     /// The cluster adopts the shipped scenarios and policies.
     pub rules: bool,
     /// The interval of the terminals' heartbeats.
@@ -71,6 +74,7 @@ impl<'a> LocalPlan<'a> {
             nodes,
             users: &[],
             gate: true,
+            tls_logins_per_second: None,
             rules: true,
             heartbeat_millis: 1_000,
             otlp: None,
@@ -95,12 +99,14 @@ impl LocalCluster {
         let address = *ports::free(1)?.first().context("no free port")?;
         let (own, tap) =
             (sources::user(sources::NODES, Permissions::Nodes), sources::user("tap", Permissions::Tap));
-        let mut nodes = DevCluster::lay_out(&plan, format!("nats://{address}"), &own)?;
+        let dir = plan.dir.join("nats");
+        let tls = plan.tls_logins_per_second.map(|limit| nats::certify(&dir, address, limit)).transpose()?;
+        let authority = tls.as_ref().map(|tls| read_text(&tls.authority)).transpose()?;
+        let mut nodes = DevCluster::lay_out(&plan, format!("nats://{address}"), &own, authority)?;
         let keyring = read_keyring(&nodes.files.keyring)?;
         let (users, gate) =
             ([&[own, tap.clone()], plan.users].concat(), plan.gate.then(|| GatePublic::of(&keyring)));
-        let nats =
-            nats::start(plan.nats_server, &plan.dir.join("nats"), address, &users, gate.as_ref()).await?;
+        let nats = nats::start_with_tls(plan.nats_server, &dir, address, &users, tls, gate.as_ref()).await?;
         let mut in_process = Vec::new();
         for (node, config) in (1..).zip(nodes.files.node_configs.clone()) {
             let Some(clock) = plan.clock.clone() else {

@@ -4,11 +4,14 @@ use crate::children::{Child, spawn};
 use crate::wait;
 use anyhow::{Context as _, Result};
 use async_nats::{Client, ConnectOptions};
+use control::cluster::certificates::Authority;
+use control::files::{create_dir, write_public, write_secret};
 pub use control::nats::{Permissions, User};
-use control::nats::{config_text, server_command};
+use control::nats::{ServerTls, config_text, server_command};
+use events::ids::ClusterId;
 use nodes::gate::GatePublic;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -16,6 +19,8 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// A running server; killed when dropped.
 pub struct NatsServer {
     pub address: SocketAddr,
+    /// The file of its certificate's authority; none without TLS.
+    pub authority: Option<PathBuf>,
     _child: Child,
 }
 
@@ -24,6 +29,28 @@ impl NatsServer {
     pub fn url(&self) -> String {
         format!("nats://{}", self.address)
     }
+}
+
+/// A server's certificate, and the file of its authority.
+pub struct Certified {
+    pub authority: PathBuf,
+    server: ServerTls,
+}
+
+/// Writes a certificate of a new authority to `dir`, as `muster cluster init` makes it.
+pub fn certify(dir: &Path, address: SocketAddr, logins_per_second: u32) -> Result<Certified> {
+    let authority =
+        Authority::generate_for_nats(ClusterId::from_bytes([0; 16]), control::times::this_year())?;
+    let own = authority.certify_host("nats".to_owned(), vec![address.ip().to_string()])?;
+    let [ca, certificate, key] = ["ca.pem", "tls.pem", "tls.key"].map(|name| dir.join(name));
+    create_dir(dir)?;
+    write_public(&ca, authority.own().certificate.as_bytes())?;
+    write_public(&certificate, own.certificate.as_bytes())?;
+    write_secret(&key, own.key.as_bytes())?;
+    Ok(Certified {
+        authority: ca,
+        server: ServerTls { certificate, key, logins_per_second: Some(logins_per_second) },
+    })
 }
 
 /// Starts a server with these users and waits until it accepts the first. With `gate` it asks the nodes about everybody
@@ -35,28 +62,48 @@ pub async fn start(
     users: &[User],
     gate: Option<&GatePublic>,
 ) -> Result<NatsServer> {
-    let mut child =
-        spawn_server(binary, dir, &config_text(&address.to_string(), super::REGION, users, None, gate))?;
+    start_with_tls(binary, dir, address, users, None, gate).await
+}
+
+/// As [`start`]; with a certificate it takes only encrypted connections.
+pub async fn start_with_tls(
+    binary: &Path,
+    dir: &Path,
+    address: SocketAddr,
+    users: &[User],
+    tls: Option<Certified>,
+    gate: Option<&GatePublic>,
+) -> Result<NatsServer> {
+    let (authority, tls) = tls.map(|tls| (tls.authority, tls.server)).unzip();
+    let mut child = spawn_server(
+        binary,
+        dir,
+        &config_text(&address.to_string(), super::REGION, users, tls.as_ref(), gate),
+    )?;
     let (url, first) = (format!("nats://{address}"), users.first().context("a nats-server needs a user")?);
     let what = format!("nats-server on {address} accepts {}; see {}", first.name, child.log());
     wait::answer(&what, READY_WITHIN, async || {
         child.still_running()?;
-        Ok(connect(&url, first).await.ok())
+        let options = authority.iter().cloned().fold(login(first), ConnectOptions::add_root_certificates);
+        Ok(options.connect(&url).await.ok())
     })
     .await?;
-    Ok(NatsServer { address, _child: child })
+    Ok(NatsServer { address, authority, _child: child })
 }
 
 /// Runs a server with this configuration, which is stored in `dir` beside its log.
 pub fn spawn_server(binary: &Path, dir: &Path, config: &str) -> Result<Child> {
-    control::files::create_dir(dir)?;
+    create_dir(dir)?;
     let file = dir.join("nats.conf");
-    control::files::write_secret(&file, config.as_bytes())?;
+    write_secret(&file, config.as_bytes())?;
     spawn("nats-server", server_command(binary, &file), &dir.join("nats.log"))
 }
 
 /// Connects as one of the server's users.
 pub async fn connect(url: &str, user: &User) -> Result<Client> {
-    let options = ConnectOptions::with_user_and_password(user.name.clone(), user.password.clone());
-    options.connect(url).await.with_context(|| format!("connecting to NATS as {}", user.name))
+    login(user).connect(url).await.with_context(|| format!("connecting to NATS as {}", user.name))
+}
+
+fn login(user: &User) -> ConnectOptions {
+    ConnectOptions::with_user_and_password(user.name.clone(), user.password.clone())
 }

@@ -54,6 +54,11 @@ pub struct SimulatedFleet {
 impl SimulatedFleet {
     /// Boots every terminal with its present flash. Each enters its code when it is asked for one.
     pub fn start(plan: FleetPlan<'_>) -> Result<Self> {
+        SimulatedFleet::start_with_authority(plan, None)
+    }
+
+    /// The same over TLS, if the server's certificate has an authority.
+    pub fn start_with_authority(plan: FleetPlan<'_>, authority: Option<PathBuf>) -> Result<Self> {
         let (user, password, token, gate) = match plan.login {
             Login::Source(user, token) => (user.name.as_str(), user.password.as_str(), token, None),
             Login::Gate(from) => (GATE, "", "simulated", Some(from)),
@@ -64,7 +69,7 @@ impl SimulatedFleet {
                 url: plan.nats_url,
                 user: user.to_owned(),
                 password: Zeroizing::new(password.to_owned()),
-                authority: None,
+                authority,
                 region: crate::cluster::region(),
                 source: user.parse().context("the fleet's source")?,
                 token: token.to_owned(),

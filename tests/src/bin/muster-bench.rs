@@ -4,6 +4,7 @@
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use control::output::line;
+use events::spread::LOGINS_PER_SECOND;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::programs::find_nats_server;
@@ -84,11 +85,15 @@ enum Command {
         #[arg(long, value_name = "N", default_value_t = 1_000_000)]
         devices: u32,
     },
-    /// Measure how long the gate takes to admit all terminals of a region that log in at once; takes about a minute
+    /// Measure how long a region takes to come back: perfectly paced, with new agents, and with released ones; takes
+    /// about six minutes
     Logins {
         /// Terminals; each needs an open file of the nats-server and of this program
-        #[arg(long, value_name = "N", default_value_t = 19_500)]
-        terminals: usize,
+        #[arg(long, value_name = "N", default_value_t = 19_500, value_parser = clap::value_parser!(u32).range(1..))]
+        terminals: u32,
+        /// The server's limit of logins a second
+        #[arg(long, value_name = "N", default_value_t = LOGINS_PER_SECOND, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+        logins_per_second: u32,
     },
     /// Measure restart, upgrade, proofs, replay, verification and backup on one fleet with 1, 10 and 100 times the history;
     /// needs 5 GB of disk
@@ -188,13 +193,16 @@ async fn main() -> Result<()> {
             let plan = Plan { rounds: if smoke { 1 } else { rounds.max(1) }, ..plan_of(&arguments)? };
             show(json, &detection::run(&plan, &say).await?, |report| report.text())
         }
-        &Some(Command::Logins { terminals }) => {
-            let (logins, staying, calm) = if smoke { (200, 10, 2) } else { (terminals, 100, 10) };
+        &Some(Command::Logins { terminals, logins_per_second }) => {
+            let (logins, staying, calm, simulated) =
+                if smoke { (200, 10, 2, 8_000) } else { (terminals as usize, 100, 6, 1_000_000) };
             let plan = LoginsPlan {
                 muster,
                 nats_server,
                 nodes: 3,
                 logins,
+                logins_per_second,
+                simulated,
                 staying,
                 calm: Duration::from_secs(calm),
             };

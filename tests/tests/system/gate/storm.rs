@@ -10,11 +10,13 @@ async fn terminals_that_come_back_at_once_are_all_admitted_and_others_get_verdic
         muster: tests::muster(),
         nats_server: tests::nats_server(),
         nodes: 1,
-        logins: 150,
+        logins: 60,
+        logins_per_second: 40,
+        simulated: 800,
         staying: 5,
         calm: Duration::from_secs(2),
     };
     let report = run_in(dir.path(), &plan, &|_| {}).await.unwrap();
-    assert_eq!(report.logins, plan.logins);
-    assert!(report.gate["gate_admitted"] >= 150, "{:?}", report.gate);
+    assert!(report.gate["gate_admitted"] >= 3 * 60, "{:?}", report.gate);
+    assert_eq!(report.measured.len(), 3, "{}", report.text());
 }
