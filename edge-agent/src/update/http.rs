@@ -191,8 +191,8 @@ impl HttpClient {
         let request = request.body(Empty::<Bytes>::new()).map_err(|e| HttpError::Url(e.to_string()))?;
         let response = within(sender.send_request(request)).await?.map_err(broke)?;
         let headers = response.headers();
-        // A proxy that filters by host answers 403 in the server's place.
-        if let (Some(proxy), status @ (403 | 407)) = (proxy, response.status().as_u16()) {
+        // In the server's place, a proxy answers 403 for a forbidden host, and some answer 401 for a wrong login.
+        if let (Some(proxy), status @ (401 | 403 | 407)) = (proxy, response.status().as_u16()) {
             return Err(of_proxy(proxy, refusal(status)));
         }
         let (starts, total) = match response.status() {

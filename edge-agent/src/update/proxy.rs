@@ -133,7 +133,7 @@ impl Proxy {
 }
 
 pub(super) fn refusal(status: u16) -> String {
-    let advice = if status == 407 { ": it wants another login" } else { "" };
+    let advice = if matches!(status, 401 | 407) { ": it wants another login" } else { "" };
     format!("it answered {status}{advice}")
 }
 
