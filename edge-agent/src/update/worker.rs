@@ -231,8 +231,7 @@ impl Worker {
     /// When the hook may run, if the artifact is ready and the hook must wait.
     fn opens(&self) -> Option<Instant> {
         let job = self.journal.kept().job.as_ref()?;
-        let is_ready =
-            matches!(job.step, Step::Verified | Step::Installing { .. }) && job.source != Source::Hand;
+        let is_ready = matches!(job.step, Step::Verified | Step::Installing { .. });
         self.may_install_at().filter(|_| is_ready)
     }
 

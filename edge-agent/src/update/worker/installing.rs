@@ -7,7 +7,7 @@ use crate::machine::UpdateEvent;
 use crate::update::config::Delivery;
 use crate::update::consent::Consent;
 use crate::update::download::{Download, DownloadOutcome};
-use crate::update::job::{Job, Step};
+use crate::update::job::{Job, Source, Step};
 use crate::update::journal::JournalError;
 use crate::update::local_time::local_minutes;
 use crate::update::store::{ArtifactFile, Store, artifact};
@@ -34,7 +34,9 @@ impl Worker {
     /// When the hook may run, if an operator set time windows or the hook answered "not now". None for at once.
     pub(super) fn may_install_at(&self) -> Option<Instant> {
         let now = Instant::now();
-        let plan = self.journal.kept().job.as_ref().and_then(|job| job.plan.as_ref());
+        // A person at the terminal waits for no window.
+        let job = self.journal.kept().job.as_ref().filter(|job| job.source != Source::Hand);
+        let plan = job.and_then(|job| job.plan.as_ref());
         let windows = plan.map(|plan| &plan.windows[..]).filter(|windows| !windows.is_empty());
         let minutes = windows.map_or(0, |windows| minutes_until_open(windows, local_minutes(self.now().at)));
         // Part of the current minute has passed already.

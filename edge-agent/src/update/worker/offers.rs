@@ -35,6 +35,7 @@ impl Worker {
         if source == Source::Hand && self.is_under_way(bytes) {
             // A person at the terminal need not wait for the cluster's consent. The download so far stays.
             self.journal.hand_over()?;
+            self.not_before = None;
             self.tell(UpdateEvent::Taken { rollout: offer.rollout, firmware: offer.firmware });
             return Ok(());
         }

@@ -166,3 +166,16 @@ async fn the_hook_update_is_told_of_an_offer_only_if_a_pinned_key_signed_it() {
     assert_eq!(updater.next().await.unwrap(), UpdateEffect::Described(id, Some(Box::new(bench.offer()))));
     assert_eq!(bench.kept().job, None, "the agent installs nothing");
 }
+
+#[tokio::test]
+async fn a_hook_that_says_not_now_to_an_offer_from_a_person_rests_until_the_person_asks_again() {
+    let bench = Bench::new("echo >> ran; exit 75", artifact());
+    let (mut updater, rollout) = (bench.start(7), bench.offer().rollout);
+    let offer = bench.offer().sign(&bench.key).unwrap().encode();
+    for runs in 1..=2 {
+        updater.handed(offer.clone());
+        assert_eq!(bench.next(&mut updater).await, UpdateEvent::Taken { rollout, firmware: 8 });
+        while !matches!(bench.next(&mut updater).await, UpdateEvent::NotNow { .. }) {}
+        assert_eq!(fs::read(bench.path("ran")).unwrap().len(), runs);
+    }
+}
