@@ -42,6 +42,7 @@ pub use dial::USER_AGENT;
 pub mod api;
 pub mod applied_tree;
 pub mod bus;
+pub mod certificate_ends;
 pub mod clock;
 pub mod clock_guard;
 pub mod config;

@@ -162,6 +162,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 6] = [
             "connection_limiter",
             "crypto_engine",
             "tls",
+            "certificate_ends",
             "feed",
             "config",
             "troubles",

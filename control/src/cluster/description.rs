@@ -83,7 +83,10 @@ impl ClusterDescription {
         let (own, far) = self.regions.nats_urls(region);
         if !own.is_empty() {
             text["nats"]["urls"] = value(own.into_iter().collect::<Array>());
-            text["nats"]["far_urls"] = value(far.into_iter().collect::<Array>());
+            // An empty list that is added would ask for a restart of every node.
+            if !far.is_empty() || text["nats"].get("far_urls").is_some() {
+                text["nats"]["far_urls"] = value(far.into_iter().collect::<Array>());
+            }
         }
         if self.voters.len() > 1 {
             text["raft"]["round_trip_ms"] = value(i64::try_from(self.round_trip_ms())?);

@@ -98,11 +98,14 @@ fn file_name(number: usize, of: usize) -> String {
 fn server_text(regions: &Regions, server: &NatsHost, number: usize, beside: &[&NatsHost]) -> String {
     let NatsHost { region, port, .. } = server;
     let tls = "tls { cert_file: \"tls.pem\", key_file: \"tls.key\", ca_file: \"ca.pem\", verify: true, timeout: 5 }";
+    let all = || regions.nats_servers.iter().chain(&regions.nats_names);
+    // Nobody else could use a cluster that has only this address.
+    let bind = if all().all(|it| it.host == "127.0.0.1") { "127.0.0.1" } else { "0.0.0.0" };
     let mut text = format!(
         "# Written by `muster cluster`. Start it in this folder: nats-server --config {}\n\
          include \"nats.conf\"\n\
          server_name: \"{region}-{number}\"\n\
-         listen: \"0.0.0.0:{port}\"\n",
+         listen: \"{bind}:{port}\"\n",
         file_name(number, beside.len()),
     );
     if beside.len() > 1 {
@@ -111,7 +114,7 @@ fn server_text(regions: &Regions, server: &NatsHost, number: usize, beside: &[&N
             others.map(|other| format!("\"nats://{}:{}\"", other.host, other.port + ROUTE_PORT_ABOVE));
         let _ = writeln!(
             text,
-            "cluster {{\n  name: \"{region}\"\n  listen: \"0.0.0.0:{}\"\n  no_advertise: true\n  ping_interval: \"2s\"\n  \
+            "cluster {{\n  name: \"{region}\"\n  listen: \"{bind}:{}\"\n  no_advertise: true\n  ping_interval: \"2s\"\n  \
              routes: [{}]\n  {tls}\n}}",
             port + ROUTE_PORT_ABOVE,
             routes.collect::<Vec<_>>().join(", ")
@@ -119,7 +122,7 @@ fn server_text(regions: &Regions, server: &NatsHost, number: usize, beside: &[&N
     }
     let _ = writeln!(
         text,
-        "gateway {{\n  name: \"{region}\"\n  listen: \"0.0.0.0:{}\"\n  advertise: \"{}:{0}\"\n  {tls}\n  gateways: [",
+        "gateway {{\n  name: \"{region}\"\n  listen: \"{bind}:{}\"\n  advertise: \"{}:{0}\"\n  {tls}\n  gateways: [",
         port + GATEWAY_PORT_ABOVE,
         server.host
     );
@@ -169,6 +172,15 @@ mod tests {
         let second = server_text(&regions, of("ap")[1], 2, &of("ap"));
         assert!(second.contains(r#"routes: ["nats://n-ap:6222"]"#), "{second}");
         assert!(second.contains(r#"advertise: "n-ap2:7222""#), "{second}");
+    }
+
+    #[test]
+    fn servers_listen_on_loopback_only_if_that_is_the_address_of_all() {
+        let mut regions = three_regions();
+        let text = |regions: &Regions| server_text(regions, &regions.nats_servers[0], 1, &[]);
+        assert_eq!(text(&regions).matches("listen: \"0.0.0.0:").count(), 2);
+        regions.nats_servers.iter_mut().for_each(|server| server.host = "127.0.0.1".into());
+        assert_eq!(text(&regions).matches("listen: \"127.0.0.1:").count(), 2);
     }
 
     #[test]

@@ -50,7 +50,11 @@ pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) 
         Some(token) => of_token(&config.api, token),
         None => {
             let shown = request.extensions().get::<ClientCertificate>().and_then(|shown| shown.0.clone());
-            shown.and_then(|certificate| of_certificate(&config.api, config.cluster, &certificate))
+            shown.and_then(|certificate| {
+                let caller = of_certificate(&config.api, config.cluster, &certificate)?;
+                state.deps.measures.certificates.note_operator(&caller.to_string(), &certificate);
+                Some(caller)
+            })
         }
     };
     let Some(caller) = caller else {

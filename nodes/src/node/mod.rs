@@ -14,8 +14,10 @@
 mod addresses;
 mod backfill;
 mod blocking;
+mod certificate_watch;
 mod check;
 pub mod core;
+mod disk_forecast;
 mod error;
 mod form;
 mod history_verifier;

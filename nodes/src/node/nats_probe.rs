@@ -2,6 +2,7 @@
 //! neither an expired certificate nor a server that takes no more connections.
 
 use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
+use crate::certificate_ends::Validity;
 use crate::telemetry::measures::Measures;
 use crate::troubles::{
     Finding, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_SERVER_FAILS, NATS_UNREACHABLE,
@@ -29,6 +30,11 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
             let BusProbe { servers, dropped_answer } = bus.probe().await;
             if dropped_answer {
                 board.raise_for(NATS_DROPS_ANSWERS.found(), DROPS_FOR);
+            }
+            for server in &servers {
+                let Ok(chain) = &server.outcome else { continue };
+                let chain = chain.iter().filter_map(|certificate| Validity::of(certificate)).collect();
+                measures.certificates.nats.lock().insert(server.address.clone(), chain);
             }
             let found = judge(&servers, is_away);
             // A busy server may miss one probe.

@@ -5,7 +5,7 @@ use super::core::{Core, CoreDeps};
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
-use super::{NodeError, keyring, nats_probe};
+use super::{NodeError, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
 use crate::bus::{Bus, NatsBus, NatsOptions};
 use crate::clock::{Clock, SystemClock};
@@ -148,7 +148,7 @@ impl Node {
             networks: gate.is_some().then(|| networks.clone()),
             projector: core.projector().clone(),
             keyring: keyring.clone(),
-            clock: deps.clock,
+            clock: deps.clock.clone(),
             entropy: deps.entropy.clone(),
             node: config.node,
             limits: IngressLimits {
@@ -203,7 +203,11 @@ impl Node {
                 ingress_levels: Arc::new(levels),
             },
         )?;
-        let probing = tokio::spawn(nats_probe::run(deps.bus, measures));
+        let certificates = certificate_watch::run(config.clone(), deps.clock, measures.clone());
+        let disks = disk_forecast::run(config.clone(), deps.disk, measures.clone());
+        let probing = tokio::spawn(async move {
+            tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks);
+        });
         let hand_over_within = Duration::from_millis(2 * config.raft.election_ms_max);
         tracing::info!(node = config.node, cluster = %config.cluster, %api_address, "the node runs");
         if config.limits.danger_explain_refusals {

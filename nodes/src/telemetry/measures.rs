@@ -2,6 +2,7 @@
 
 use super::disk_calls::DiskCalls;
 use super::heartbeat_rate::HeartbeatRate;
+use crate::certificate_ends::SeenCertificates;
 use crate::storage::disk::{Disk, DiskFile, DiskLock};
 use crate::troubles::TroubleBoard;
 use parking_lot::Mutex;
@@ -22,6 +23,7 @@ pub struct Measures {
     /// The troubles that parts of the node detected.
     pub troubles: TroubleBoard,
     pub disk_calls: DiskCalls,
+    pub certificates: SeenCertificates,
     /// How long `fdatasync` took, in seconds.
     pub fsync_seconds: Histogram,
     /// Bytes written to log and snapshots.
@@ -105,6 +107,7 @@ impl Default for Measures {
         Measures {
             troubles: TroubleBoard::default(),
             disk_calls: DiskCalls::default(),
+            certificates: SeenCertificates::default(),
             // 50 microseconds to 1.6 seconds.
             fsync_seconds: Histogram::new(exponential_buckets(0.000_05, 2.0, 16)),
             written_bytes: Counter::default(),

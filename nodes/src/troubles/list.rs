@@ -101,6 +101,24 @@ troubles! {
         cause: "the disk is nearly full, so the node accepts nothing",
         next_step: "free space on its disk, or let `[retention]` remove old segments; it goes on by itself",
     }
+    /// The free space falls, and reaches the reserve within two days. No working archive makes room.
+    DISK_FULL_SOON {
+        alert: critical("MusterDiskFullSoon", "5m"),
+        cause: "the disk will be full within two days, and those of the other nodes probably too",
+        next_step: "enlarge the disk now, or give the node a working archive in `[retention]`",
+    }
+    /// The same, within two weeks.
+    DISK_FILLING {
+        alert: warning("MusterDiskFilling", "1h"),
+        cause: "the disk will be full within two weeks",
+        next_step: "enlarge the disk, or give the node a working archive in `[retention]`",
+    }
+    /// The free space in `retention.archive_directory` falls, and ends within two weeks.
+    ARCHIVE_FILLING {
+        alert: warning("MusterArchiveFilling", "1h"),
+        cause: "the disk of the archive will be full within two weeks",
+        next_step: "enlarge that disk, or move the oldest segments to cold storage",
+    }
     /// Less than 5 GB are free.
     DISK_LOW {
         alert: warning("MusterDiskNearlyFull", "5m"), expression: Some(r#"muster_trouble{code=~"DISK_LOW|NO_ROOM"} == 1"#),
@@ -321,5 +339,30 @@ troubles! {
         seen: FromOutside,
         cause: "the cluster is newer than this program",
         next_step: "upgrade this program, which leaves out what has this kind",
+    }
+
+    /// A certificate of the node, of a server of `nats.urls`, or of an authority in use ends within a week, or has ended.
+    CERTIFICATE_ENDS_SOON {
+        alert: critical("MusterCertificateEndsSoon", "5m"),
+        cause: "a certificate of a node, a nats-server or an authority ends within a week",
+        next_step: "renew it now with `muster cluster certify`, or where it came from",
+    }
+    /// The same, within 30 days.
+    CERTIFICATE_ENDS {
+        alert: warning("MusterCertificateEnds", "1h"),
+        cause: "a certificate of a node, a nats-server or an authority ends within a month",
+        next_step: "renew it with `muster cluster certify`, or where it came from",
+    }
+    /// A certificate with which somebody asked this node in the last week ends within a week.
+    OPERATOR_CERTIFICATE_ENDS_SOON {
+        alert: warning("MusterOperatorCertificateEndsSoon", "5m"),
+        cause: "the certificate of an operator or a program ends within a week",
+        next_step: "if the access is to go on, make a new one now with `muster cluster enrol`",
+    }
+    /// The same, within 30 days.
+    OPERATOR_CERTIFICATE_ENDS {
+        alert: warning("MusterOperatorCertificateEnds", "1h"),
+        cause: "the certificate of an operator or a program ends within a month",
+        next_step: "if the access is to go on, make a new one with `muster cluster enrol`",
     }
 }

@@ -51,6 +51,30 @@ groups:
           summary: "NO_ROOM at {{ $labels.instance }}: the disk is nearly full, so the node accepts nothing"
           next_step: "free space on its disk, or let `[retention]` remove old segments; it goes on by itself"
           runbook: docs/troubles.md#no_room
+      - alert: MusterDiskFullSoon
+        expr: muster_trouble{code="DISK_FULL_SOON"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "DISK_FULL_SOON at {{ $labels.instance }}: the disk will be full within two days, and those of the other nodes probably too"
+          next_step: "enlarge the disk now, or give the node a working archive in `[retention]`"
+          runbook: docs/troubles.md#disk_full_soon
+      - alert: MusterDiskFilling
+        expr: muster_trouble{code="DISK_FILLING"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "DISK_FILLING at {{ $labels.instance }}: the disk will be full within two weeks"
+          next_step: "enlarge the disk, or give the node a working archive in `[retention]`"
+          runbook: docs/troubles.md#disk_filling
+      - alert: MusterArchiveFilling
+        expr: muster_trouble{code="ARCHIVE_FILLING"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "ARCHIVE_FILLING at {{ $labels.instance }}: the disk of the archive will be full within two weeks"
+          next_step: "enlarge that disk, or move the oldest segments to cold storage"
+          runbook: docs/troubles.md#archive_filling
       - alert: MusterDiskNearlyFull
         expr: muster_trouble{code=~"DISK_LOW|NO_ROOM"} == 1
         for: 5m
@@ -299,3 +323,35 @@ groups:
           summary: "WEBHOOKS_DIFFER: after a change of leader other receivers would get the events"
           next_step: "give every node the same `[[webhooks]]`"
           runbook: docs/troubles.md#webhooks_differ
+      - alert: MusterCertificateEndsSoon
+        expr: muster_trouble{code="CERTIFICATE_ENDS_SOON"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: a certificate of a node, a nats-server or an authority ends within a week"
+          next_step: "renew it now with `muster cluster certify`, or where it came from"
+          runbook: docs/troubles.md#certificate_ends_soon
+      - alert: MusterCertificateEnds
+        expr: muster_trouble{code="CERTIFICATE_ENDS"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "CERTIFICATE_ENDS at {{ $labels.instance }}: a certificate of a node, a nats-server or an authority ends within a month"
+          next_step: "renew it with `muster cluster certify`, or where it came from"
+          runbook: docs/troubles.md#certificate_ends
+      - alert: MusterOperatorCertificateEndsSoon
+        expr: muster_trouble{code="OPERATOR_CERTIFICATE_ENDS_SOON"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "OPERATOR_CERTIFICATE_ENDS_SOON at {{ $labels.instance }}: the certificate of an operator or a program ends within a week"
+          next_step: "if the access is to go on, make a new one now with `muster cluster enrol`"
+          runbook: docs/troubles.md#operator_certificate_ends_soon
+      - alert: MusterOperatorCertificateEnds
+        expr: muster_trouble{code="OPERATOR_CERTIFICATE_ENDS"} == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "OPERATOR_CERTIFICATE_ENDS at {{ $labels.instance }}: the certificate of an operator or a program ends within a month"
+          next_step: "if the access is to go on, make a new one with `muster cluster enrol`"
+          runbook: docs/troubles.md#operator_certificate_ends

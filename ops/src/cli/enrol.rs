@@ -5,7 +5,9 @@ use super::answer::fields;
 use anyhow::Result;
 use clap::Args;
 use control::cluster::enrol;
+use control::context::ClientCertificate;
 use control::times::this_year;
+use nodes::certificate_ends::{Nearness, Validity};
 use nodes::config::AccessRole;
 use std::path::PathBuf;
 
@@ -65,5 +67,17 @@ mod tests {
         for role in AccessRole::ALL {
             assert!(help.contains(role.as_str()) && refused.contains(role.as_str()), "{role}");
         }
+    }
+}
+
+/// Tells the owner of a certificate in its last month. A file that cannot be read is reported where it is used.
+pub(super) fn warn_before_end(client: &ClientCertificate) {
+    let (chain, now) = (nodes::tls::certificates(&client.certificate).unwrap_or_default(), super::now());
+    let own = chain.first().and_then(|certificate| Validity::of(certificate));
+    if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
+        let (file, end) = (client.certificate.display(), own.in_words(now));
+        control::output::say(&format!(
+            "muster: your certificate {file} {end}; `muster cluster enrol` makes a new one"
+        ));
     }
 }

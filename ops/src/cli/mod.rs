@@ -122,7 +122,9 @@ impl Global {
     }
 
     pub(crate) fn api(&self) -> Result<Api> {
-        Api::of(&self.context()?)
+        let context = self.context()?;
+        context.client.iter().for_each(enrol::warn_before_end);
+        Api::of(&context)
     }
 
     /// A command for the same cluster, as a person can paste it into a shell.

@@ -130,6 +130,10 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
     until("the fourth node is applied", is_applied);
     let fourth = kubelet.go_on(kubelet.create("muster-4"));
     assert!(replacing.wait().unwrap().success());
+    assert!(
+        operator.succeeds("cmp {cluster/nodes/1,secrets/muster-node-1}/node.toml"),
+        "the others need no change"
+    );
     let members: Vec<_> = guide.lines().filter(|line| line.starts_with("muster member ")).collect();
     assert!(members.len() == 2 && operator.succeeds(&members.join("\n")));
     wait_until_ready(&fourth, 4);

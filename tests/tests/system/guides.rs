@@ -32,12 +32,19 @@ fn the_factory_guide_burns_a_unit_from_nothing() {
 #[test]
 fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
     let dir = tempfile::tempdir().unwrap();
-    let checks = "\"$0\" cluster init --dir c --nats-host n.example
+    let checks = "\"$0\" cluster init --dir c --nats-host n.example --nats-name balancer.example
         openssl verify -x509_strict -purpose sslserver -CAfile nats-ca.pem nats.pem
         openssl verify -x509_strict -purpose sslserver -CAfile c/ca.pem c/nodes/1/node.pem
-        openssl verify -x509_strict -purpose sslserver -CAfile c/nats-ca.pem c/nats/*/tls.pem";
+        openssl verify -x509_strict -purpose sslserver -CAfile c/nats-ca.pem c/nats/*/tls.pem
+        \"$0\" cluster certify --dir c --authorities --out new
+        \"$0\" cluster certify --dir c --nats home --out new
+        openssl verify -x509_strict -purpose sslserver -CAfile new/ca.pem c/nodes/1/node.pem
+        openssl verify -x509_strict -purpose sslserver -CAfile new/nats-ca.pem c/nats/*/tls.pem
+        openssl verify -x509_strict -verify_hostname balancer.example -CAfile c/nats-ca.pem new/tls.pem";
+    let guide = std::fs::read_to_string(tests::root().join("docs/nats.md")).unwrap();
+    let by_hand = guide.split("```").find_map(|block| block.strip_prefix("sh\nopenssl ")).unwrap();
     let mut shell = Command::new("sh");
-    shell.args(["-eux", "-c", &(script("docs/nats.md") + checks)]).arg(tests::muster());
+    shell.args(["-eux", "-c", &format!("openssl {by_hand}{checks}")]).arg(tests::muster());
     let ran = shell.current_dir(dir.path()).output().unwrap();
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
 }
@@ -46,8 +53,7 @@ fn the_authority_of_the_nats_guide_and_those_of_muster_pass_a_strict_check() {
 #[test]
 fn the_first_guide_leads_from_nothing_to_an_activated_terminal() {
     let dir = tempfile::tempdir().unwrap();
-    let ports = testbed::ports::free(3).unwrap();
-    let [nats, peers, api] = [0, 1, 2].map(|at| ports[at].port().to_string());
+    let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
     let commands = script("docs/getting-started.md")
         .replace("127.0.0.1:4222", &format!("127.0.0.1:{nats}"))
         .replace("--nodes 1", &format!("--nodes 1 --peers-port {peers} --api-port {api}"));

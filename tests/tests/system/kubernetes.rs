@@ -92,3 +92,30 @@ fn the_network_policies_let_prometheus_in_and_let_nodes_call_anybody() {
     let from_any_pod = json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": 7500 }] });
     assert!(policies[0]["spec"]["ingress"].as_array().unwrap().contains(&from_any_pod));
 }
+
+#[test]
+fn a_node_takes_its_own_birth_file_however_it_was_saved_and_only_before_it_has_a_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    control::files::close_dir(dir.path()).unwrap();
+    crate::support::muster_json(dir.path(), &["cluster", "init", "--dir", ".", "--nats-host", "nats"]);
+    let [own, other] =
+        [1, 2].map(|n| std::fs::read_to_string(at(&format!("nodes/{n}/data/birth.json"))).unwrap());
+    std::fs::remove_dir_all(at("nodes/1/data")).unwrap();
+    let give = |text: &str| {
+        std::fs::write(at("input"), text).unwrap();
+        let mut birth = std::process::Command::new(tests::muster());
+        birth.args(["node", "birth", "--config"]).arg(at("nodes/1/node.toml"));
+        let code = birth.stdin(std::fs::File::open(at("input")).unwrap()).output().unwrap().status.code();
+        (code.unwrap(), std::fs::read_to_string(at("nodes/1/data/birth.json")).ok())
+    };
+    for wrong in [&other, "", &own[..own.len() / 2]] {
+        assert_eq!(give(wrong), (control::exit::USAGE, None), "{wrong}");
+    }
+    assert_eq!(give(&format!("\u{feff}{}", own.replace('\n', "\r\n"))), (0, Some(own.clone())));
+    assert_eq!(give(&own), (0, Some(own.clone())), "a retry is harmless");
+    std::fs::create_dir(at("nodes/1/data/log")).unwrap();
+    std::fs::rename(at("nodes/1/data/birth.json"), at("nodes/1/data/log/segment-0000000000000001.log"))
+        .unwrap();
+    assert_eq!(give(&own), (control::exit::REFUSED, None));
+}

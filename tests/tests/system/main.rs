@@ -19,6 +19,7 @@ mod listing;
 mod lists;
 mod members;
 mod nats_confinement;
+mod nats_download;
 mod nats_tls;
 mod node_start;
 mod operators;

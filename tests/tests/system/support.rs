@@ -33,3 +33,11 @@ pub fn ran(output: Output) -> CommandOutput {
         stderr: String::from_utf8(output.stderr).unwrap(),
     }
 }
+
+/// Free ports for nats-server, peers and API. The server of `cluster init --nats-host` also listens 3000 above its port.
+pub fn ports_of_a_small_cluster() -> [u16; 3] {
+    let is_free = |port| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let mut tries = std::iter::repeat_with(|| testbed::ports::free(3).unwrap());
+    let ports = tries.find(|ports| ports[0].port() < 29_000 && is_free(ports[0].port() + 3_000)).unwrap();
+    [0, 1, 2].map(|at| ports[at].port())
+}

@@ -1,0 +1,177 @@
+//! When certificates end, and those that a node sees only on connections.
+
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode as _, Reader as _, SliceReader, Tagged as _};
+use events::time::Timestamp;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
+/// An operator's certificate that was not used for so long may be renewed, or its owner gone.
+const REMEMBERED_FOR: Duration = Duration::from_millis(7 * DAY_MILLIS);
+const OPERATORS_MAX: usize = 1_000;
+
+/// What a certificate says about its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub end: Timestamp,
+    subject: Vec<u8>,
+    issuer: Vec<u8>,
+}
+
+/// How near an end is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Nearness {
+    Far,
+    WithinMonth,
+    /// Or past.
+    WithinWeek,
+}
+
+impl Validity {
+    /// Reads a certificate in DER (RFC 5280, 4.1), and verifies nothing.
+    #[must_use]
+    pub fn of(certificate: &[u8]) -> Option<Self> {
+        let mut fields = fields_of(*fields_of(AnyRef::from_der(certificate).ok()?)?.first()?)?;
+        // The version is optional.
+        fields.retain(|field| !field.tag().is_context_specific());
+        let [_serial, _algorithm, issuer, validity, subject, ..] = fields[..] else { return None };
+        let end = *fields_of(validity)?.get(1)?;
+        let end = end
+            .decode_as::<UtcTime>()
+            .map(|time| time.to_unix_duration())
+            .or_else(|_| end.decode_as::<GeneralizedTime>().map(|time| time.to_unix_duration()));
+        let end = Timestamp::from_millis(end.ok()?.as_secs() * 1_000);
+        Some(Validity { end, subject: subject.value().to_vec(), issuer: issuer.value().to_vec() })
+    }
+
+    /// The authority that signed it. Of an old and a renewed one with the same name, the later counts.
+    #[must_use]
+    pub fn authority_among<'a>(&self, authorities: &'a [Validity]) -> Option<&'a Validity> {
+        authorities.iter().filter(|it| it.subject == self.issuer).max_by_key(|it| it.end)
+    }
+
+    #[must_use]
+    pub fn nearness(&self, now: Timestamp) -> Nearness {
+        match self.end.as_millis().saturating_sub(now.as_millis()) / DAY_MILLIS {
+            ..7 => Nearness::WithinWeek,
+            7..30 => Nearness::WithinMonth,
+            30.. => Nearness::Far,
+        }
+    }
+
+    /// Such as `ends at 2027-01-01T00:00:00.000Z, in 5 days`.
+    #[must_use]
+    pub fn in_words(&self, now: Timestamp) -> String {
+        match self.end.as_millis().checked_sub(now.as_millis()) {
+            Some(left) => format!("ends at {}, in {}", self.end, roughly(Duration::from_millis(left))),
+            None => format!("ended at {}", self.end),
+        }
+    }
+}
+
+fn fields_of(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
+    let (mut reader, mut fields) = (SliceReader::new(sequence.value()).ok()?, Vec::new());
+    while !reader.is_finished() {
+        fields.push(reader.decode().ok()?);
+    }
+    Some(fields)
+}
+
+/// A time that is left, rounded down.
+#[must_use]
+pub fn roughly(time: Duration) -> String {
+    match time.as_secs() / 60 {
+        ..2 => "a minute".to_owned(),
+        minutes @ 2..120 => format!("{minutes} minutes"),
+        minutes @ 120..2_880 => format!("{} hours", minutes / 60),
+        minutes => format!("{} days", minutes / 1_440),
+    }
+}
+
+/// The verified certificates that others have shown to this node.
+#[derive(Debug, Default)]
+pub struct SeenCertificates {
+    /// The last chain of each nats-server, by its address.
+    pub nats: Mutex<BTreeMap<String, Vec<Validity>>>,
+    operators: Mutex<BTreeMap<String, (Validity, Instant)>>,
+}
+
+impl SeenCertificates {
+    /// Of several certificates with one name, that with the latest end counts.
+    pub fn note_operator(&self, name: &str, certificate: &[u8]) {
+        let Some(shown) = Validity::of(certificate) else { return };
+        let mut operators = self.operators.lock();
+        if operators.get(name).map_or(operators.len() < OPERATORS_MAX, |(known, _)| known.end <= shown.end) {
+            operators.insert(name.to_owned(), (shown, Instant::now()));
+        }
+    }
+
+    /// Those that were used lately and have not ended.
+    #[must_use]
+    pub fn operators(&self, now: Timestamp) -> Vec<(String, Validity)> {
+        let mut operators = self.operators.lock();
+        operators.retain(|_, (shown, at)| now < shown.end && at.elapsed() < REMEMBERED_FOR);
+        operators.iter().map(|(name, (shown, _))| (name.clone(), shown.clone())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2027-01-01
+    const NEW_YEAR: u64 = 1_798_761_600_000;
+
+    fn certificate(name: &str, year: i32) -> Vec<u8> {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec()
+    }
+
+    fn read(name: &str, year: i32) -> Validity {
+        Validity::of(&certificate(name, year)).unwrap()
+    }
+
+    #[test]
+    fn an_end_is_read_in_both_forms_and_from_nothing_that_is_cut_off() {
+        assert_eq!(read("a", 2027).end.as_millis(), NEW_YEAR);
+        assert!(read("a", 2050).end.to_string().starts_with("2050-01-01T00:00:00"));
+        let whole = certificate("a", 2027);
+        assert!((0..whole.len()).all(|length| Validity::of(&whole[..length]).is_none()));
+    }
+
+    #[test]
+    fn an_end_is_near_from_thirty_days_before_and_very_near_from_seven() {
+        let (it, before) = (read("a", 2027), |millis| Timestamp::from_millis(NEW_YEAR - millis));
+        assert_eq!(it.nearness(before(30 * DAY_MILLIS)), Nearness::Far);
+        assert_eq!(it.nearness(before(30 * DAY_MILLIS - 1)), Nearness::WithinMonth);
+        assert_eq!(it.nearness(before(7 * DAY_MILLIS)), Nearness::WithinMonth);
+        assert_eq!(it.nearness(before(7 * DAY_MILLIS - 1)), Nearness::WithinWeek);
+        assert_eq!(it.nearness(it.end.plus_millis(1)), Nearness::WithinWeek);
+        assert!(it.in_words(before(5 * DAY_MILLIS)).ends_with(", in 5 days"));
+        assert!(it.in_words(it.end.plus_millis(1)).starts_with("ended at 2027-01-01"));
+    }
+
+    #[test]
+    fn of_a_bundle_of_authorities_only_the_latest_that_signed_counts() {
+        let bundle = [read("other", 2020), read("ours", 2040), read("ours", 2027), read("another", 2045)];
+        assert_eq!(read("ours", 2030).authority_among(&bundle), Some(&bundle[1]));
+        assert_eq!(read("unknown", 2030).authority_among(&bundle), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_operators_certificate_is_forgotten_when_it_is_renewed_has_ended_or_is_not_used() {
+        let seen = SeenCertificates::default();
+        for (name, year) in [("kim", 2027), ("kim", 2028), ("kim", 2027), ("ada", 2027)] {
+            seen.note_operator(name, &certificate(name, year));
+        }
+        let now = Timestamp::from_millis(NEW_YEAR);
+        assert_eq!(seen.operators(now), [("kim".to_owned(), read("kim", 2028))]);
+        tokio::time::advance(REMEMBERED_FOR).await;
+        assert_eq!(seen.operators(now), []);
+    }
+}

@@ -1,0 +1,93 @@
+//! Warns before a certificate ends that this node uses, or that nats-servers and operators show it.
+
+use crate::certificate_ends::{Nearness, SeenCertificates, Validity};
+use crate::clock::Clock;
+use crate::config::NodeConfig;
+use crate::telemetry::measures::Measures;
+use crate::tls::certificates;
+use crate::troubles::{
+    CERTIFICATE_ENDS, CERTIFICATE_ENDS_SOON, OPERATOR_CERTIFICATE_ENDS, OPERATOR_CERTIFICATE_ENDS_SOON,
+};
+use events::time::Timestamp;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// One trouble names so many certificates at most.
+const NAMED_MAX: usize = 5;
+
+/// Certificates by their description.
+type Named = BTreeMap<String, Validity>;
+
+pub(super) async fn run(config: Arc<NodeConfig>, clock: Arc<dyn Clock>, measures: Arc<Measures>) {
+    loop {
+        let (config, now, measures) = (config.clone(), clock.now(), measures.clone());
+        let _ = tokio::task::spawn_blocking(move || look(&config, now, &measures)).await;
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+fn look(config: &NodeConfig, now: Timestamp, measures: &Measures) {
+    let of_cluster = of_cluster(config, &measures.certificates, now);
+    let operators = measures.certificates.operators(now).into_iter();
+    let of_operators = operators.map(|(name, it)| (format!("the certificate of {name}"), it)).collect();
+    for (trouble, named, nearness) in [
+        (&CERTIFICATE_ENDS, &of_cluster, Nearness::WithinMonth),
+        (&CERTIFICATE_ENDS_SOON, &of_cluster, Nearness::WithinWeek),
+        (&OPERATOR_CERTIFICATE_ENDS, &of_operators, Nearness::WithinMonth),
+        (&OPERATOR_CERTIFICATE_ENDS_SOON, &of_operators, Nearness::WithinWeek),
+    ] {
+        measures.troubles.set(trouble, in_words(named, nearness, now));
+    }
+}
+
+/// The certificates without which the cluster does not work. A file of authorities may hold many that nobody needs, so only
+/// those count that signed something in use.
+fn of_cluster(config: &NodeConfig, seen: &SeenCertificates, now: Timestamp) -> Named {
+    let mut named = Named::new();
+    let mut add = |whose: Option<String>, chain: &[Validity], authorities: Option<&Path>| {
+        named.extend(whose.zip(chain.iter().min_by_key(|it| it.end).cloned()));
+        let Some(file) = authorities else { return };
+        let all = read(file);
+        if let Some(authority) = chain.iter().find_map(|it| it.authority_among(&all)) {
+            let known =
+                named.entry(format!("the authority in {}", name_of(file))).or_insert(authority.clone());
+            known.end = known.end.min(authority.end);
+        }
+    };
+    for file in [&config.peers.certificate, &config.api.certificate] {
+        add(Some(format!("its certificate {}", name_of(file))), &read(file), Some(&config.peers.authority));
+    }
+    let servers = seen.nats.lock().clone();
+    for (address, chain) in servers {
+        // After its end it is another trouble.
+        let is_valid = chain.iter().all(|it| now < it.end);
+        let whose = is_valid.then(|| format!("the certificate of the nats-server {address}"));
+        add(whose, &chain, config.nats.ca_file.as_deref());
+    }
+    for (_, operator) in seen.operators(now) {
+        add(None, &[operator], config.api.client_authority.as_deref());
+    }
+    named
+}
+
+/// A file that cannot be used is reported where it is loaded.
+fn read(file: &Path) -> Vec<Validity> {
+    certificates(file).unwrap_or_default().iter().filter_map(|it| Validity::of(it)).collect()
+}
+
+fn name_of(file: &Path) -> String {
+    std::fs::canonicalize(file).as_deref().unwrap_or(file).display().to_string()
+}
+
+/// Those that end first are named first.
+fn in_words(named: &Named, nearness: Nearness, now: Timestamp) -> Option<String> {
+    let mut near: Vec<_> = named.iter().filter(|(_, it)| it.nearness(now) == nearness).collect();
+    near.sort_by_key(|(_, it)| it.end);
+    let mut words: Vec<_> =
+        near.iter().take(NAMED_MAX).map(|(name, it)| format!("{name} {}", it.in_words(now))).collect();
+    words.extend((near.len() > NAMED_MAX).then(|| format!("and {} more", near.len() - NAMED_MAX)));
+    (!words.is_empty()).then(|| words.join("; "))
+}
