@@ -155,10 +155,11 @@ fn one_a_line(text: &str) -> Option<Vec<Row>> {
     Some(rows)
 }
 
-/// Whether it has only words and short numbers, as `Sold in 2024`.
+/// Whether it has only words, short numbers and dates, as `STB-7 sold until 2024-03-01`.
 fn is_title(cell: &str) -> bool {
-    let has_letters = cell.contains(char::is_alphabetic);
-    has_letters && cell.split_whitespace().all(|word| !is_value(word) || (word.len() < 11 && word != cell))
+    let has_letters = |text: &str| text.contains(char::is_alphabetic);
+    let is_short = |word: &str| word != cell && word.len() <= if has_letters(word) { 6 } else { 10 };
+    has_letters(cell) && cell.split_whitespace().all(|word| !is_value(word) || is_short(word))
 }
 
 /// Whether it is one word with a digit, or a long hexadecimal number.
@@ -176,6 +177,7 @@ fn tidy(kind: ComponentKind, cell: &str) -> String {
 /// The place of the first doubtful value of a column. An empty one is refused later.
 fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)> {
     let is_decimal = |value: &str| value.bytes().all(|byte| byte.is_ascii_digit());
+    let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || b"-_:./".contains(&byte);
     // A spreadsheet leaves values with a letter alone, so they show how long all should be.
     let mut kept =
         column.iter().filter(|value| !is_decimal(value) || value.starts_with('0')).map(String::len);
@@ -190,7 +192,7 @@ fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)>
         _ if saved_value::is_hexadecimal(kind) => {
             saved_value::as_kernel_writes(kind, value).is_none().then_some(Doubt::NoValue)
         }
-        _ if !is_value(value) => Some(Doubt::NoValue),
+        _ if !is_value(value) || !value.bytes().all(is_usual) => Some(Doubt::NoValue),
         _ => (has_small && value.contains(char::is_uppercase)).then_some(Doubt::Capitals),
     };
     column.iter().enumerate().find_map(|(at, value)| Some((at, doubt(value)?)))
@@ -248,6 +250,7 @@ mod tests {
             ("1234", Doubt::Shortened),
             ("00AB12CD", Doubt::Capitals),
             ("Total", Doubt::NoValue),
+            ("**00ab12cd**", Doubt::NoValue),
             ("SN: 00ab12cd", Doubt::Unlikely(UnlikelyValue::Labelled)),
         ] {
             let text = format!("00aa11bb\n{value}\n");
@@ -255,6 +258,7 @@ mod tests {
             assert_eq!(names(&text, &serial_only()), Err(refused));
             assert_eq!(read_boards(&text, &serial_only(), &[], true).unwrap()[1].name, value);
         }
+        assert!(names("SN: 00ab12cd\n00aa11bb\n", &serial_only()).is_err(), "that is no title");
         assert_eq!(names("9\n10\n", &serial_only()).unwrap(), ["9", "10"], "a counter has no fixed length");
     }
 
