@@ -42,16 +42,17 @@ make_hardware() {
 # With data_mode=ro, /data is read-only.
 switch_on() {
   mount -o loop,commit=300 data.img data
-  mount -o "remount,${data_mode:-rw}" data
+  make_data "${data_mode:-rw}"
   chown root:root sys/bus/nvmem/devices/*/nvmem
   chmod 0600 sys/bus/nvmem/devices/*/nvmem
   rm -f namespace
   : >console.log
   export -f become_board
-  root=$root qemu=$qemu "$@" unshare --user bash -ec '
+  # A restart of the board ends its namespace with SIGHUP.
+  { root=$root qemu=$qemu "$@" unshare --user bash -ec '
     echo $$ >namespace
     until grep -q . /proc/self/uid_map; do sleep 0.05; done
-    exec unshare --mount --pid --fork bash -ec become_board' >>console.log 2>&1 </dev/null &
+    exec unshare --mount --pid --fork bash -ec become_board' || true; } >>console.log 2>&1 </dev/null &
   power=$!
   eventually "the board's namespace" test -s namespace
   local outer
@@ -60,6 +61,14 @@ switch_on() {
   echo '0 0 65536' >"/proc/$outer/uid_map"
   eventually "the board's init" has_booted "$outer"
   board="env -i PATH=/usr/sbin:/usr/bin $(command -v nsenter) --target $init --user --mount --pid --root --wd /bin/sh"
+}
+
+# make_data ro|rw: changes the file system and not the board's mount of it, as the kernel does after an error.
+make_data() {
+  mkdir -p other
+  mount --bind data other
+  mount -o "remount,$1" other
+  umount other
 }
 
 become_board() {
