@@ -1,9 +1,10 @@
 //! Whether this node's clock may stamp the log (protocol.md rule 10).
 //!
 //! - A node stamps only while its clock agrees with those of a majority (itself counted), within 5 s.
-//! - A jump beyond the time that passed since the last agreement is not believed until a majority agrees again:
-//!   until then stamps follow the monotonic clock.
 //! - A node that a majority disagrees with neither leads nor stamps.
+//! - Log time never goes back. So a jump forward is believed only after a majority has kept it for a while: until then
+//!   stamps follow the monotonic clock. A node that starts cannot see a jump, and believes a majority at once.
+//! - Log time that is ahead of the clocks goes on at three quarters of their speed, so that timers and limits still work.
 
 use crate::clock::Clock;
 use events::time::Timestamp;
@@ -15,6 +16,25 @@ use tokio::sync::watch;
 
 /// Clocks further apart than this disagree, in milliseconds.
 pub const CLOCK_APART_MILLIS_MAX: u64 = 5_000;
+
+/// A jump forward is doubted for its own length, and at most this long. Machines that were paused see a true jump, and their
+/// log is behind for this time.
+pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
+/// Log time that is ahead loses one of so many milliseconds. A slower one would make honest terminals look busy.
+const LOSES_ONE_IN: u64 = 4;
+
+/// After how long the clocks reach a log time that is this far ahead.
+#[must_use]
+pub fn catch_up_millis(ahead_millis: u64) -> u64 {
+    ahead_millis.saturating_mul(LOSES_ONE_IN)
+}
+
+/// A jump forward that a majority of the clocks made, and that the log does not follow yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClockJump {
+    pub by_millis: u64,
+    pub believed_in_millis: u64,
+}
 
 /// What a majority of the members' clocks says of this node's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,11 +66,71 @@ pub enum NoStamp {
     Off { by_millis: i64 },
 }
 
-/// Wall and monotonic time at the last agreement.
+/// A time, and the monotonic clock at that time.
 #[derive(Clone, Copy)]
 struct Anchor {
-    wall: Timestamp,
+    time: Timestamp,
     monotonic_millis: u64,
+}
+
+impl Anchor {
+    /// The time at a later moment, by the monotonic clock.
+    fn at(self, later: Anchor) -> Timestamp {
+        self.time.plus_millis(self.millis_until(later))
+    }
+
+    fn millis_until(self, later: Anchor) -> u64 {
+        later.monotonic_millis.saturating_sub(self.monotonic_millis)
+    }
+
+    /// Whether the wall clock came to `later` without a jump.
+    fn leads_to(self, later: Anchor) -> bool {
+        self.at(later).as_millis().abs_diff(later.time.as_millis()) <= CLOCK_APART_MILLIS_MAX
+    }
+}
+
+#[derive(Default)]
+struct Anchors {
+    /// The last wall time that a majority agreed with and that is believed.
+    believed: Option<Anchor>,
+    /// The first wall time after a jump that is doubted.
+    doubted: Option<Anchor>,
+    /// The log's time when it was found ahead.
+    ahead: Option<Anchor>,
+}
+
+impl Anchors {
+    fn agree(&mut self, now: Anchor) {
+        let jump = self.believed.map_or(0, |believed| now.time.millis_since(believed.at(now)));
+        if jump > CLOCK_APART_MILLIS_MAX {
+            let since = self.doubted.filter(|since| since.leads_to(now)).unwrap_or(now);
+            if since.millis_until(now) < jump.min(DOUBT_MILLIS_MAX) {
+                self.doubted = Some(since);
+                return;
+            }
+        }
+        (self.believed, self.doubted) = (Some(now), None);
+    }
+
+    /// There is nothing to doubt about a jump that the log has made, by the stamp of another leader.
+    fn follow(&mut self, log_time: Timestamp) {
+        if let Some(jumped) =
+            self.doubted.take_if(|jumped| jumped.time.millis_since(log_time) <= CLOCK_APART_MILLIS_MAX)
+        {
+            self.believed = Some(jumped);
+        }
+    }
+
+    /// The time that the log has reached by now, if it is ahead of the clock.
+    fn slowed(&mut self, log_time: Timestamp, now: Anchor) -> Option<Timestamp> {
+        let reached = |since: Anchor| {
+            let passed = since.millis_until(now);
+            since.time.plus_millis(passed - passed / LOSES_ONE_IN)
+        };
+        let found = (log_time > now.time).then_some(Anchor { time: log_time, ..now });
+        self.ahead = self.ahead.filter(|since| reached(*since) >= log_time.max(now.time)).or(found);
+        self.ahead.map(reached)
+    }
 }
 
 pub struct ClockGuard {
@@ -58,7 +138,7 @@ pub struct ClockGuard {
     /// Members whose clocks must agree, this node counted.
     majority: AtomicUsize,
     verdict: watch::Sender<ClockVerdict>,
-    anchor: Mutex<Option<Anchor>>,
+    anchors: Mutex<Anchors>,
 }
 
 impl ClockGuard {
@@ -69,7 +149,7 @@ impl ClockGuard {
             clock,
             majority: AtomicUsize::new(majority_of(members)),
             verdict: watch::Sender::default(),
-            anchor: Mutex::default(),
+            anchors: Mutex::default(),
         };
         guard.judge(&[]);
         guard
@@ -86,8 +166,7 @@ impl ClockGuard {
         let near = |ahead: &&i64| ahead.unsigned_abs() <= CLOCK_APART_MILLIS_MAX;
         let agreeing = 1 + ahead_millis.iter().filter(near).count();
         if agreeing >= majority {
-            let anchor = Anchor { wall: self.clock.now(), monotonic_millis: self.clock.monotonic_millis() };
-            *self.anchor.lock() = Some(anchor);
+            self.anchors.lock().agree(self.read());
             self.verdict.send_replace(ClockVerdict::Agrees);
         } else if ahead_millis.len() >= majority {
             let mut sorted = ahead_millis.to_vec();
@@ -116,18 +195,39 @@ impl ClockGuard {
         judged.map_or(ClockVerdict::Unjudged, |verdict| *verdict)
     }
 
-    /// The time to stamp with.
-    pub fn stamp(&self) -> Result<Timestamp, NoStamp> {
-        let anchor = match (self.verdict(), *self.anchor.lock()) {
+    /// The time to stamp with, after an entry of `log_time`.
+    pub fn stamp(&self, log_time: Timestamp) -> Result<Timestamp, NoStamp> {
+        let (verdict, mut anchors) = (self.verdict(), self.anchors.lock());
+        anchors.follow(log_time);
+        let believed = match (verdict, anchors.believed) {
             (ClockVerdict::Off { by_millis }, _) => return Err(NoStamp::Off { by_millis }),
             (ClockVerdict::Unjudged, _) | (_, None) => return Err(NoStamp::Unjudged),
-            (ClockVerdict::Agrees, Some(anchor)) => anchor,
+            (ClockVerdict::Agrees, Some(believed)) => believed,
         };
-        let elapsed = self.clock.monotonic_millis().saturating_sub(anchor.monotonic_millis);
-        let expected = anchor.wall.plus_millis(elapsed);
-        let wall = self.clock.now();
-        let jumped = wall.as_millis().abs_diff(expected.as_millis()) > CLOCK_APART_MILLIS_MAX;
-        Ok(if jumped { expected } else { wall })
+        let wall = self.read();
+        let now = if believed.leads_to(wall) { wall } else { Anchor { time: believed.at(wall), ..wall } };
+        Ok(anchors.slowed(log_time, now).unwrap_or(now.time))
+    }
+
+    /// The jump that this node doubts, with a log at `log_time`.
+    #[must_use]
+    pub fn doubted_jump(&self, log_time: Timestamp) -> Option<ClockJump> {
+        let (now, mut anchors) = (self.read(), self.anchors.lock());
+        anchors.follow(log_time);
+        let (believed, since) = (anchors.believed?, anchors.doubted?);
+        let by_millis = since.time.millis_since(believed.at(since));
+        let believed_in_millis = by_millis.min(DOUBT_MILLIS_MAX).saturating_sub(since.millis_until(now));
+        Some(ClockJump { by_millis, believed_in_millis })
+    }
+
+    /// How far `log_time` is ahead of a majority's clocks; 0 if this node's clock is not one of them.
+    #[must_use]
+    pub fn log_ahead_millis(&self, log_time: Timestamp) -> u64 {
+        if self.verdict() == ClockVerdict::Agrees { log_time.millis_since(self.now()) } else { 0 }
+    }
+
+    fn read(&self) -> Anchor {
+        Anchor { time: self.clock.now(), monotonic_millis: self.clock.monotonic_millis() }
     }
 }
 
@@ -176,15 +276,15 @@ mod tests {
     #[test]
     fn a_node_alone_trusts_its_own_clock() {
         let (_, guard) = guard(1);
-        assert_eq!(guard.stamp(), Ok(Timestamp::from_millis(1_000_000)));
+        assert_eq!(guard.stamp(Timestamp::ZERO), Ok(Timestamp::from_millis(1_000_000)));
     }
 
     #[test]
     fn rule_10_a_node_stamps_only_once_a_majority_agrees() {
         let (_, guard) = guard(3);
-        assert_eq!(guard.stamp(), Err(NoStamp::Unjudged));
+        assert_eq!(guard.stamp(Timestamp::ZERO), Err(NoStamp::Unjudged));
         assert_eq!(guard.judge(&[-40]), ClockVerdict::Agrees);
-        assert_eq!(guard.stamp(), Ok(Timestamp::from_millis(1_000_000)));
+        assert_eq!(guard.stamp(Timestamp::ZERO), Ok(Timestamp::from_millis(1_000_000)));
     }
 
     #[test]
@@ -192,9 +292,9 @@ mod tests {
         let (_, guard) = guard(3);
         guard.judge(&[0, 0]);
         assert_eq!(guard.judge(&[9_000, 7_000]), ClockVerdict::Off { by_millis: 9_000 });
-        assert_eq!(guard.stamp(), Err(NoStamp::Off { by_millis: 9_000 }));
+        assert_eq!(guard.stamp(Timestamp::ZERO), Err(NoStamp::Off { by_millis: 9_000 }));
         assert_eq!(guard.judge(&[100, 200]), ClockVerdict::Agrees);
-        assert!(guard.stamp().is_ok());
+        assert!(guard.stamp(Timestamp::ZERO).is_ok());
     }
 
     #[test]
@@ -204,19 +304,90 @@ mod tests {
         assert_eq!(guard.judge(&[60_000]), ClockVerdict::Agrees);
     }
 
+    const DAY: u64 = 86_400_000;
+
+    fn stamp(guard: &ClockGuard, log_time: u64) -> u64 {
+        guard.stamp(Timestamp::from_millis(log_time)).unwrap().as_millis()
+    }
+
     #[test]
-    fn rule_10_a_jump_to_the_year_2099_is_not_stamped_until_a_majority_jumped_too() {
-        let (clock, guard) = guard(3);
-        guard.judge(&[0, 0]);
-        clock.pass(700);
-        clock.jump_to(4_070_908_800_000);
-        assert_eq!(
-            guard.stamp(),
-            Ok(Timestamp::from_millis(1_000_700)),
-            "time goes on with the monotonic clock"
-        );
-        clock.pass(300);
-        guard.judge(&[0, -12]);
-        assert_eq!(guard.stamp(), Ok(Timestamp::from_millis(4_070_908_800_300)));
+    fn rule_10_a_jump_of_all_clocks_that_is_taken_back_never_reaches_the_log() {
+        for (members, peers) in [(1, &[][..]), (3, &[0, 0])] {
+            let (clock, guard) = guard(members);
+            guard.judge(peers);
+            clock.jump_to(1_000_000 + 2 * DAY);
+            assert_eq!(stamp(&guard, 0), 1_000_000, "before the clocks are compared");
+            for second in 1..=10 {
+                clock.pass(1_000);
+                guard.judge(peers);
+                assert_eq!(stamp(&guard, 0), 1_000_000 + second * 1_000);
+            }
+            let doubted = ClockJump { by_millis: 2 * DAY, believed_in_millis: DOUBT_MILLIS_MAX - 9_000 };
+            assert_eq!(guard.doubted_jump(Timestamp::ZERO), Some(doubted));
+            clock.jump_to(1_010_000);
+            guard.judge(peers);
+            assert_eq!((stamp(&guard, 0), guard.doubted_jump(Timestamp::ZERO)), (1_010_000, None));
+        }
+    }
+
+    #[test]
+    fn rule_10_a_jump_that_stays_is_believed_after_its_own_length_and_at_most_15_minutes() {
+        for (jump, doubted) in [(8_000, 8_000), (2 * DAY, DOUBT_MILLIS_MAX)] {
+            let (clock, guard) = guard(3);
+            guard.judge(&[0, 0]);
+            clock.jump_to(1_000_000 + jump);
+            guard.judge(&[0, 0]);
+            clock.pass(doubted - 1);
+            guard.judge(&[0, 0]);
+            assert_eq!(stamp(&guard, 0), 1_000_000 + doubted - 1);
+            clock.pass(1);
+            guard.judge(&[0, 0]);
+            assert_eq!(stamp(&guard, 0), 1_000_000 + jump + doubted);
+        }
+    }
+
+    #[test]
+    fn a_second_jump_is_doubted_from_its_own_beginning() {
+        let (clock, guard) = guard(1);
+        clock.jump_to(1_000_000 + DAY);
+        guard.judge(&[]);
+        clock.pass(DOUBT_MILLIS_MAX);
+        clock.jump_to(365 * DAY);
+        guard.judge(&[]);
+        assert_eq!(stamp(&guard, 0), 1_000_000 + DOUBT_MILLIS_MAX);
+    }
+
+    #[test]
+    fn a_jump_that_the_log_has_made_is_believed_at_once() {
+        let (clock, guard) = guard(1);
+        clock.jump_to(2 * DAY);
+        guard.judge(&[]);
+        assert_eq!(guard.doubted_jump(Timestamp::from_millis(2 * DAY - 900)), None);
+        assert_eq!(stamp(&guard, 2 * DAY - 900), 2 * DAY);
+    }
+
+    #[test]
+    fn rule_10_a_cluster_that_was_off_for_two_days_stamps_the_present_at_once() {
+        let (clock, _) = guard(3);
+        clock.jump_to(1_000_000 + 2 * DAY);
+        let started = ClockGuard::new(clock, 3);
+        started.judge(&[0, 0]);
+        assert_eq!(stamp(&started, 1_000_000), 1_000_000 + 2 * DAY);
+    }
+
+    #[test]
+    fn rule_10_log_time_that_is_ahead_goes_on_slower_until_the_clocks_have_caught_up() {
+        let (clock, guard) = guard(1);
+        let mut log_time = stamp(&guard, 1_060_000);
+        assert_eq!(guard.log_ahead_millis(Timestamp::from_millis(log_time)), 60_000);
+        for _ in 0..4_000 {
+            clock.pass(1);
+            log_time = stamp(&guard, log_time);
+        }
+        assert_eq!(log_time, 1_063_000, "however often it is asked");
+        clock.pass(catch_up_millis(60_000) - 4_000);
+        assert_eq!(stamp(&guard, log_time), clock.now().as_millis());
+        clock.pass(1_000);
+        assert_eq!(stamp(&guard, log_time), clock.now().as_millis());
     }
 }

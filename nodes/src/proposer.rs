@@ -206,8 +206,8 @@ impl Proposer {
             return Err(ProposeError::Unavailable { why });
         }
         deps.clock_guard.judged().await;
-        let stamp = deps.clock_guard.stamp().map_err(|e| ProposeError::Unavailable { why: e.to_string() })?;
-        let stamp = stamp.max(deps.projector.read(|fold| fold.stamp()));
+        let stamp = deps.clock_guard.stamp(deps.projector.read(|fold| fold.stamp()));
+        let stamp = stamp.map_err(|e| ProposeError::Unavailable { why: e.to_string() })?;
         let payload = Payload(Bytes::from(batch::stamped(stamp, batch)));
         let (responder, answer) = ProgressResponder::<TypeConfig, _>::complete_only();
         let stopped = |why: String| ProposeError::Unknown { why };

@@ -80,3 +80,26 @@ async fn rule_10_a_member_whose_clock_is_off_does_not_stand_for_election() {
         wait.metrics(|metrics| metrics.current_leader.is_some_and(|now| now != leader), "another leads");
     assert_ne!(next.await.unwrap().current_leader, Some(first_in_turn));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_10_a_jump_of_all_clocks_does_not_reach_the_log_whoever_leads() {
+    let members = Members::start(3).await;
+    let leader = members.leader().await;
+    let before = members.core(leader).proposer().propose_events(&[lot_created(1)]).await.unwrap().stamp;
+    for (_, core) in members.all() {
+        in_time("a verdict", core.clock_guard().judged()).await;
+    }
+    members.clocks.values().for_each(|clock| clock.set_ahead(2 * 86_400_000));
+    for (_, core) in members.all() {
+        let mut reports = core.reports();
+        in_time("the jump", reports.wait_for(|_| core.clock_guard().doubted_jump(before).is_some()))
+            .await
+            .unwrap();
+    }
+    for number in [2, 3] {
+        let core = members.core(members.leader().await);
+        let stamp = core.proposer().propose_events(&[lot_created(number)]).await.unwrap().stamp;
+        assert!(stamp.millis_since(before) < 120_000, "{stamp}");
+        core.step_down(PATIENCE).await;
+    }
+}
