@@ -64,7 +64,7 @@ fn count(frozen: &FrozenState, charts: &Charts, keyring: &Keyring) -> FleetCount
         silent,
         terminals,
         silent_a_day_ago,
-        lacking: uses.into_iter().filter(|one| !has(one)).collect(),
+        lacking: uses.into_iter().filter(|one| one.is_needed() && !has(one)).collect(),
     }
 }
 

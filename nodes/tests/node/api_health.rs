@@ -236,3 +236,19 @@ async fn a_node_whose_keyring_lacks_a_key_names_it_and_how_many_terminals_speak_
     let metrics = served.http.get(format!("{}/metrics", served.url)).bearer_auth(TOKEN).send().await.unwrap();
     assert!(metrics.text().await.unwrap().contains("\nmuster_secrets_without_key 1\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_one_resume_a_terminal_needs_its_former_session_key_no_more() {
+    let (served, device) = (served().await, Device::new());
+    let mut events = device.life_of_a_clone();
+    events.truncate(6);
+    if let Event::DeviceActivated(activated) = &mut events[4] {
+        activated.resumption.key = 7;
+    }
+    events.extend(device.resume());
+    served.members.core(1).proposer().propose_events(&events).await.unwrap();
+    let uses: Vec<KeyUse> = served.get("/v1/keys").await;
+    let former = uses.iter().find(|one| one.key == 7).unwrap();
+    assert_eq!((former.secrets, former.terminals, former.is_needed()), (1, Some(0), false));
+    assert_eq!(served.get::<Status>("/v1/status").await.lacking_keys, []);
+}

@@ -89,3 +89,11 @@ pub struct KeyUse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminals: Option<u64>,
 }
+
+impl KeyUse {
+    /// Whether terminals are lost without the key. Earlier sessions of a terminal are kept only to recognise its copies.
+    #[must_use]
+    pub fn is_needed(&self) -> bool {
+        self.terminals.unwrap_or(self.secrets) > 0
+    }
+}

@@ -58,6 +58,27 @@ impl Device {
         life
     }
 
+    /// It resumes from its first session, and is heard in the new one.
+    pub fn resume(&self) -> [Event; 2] {
+        let resumed = events::vocabulary::SessionResumed {
+            device: self.id(),
+            from_epoch: 1,
+            epoch: 2,
+            client_nonce: [1; 16],
+            server_nonce: [2; 32],
+            ticket_generation: 1,
+            ticket_applied: 2,
+            boot: BootId::from_bytes([7; 16]),
+            boot_count: 1,
+            firmware: 1,
+            suite: Suite::Aes256Gcm,
+            resumption: wrapped(),
+            source: "shop-1".parse().unwrap(),
+        };
+        let Event::HeartbeatObserved(first) = self.heartbeat(0xcccc) else { unreachable!() };
+        [resumed.into(), HeartbeatObserved { epoch: 2, ..first }.into()]
+    }
+
     fn provisioned(&self) -> Event {
         DeviceProvisioned {
             device: self.id(),

@@ -41,7 +41,7 @@ pub(crate) struct RotateArguments {
 /// Step 3: remove an old key from the keyring
 ///
 /// This refuses a device key while the cluster has secrets that are encrypted with it; the leader encrypts them with the
-/// new key by itself. It refuses a session key while sessions use it; each terminal gets a new session when it renews its
+/// new key by itself. It refuses a session key while terminals speak under it; each terminal gets a new session when it renews its
 /// license token. A segment key is needed as long as old segments exist.
 #[derive(Args)]
 pub(crate) struct RetireArguments {
@@ -141,7 +141,7 @@ pub(super) async fn retire(global: &Global, arguments: &RetireArguments) -> Resu
             ));
         }
         let kept = uses.iter().find(|one| one.purpose == list.as_str() && one.key == key);
-        if let Some(kept) = kept.filter(|kept| kept.secrets > 0) {
+        if let Some(kept) = kept.filter(|kept| kept.is_needed()) {
             return Err(coded(CHECK_FAILED, still_used(list, kept)));
         }
     }
@@ -164,7 +164,7 @@ fn still_used(list: KeyList, kept: &KeyUse) -> String {
     }
     let silenced = terminals.unwrap_or(*secrets);
     format!(
-        "the cluster keeps {secrets} sessions under session key {key}, and {silenced} terminals speak under them: without the \
+        "{silenced} terminals speak under session key {key}: without the \
          key they are silent until they re-key. Each leaves the key when it resumes, at the latest when its license token is \
          renewed or its agent starts: look again with `muster keys status`. For those that never come back: --danger-unasked"
     )
@@ -178,6 +178,8 @@ struct KeyStatus {
     role: &'static str,
     /// How many of the cluster's secrets are encrypted with it; none for segments, or if no node answered.
     secrets: Option<u64>,
+    /// For a session key: how many terminals speak under it.
+    terminals: Option<u64>,
 }
 
 pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Result<()> {
@@ -199,7 +201,9 @@ pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Resu
             let of_key = |one: &&KeyUse| one.purpose == list.as_str() && one.key == key;
             let count = |uses: &Vec<KeyUse>| uses.iter().filter(of_key).map(|one| one.secrets).sum();
             let secrets = uses.as_ref().filter(|_| list != KeyList::Segment).map(count);
-            keys.push(KeyStatus { purpose: list.as_str(), key, role, secrets });
+            let speaking = |uses: &Vec<KeyUse>| uses.iter().filter(of_key).map(|one| one.terminals).sum();
+            let terminals = uses.as_ref().filter(|_| list == KeyList::Session).and_then(speaking);
+            keys.push(KeyStatus { purpose: list.as_str(), key, role, secrets, terminals });
         }
     }
     global.print(&keys, |keys| {
@@ -208,6 +212,7 @@ pub(super) async fn status(global: &Global, arguments: &StatusArguments) -> Resu
             ("key", |key| key.key.to_string()),
             ("role", |key| key.role.to_owned()),
             ("secrets under it", |key| or_dash(key.secrets)),
+            ("terminals", |key| or_dash(key.terminals)),
         ];
         table(keys, columns)
     })
