@@ -3,7 +3,7 @@
 
 use super::certificates::{Authority, CertificateWithKey};
 use super::nats_servers::{ServerKeys, lay_out_region, write_servers};
-use super::regions::{NatsHost, Regions, round_trip};
+use super::regions::{DESCRIPTION_FILE, NatsHost, Regions, round_trip};
 use crate::exit::usage;
 use crate::files::{read_text, write_secret};
 use crate::offline::read_keyring;
@@ -38,6 +38,12 @@ impl ClusterDescription {
         let mut regions = Regions::load(dir)?;
         like.raft.leader_regions.iter().for_each(|region| regions.add(region));
         like.members.iter().for_each(|member| regions.add(&member.region));
+        if let Some(misfit) = misfit(&regions, like) {
+            return Err(usage(format!(
+                "{} no longer fits the cluster: {misfit}",
+                dir.join(DESCRIPTION_FILE).display()
+            )));
+        }
         let voters = like.members.iter().map(|member| member.region.clone()).collect();
         Ok(ClusterDescription { regions, voters, before_ms: like.raft.round_trip_ms, new_region: None })
     }
@@ -54,6 +60,10 @@ impl ClusterDescription {
         self.regions.nats_servers.extend(places.nats_servers.iter().cloned());
         for text in &places.round_trips {
             let trip = round_trip(text, &self.regions.order)?;
+            // The timers may follow a corrected value down.
+            if self.regions.round_trip(&trip.between.0, &trip.between.1).is_some() {
+                self.before_ms = 0;
+            }
             self.regions.set_round_trip(trip);
         }
         if votes {
@@ -62,13 +72,10 @@ impl ClusterDescription {
         Ok(())
     }
 
-    /// The longest round trip between voters. An assumed value does not replace a larger one that was written by
-    /// hand.
+    /// The longest round trip between voters. A larger one of the model stays: it was written by hand, or is that of a
+    /// voter that was added later, which the model does not list.
     fn round_trip_ms(&self) -> u64 {
-        match self.regions.longest(&self.voters) {
-            (assumed, true) => assumed.max(self.before_ms),
-            (told, false) => told,
-        }
+        self.regions.longest(&self.voters).0.max(self.before_ms)
     }
 
     /// The assumed round trip, if one was not given.
@@ -155,6 +162,28 @@ impl ClusterDescription {
     pub fn save(&self, dir: &Path) -> Result<()> {
         self.regions.save(dir)
     }
+}
+
+/// Why the description would give the nodes other servers than they have, and what to do.
+fn misfit(regions: &Regions, like: &NodeConfig) -> Option<String> {
+    if let Some(host) = regions.nats_servers.iter().find(|host| !regions.order.contains(&host.region)) {
+        return Some(format!(
+            "the nats-server {} is in region {}, which `order` does not name. Add the region, or take the server out",
+            host.url(),
+            host.region
+        ));
+    }
+    // A URL may have a login, which no message shows.
+    let place =
+        |url: &str| url.trim_end_matches('/').rsplit(['@', '/']).next().unwrap_or_default().to_owned();
+    let known: BTreeSet<String> = regions.nats_servers.iter().map(|host| place(&host.url())).collect();
+    let mut used = like.nats.urls.iter().chain(&like.nats.far_urls).map(|url| place(url));
+    let unknown = used.find(|server| !known.is_empty() && !known.contains(server))?;
+    Some(format!(
+        "node {} uses the nats-server {unknown}, which is not in `nats_servers`, and every node.toml would lose it. Write the \
+         servers as they are today into `nats_servers`, and run the command again",
+        like.node
+    ))
 }
 
 /// The place of the configuration of each node that has a folder in `dir/nodes`.

@@ -287,6 +287,21 @@ mod tests {
         assert!(servers.contains("auth_callout"), "the new region has the gate too");
         assert_eq!(NodeConfig::load(like).unwrap().raft.round_trip_ms, 300, "all have timers for it");
         assert_eq!(Regions::load(&dir).unwrap().nats_servers.len(), 5);
+
+        // The model does not list node 4, whose distance still counts.
+        let next = extend(&extension(&dir, like, None, "e.example"), &OsEntropy, 2026).unwrap();
+        assert_eq!(NodeConfig::load(&next.config).unwrap().raft.round_trip_ms, 300);
+
+        // A server moved, and only the nodes were told.
+        let moved = std::fs::read_to_string(like).unwrap().replace("//n-us:", "//nodes:hunter2@new-us:");
+        std::fs::write(like, &moved).unwrap();
+        let refused = extend(&extension(&dir, like, None, "f.example"), &OsEntropy, 2026).err().unwrap();
+        let said = refused.to_string();
+        assert!(
+            said.contains("cluster.toml no longer fits") && said.contains("server new-us:4222,"),
+            "{said}"
+        );
+        assert_eq!((code_of(&refused), std::fs::read_to_string(like).unwrap()), (USAGE, moved));
     }
 
     #[test]
