@@ -74,7 +74,11 @@ impl Refused {
             }
             Decline::BreakerOpen => "look at the open flags; a person may order it",
             Decline::CodeUsed => "suspend the license instead",
-            Decline::MemberGone | Decline::MemberConflict => {
+            Decline::MemberConflict => {
+                "to move a member, give it its new address in `[[members]]` of every node.toml (docs/members.md); for another \
+                 node, take an id that no member ever had: `muster cluster extend`"
+            }
+            Decline::MemberGone => {
                 "lay the node out with an id that no member ever had: `muster cluster extend`"
             }
             Decline::ChangedMeanwhile => "nothing was changed; read it again, and decide by what it says now",

@@ -16,8 +16,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// A member that leads.
 pub struct RunningLeader {
     pub node: NodeId,
-    /// Without a majority the cluster does not work. But the leader remembers how long the log of this node was, and would
-    /// halt at a shorter one.
+    /// Without a majority the cluster does not work. But a leader of a released version remembers how long the log of this
+    /// node was, and would halt at a shorter one.
     pub has_majority: bool,
 }
 
@@ -30,13 +30,10 @@ pub async fn running_leader(
     let roster = Roster::open(&in_backup, Arc::new(OsDisk));
     let tls = PeerTls::load(&config.peers)?;
     let transport = TonicTransport::new(config.cluster, config.node, tls.client, ANSWER_WITHIN);
-    let ask = async |PeerAddress { node, address }| {
-        let configured = config.members.iter().find(|member| member.id == node);
-        let peer = PeerAddress { node, address: configured.map_or(address, |member| member.address.clone()) };
-        match transport.call(&peer, PeerRequest::Status, ANSWER_WITHIN).await {
-            Ok(PeerReply::Status(status)) => Some((node, status.leader?)),
-            _ => None,
-        }
+    let ask = async |peer: PeerAddress| match transport.call(&peer, PeerRequest::Status, ANSWER_WITHIN).await
+    {
+        Ok(PeerReply::Status(status)) => Some((peer.node, status.leader?)),
+        _ => None,
     };
     let answers = futures::future::join_all(roster.peers().into_iter().map(ask)).await;
     let (answers, voters) = (answers.iter().flatten(), roster.voters());

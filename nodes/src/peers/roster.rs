@@ -18,7 +18,7 @@ use crate::storage::json_file;
 use events::ids::NodeId;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct Member {
     pub id: NodeId,
     pub name: String,
     pub region: String,
-    /// `host:port`, as the log says it; an address in the configuration takes precedence.
+    /// `host:port`, as the configuration says it, or else the log.
     pub address: String,
     pub votes: bool,
 }
@@ -45,6 +45,8 @@ struct KnownMembers {
 
 pub struct Roster {
     own: NodeId,
+    /// The addresses of the configuration, which take precedence: a member may have moved.
+    addresses: BTreeMap<NodeId, String>,
     known: RwLock<KnownMembers>,
     disk: Arc<dyn Disk>,
     file: PathBuf,
@@ -61,7 +63,8 @@ impl Roster {
         });
         let configured = || config.members.iter().map(as_configured).collect();
         let known = kept.unwrap_or_else(|| KnownMembers { members: configured(), gone: BTreeSet::new() });
-        Roster { own: config.node, known: RwLock::new(known), disk, file }
+        let addresses = config.members.iter().map(|member| (member.id, member.address.clone())).collect();
+        Roster { own: config.node, addresses, known: RwLock::new(known), disk, file }
     }
 
     /// Follows raft's membership, and the members that were removed for good. Does nothing before the cluster is
@@ -90,15 +93,20 @@ impl Roster {
 
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        self.known.read().members.clone()
+        let mut members = self.known.read().members.clone();
+        for member in &mut members {
+            if let Some(address) = self.addresses.get(&member.id) {
+                member.address.clone_from(address);
+            }
+        }
+        members
     }
 
     /// All members but this one.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerAddress> {
-        let known = self.known.read();
-        let others = known.members.iter().filter(|member| member.id != self.own);
-        others.map(|member| PeerAddress { node: member.id, address: member.address.clone() }).collect()
+        let others = self.members().into_iter().filter(|member| member.id != self.own);
+        others.map(|member| PeerAddress { node: member.id, address: member.address }).collect()
     }
 
     #[must_use]

@@ -31,7 +31,7 @@ async fn beats(stage: &Stage, more: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_is_gone_is_replaced_and_then_another_may_fail() {
+async fn a_node_whose_disk_is_gone_is_replaced_the_new_one_moves_and_then_another_may_fail() {
     let mut staged = tests::staged(6).await;
     let lost = 3;
     let data = staged.stage.cluster.data_directory(lost).unwrap();
@@ -58,6 +58,24 @@ async fn a_node_whose_disk_is_gone_is_replaced_and_then_another_may_fail() {
     staged.stage.cluster.wait_until_ready().await.unwrap();
     let again = muster(dir, &["cluster", "extend", "--dir", ".", "--host", "127.0.0.1", "--node", "3"]);
     assert!(again.code == 2 && again.stderr.contains("no two ever have one id"), "{}", again.stderr);
+
+    // It moves, as the guide says: the others have no entry for it yet.
+    let address = testbed::ports::free(1).unwrap()[0].to_string();
+    staged.stage.cluster.stop(4).await.unwrap();
+    let text = std::fs::read_to_string(&config).unwrap();
+    std::fs::write(&config, text.replace(&format!("127.0.0.1:{peers}\""), &format!("{address}\""))).unwrap();
+    staged.stage.cluster.start(4).unwrap();
+    for other in [1, 2] {
+        let file = dir.join(format!("nodes/{other}/node.toml"));
+        let entry = format!(
+            "\n[[members]]\nid = 4\nname = \"node-4\"\nregion = \"attic\"\naddress = \"{address}\"\n"
+        );
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &entry).unwrap();
+        staged.stage.cluster.stop(other).await.unwrap();
+        staged.stage.cluster.start(other).unwrap();
+    }
+    staged.stage.cluster.wait_until_ready().await.unwrap();
+    assert_eq!(muster_json(dir, &["member", "list", "--context", context])[2]["address"], address.as_str());
 
     staged.stage.cluster.kill(1).unwrap();
     beats(&staged.stage, 20).await;
