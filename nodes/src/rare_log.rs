@@ -1,13 +1,19 @@
-//! Limits a log line to one a second, so that a flood of connections does not flood the log.
+//! Limits a log line to one a second or one a minute, so that a flood of connections does not flood the log.
 
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const EVERY: Duration = Duration::from_secs(1);
+pub(crate) struct RareLog {
+    every: Duration,
+    state: Mutex<State>,
+}
 
-#[derive(Default)]
-pub(crate) struct RareLog(Mutex<State>);
+impl Default for RareLog {
+    fn default() -> Self {
+        RareLog { every: Duration::from_secs(1), state: Mutex::default() }
+    }
+}
 
 #[derive(Default)]
 struct State {
@@ -16,14 +22,19 @@ struct State {
 }
 
 impl RareLog {
+    /// For a fault that stays until a person mends it.
+    pub(crate) fn once_a_minute() -> Self {
+        RareLog { every: Duration::from_secs(60), ..RareLog::default() }
+    }
+
     /// Whether the line may be logged now; if so, how many were suppressed since the last one.
     pub(crate) fn may_speak(&self) -> Option<u64> {
         self.may_speak_at(Instant::now())
     }
 
     fn may_speak_at(&self, now: Instant) -> Option<u64> {
-        let mut state = self.0.lock();
-        if state.spoke.is_some_and(|spoke| now.duration_since(spoke) < EVERY) {
+        let mut state = self.state.lock();
+        if state.spoke.is_some_and(|spoke| now.duration_since(spoke) < self.every) {
             state.silent += 1;
             return None;
         }
@@ -42,6 +53,6 @@ mod tests {
         let now = Instant::now();
         assert_eq!(log.may_speak_at(now), Some(0));
         assert!((0..999).all(|_| log.may_speak_at(now).is_none()));
-        assert_eq!(log.may_speak_at(now + EVERY), Some(999));
+        assert_eq!(log.may_speak_at(now + Duration::from_secs(1)), Some(999));
     }
 }

@@ -16,6 +16,13 @@ pub enum TlsError {
     File { file: PathBuf, expected: &'static str, why: String },
     #[error("certificate {} and its key do not fit: {why}", file.display())]
     Unfit { file: PathBuf, why: String },
+    #[error(
+        "the other members would refuse the certificate {}: {why}. Put this node's own certificate and key and the \
+         cluster's ca.pem in place. `muster cluster certify --dir DIR --node {node} --host HOST --out FOLDER` makes new ones, \
+         where ca.key is",
+        file.display()
+    )]
+    Foreign { file: PathBuf, node: u64, why: String },
     #[error("this host has no trusted authorities (an image FROM scratch has none); set `{field}`")]
     NobodyBelieved { field: &'static str },
 }

@@ -1,17 +1,25 @@
 //! Checks whether a node could start with the files that its configuration names, without writing anything or calling
 //! other nodes.
 
-use super::opening::segment_keys;
+use super::opening::{log_options, segment_keys};
 use super::{NodeError, keyring};
 use crate::bus::Trust;
 use crate::config::{NodeConfig, RetentionConfig};
-use crate::peers::tls::PeerTls;
+use crate::peers::Roster;
+use crate::peers::roster::Member;
+use crate::peers::tls::{PeerTls, check_member};
+use crate::storage::backup::RESTORING_FILE;
+use crate::storage::disk::{Disk, OsDisk};
+use crate::storage::error::StorageError;
+use crate::storage::inspect::inspect;
 use crate::webhooks::Receiver;
+use events::keyring::Keyring;
+use std::sync::Arc;
 
 /// Loads each file as the start of a node does. The error names the first file that is missing or invalid. Returns
 /// warnings, with which a node starts nevertheless.
 pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
-    segment_keys(config, &keyring::load(config)?)?;
+    let keyring = keyring::load(config)?;
     PeerTls::load(&config.peers)?;
     crate::api::check_tls(&config.api)?;
     Trust::of(&config.nats).map_err(NodeError::NatsTls)?;
@@ -19,7 +27,68 @@ pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
         Receiver::open(hook)?;
     }
     crate::telemetry::check(&config.telemetry)?;
-    Ok(config.retention.as_ref().and_then(archive_is_shut).into_iter().collect())
+    let roster = Roster::open(config, Arc::new(OsDisk));
+    let mut warnings = belong_together(config, &keyring, (&OsDisk, &roster), usize::MAX)?;
+    warnings.extend(config.retention.as_ref().and_then(archive_is_shut));
+    Ok(warnings)
+}
+
+/// Whether certificate, data folder, keyring and regions are those of this member. Each may be valid by itself. The
+/// keyring is tried on the newest `segments_max` segments.
+pub(super) fn belong_together(
+    config: &NodeConfig,
+    keyring: &Keyring,
+    (disk, roster): (&dyn Disk, &Roster),
+    segments_max: usize,
+) -> Result<Vec<String>, NodeError> {
+    let mut warnings = Vec::new();
+    if disk.open_read(&config.data_directory.join(RESTORING_FILE)).is_ok() {
+        return Err(NodeError::RestoreUnfinished { data: config.data_directory.clone() });
+    }
+    match inspect(disk, &log_options(config, segment_keys(config, keyring)?), segments_max) {
+        Ok(()) => {}
+        Err(StorageError::Key { path, source }) => {
+            return Err(NodeError::OldKeyring { file: config.keyring.clone(), segment: path, why: source });
+        }
+        // Whoever checks may be another user than the node.
+        Err(error @ StorageError::Io { .. }) => {
+            warnings.push(format!("the data directory was not checked: {error}"))
+        }
+        Err(error) => return Err(error.into()),
+    }
+    if let Err(foreign) = check_member(&config.peers, config.cluster, config.node) {
+        // A node without peers shows its certificate to no member.
+        match roster.peers().is_empty() {
+            true => warnings.push(foreign.to_string()),
+            false => return Err(foreign.into()),
+        }
+    }
+    warnings.extend(regions_that_do_not_fit(config, &roster.members()));
+    Ok(warnings)
+}
+
+/// Compares the regions of the configuration with those of the members, which the log names once the node has run.
+fn regions_that_do_not_fit(config: &NodeConfig, members: &[Member]) -> Vec<String> {
+    let mut misfits = Vec::new();
+    let own = members.iter().find(|member| member.id == config.node);
+    if let Some(own) = own.filter(|own| own.region != config.region.as_str()) {
+        misfits.push(format!(
+            "`region` is {}, and the cluster has this node in {}, so the members disagree on where the leader belongs. Write \
+             `region = \"{1}\"`. To move a node to another region, add a new member there and remove this one (docs/members.md)",
+            config.region, own.region
+        ));
+    }
+    // Regions after the last one with a member change nothing: `muster cluster extend` names them before their node is added.
+    let order = &config.raft.leader_regions;
+    let has_member = |region: &str| members.iter().any(|member| member.region == region);
+    let counting = order.iter().rposition(|region| has_member(region.as_str())).unwrap_or(order.len());
+    for region in order[..counting].iter().filter(|region| !has_member(region.as_str())) {
+        misfits.push(format!(
+            "`raft.leader_regions` names {region}, where no member is, so the leader is elsewhere than planned. Correct the \
+             list in every node.toml, and `order` in cluster.toml; `muster member list` shows the members' regions"
+        ));
+    }
+    misfits
 }
 
 /// Why the archive cannot be written. A node starts without it and keeps its whole log, which nobody would notice

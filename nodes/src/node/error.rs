@@ -8,6 +8,7 @@ use crate::tls::TlsError;
 use crate::webhooks::ReceiverError;
 use events::ids::ClusterId;
 use events::keyring::KeyringError;
+use events::log::segment::HeaderKeyError;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -27,6 +28,13 @@ pub enum NodeError {
         file.display()
     )]
     OtherKeyring { file: PathBuf, found: ClusterId, expected: ClusterId },
+    #[error(
+        "the keyring {} is not the one that this node ran with last, and probably from before a rotation. It does not open \
+         {}: {why}. The log is not damaged. Copy the keyring from a node that runs, and start this node again",
+        file.display(),
+        segment.display()
+    )]
+    OldKeyring { file: PathBuf, segment: PathBuf, why: HeaderKeyError },
     #[error("the keyring {} holds no usable segment keys: {why}", file.display())]
     SegmentKeys { file: PathBuf, why: String },
     #[error(transparent)]

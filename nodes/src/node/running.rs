@@ -1,6 +1,7 @@
 //! A running node: its start and its end, in an order that loses no message.
 
 use super::blocking::blocking;
+use super::check::belong_together;
 use super::core::{Core, CoreDeps};
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
@@ -15,7 +16,6 @@ use crate::gate::{self, Gate, GateDeps, Networks};
 use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster, TonicTransport};
-use crate::storage::backup::RESTORING_FILE;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
 use events::spread::LOGINS_PER_SECOND;
@@ -77,11 +77,16 @@ impl Node {
 
     async fn start_parts(config: NodeConfig, deps: NodeDeps) -> Result<Self, NodeError> {
         let config = Arc::new(config);
-        if deps.disk.open_read(&config.data_directory.join(RESTORING_FILE)).is_ok() {
-            return Err(NodeError::RestoreUnfinished { data: config.data_directory.clone() });
-        }
         let keyring = Arc::new(keyring::load(&config)?);
-        let tls = PeerTls::load(&config.peers)?;
+        let roster = Arc::new(Roster::open(&config, deps.disk.clone()));
+        // The newest segment has the newest key. The log reads the others when it opens.
+        for warning in belong_together(&config, &keyring, (&*deps.disk, &roster), 1)? {
+            tracing::warn!("{warning}");
+        }
+        let tls = match roster.peers().is_empty() {
+            true => PeerTls::load(&config.peers)?,
+            false => PeerTls::of_member(&config.peers, config.cluster, config.node)?,
+        };
         let peers_listener = listen("peers", config.peers.listen).await?;
         let api_listener = listen("operators", config.api.listen).await?.into_std().map_err(NodeError::io)?;
         let api_address = api_listener.local_addr().map_err(NodeError::io)?;
@@ -92,7 +97,6 @@ impl Node {
             Arc::new(TonicTransport::new(config.cluster, config.node, tls.client, connect_within));
         let measures = Arc::new(Measures::default());
         let (bus_health, bus_server) = (deps.bus.health(), deps.bus.server());
-        let roster = Arc::new(Roster::open(&config, deps.disk.clone()));
         let core_deps = CoreDeps {
             roster: roster.clone(),
             config: config.clone(),

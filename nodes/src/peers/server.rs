@@ -48,7 +48,14 @@ struct PeerCheck {
     own: NodeId,
     roster: Arc<Roster>,
     counters: Arc<PeerCounters>,
-    strangers: Arc<RareLog>,
+    /// One for each step, so that a port scan does not hide a member with the wrong name.
+    refusals: Arc<Refusals>,
+}
+
+struct Refusals {
+    handshakes: RareLog,
+    names: RareLog,
+    heads: RareLog,
 }
 
 /// The peers' wire of one node, serving until [`PeerServer::stop`].
@@ -68,7 +75,9 @@ impl PeerServer {
         service: Arc<dyn PeerService>,
     ) -> Self {
         let (stop, stopping) = watch::channel(false);
-        let gate = PeerCheck { cluster, own, roster, counters, strangers: Arc::default() };
+        let rare = RareLog::once_a_minute;
+        let refusals = Arc::new(Refusals { handshakes: rare(), names: rare(), heads: rare() });
+        let gate = PeerCheck { cluster, own, roster, counters, refusals };
         let (proven, incoming) = mpsc::channel(PROVEN_MAX);
         tokio::spawn(accept(listener, tls, gate.clone(), proven, stopping.clone()));
         let endpoint = Endpoint { gate, service, stopping: stopping.clone() };
@@ -167,7 +176,7 @@ async fn shake_hands(
         Ok(stream) => stream,
         Err(error) => {
             PeerCounters::count(&gate.counters.handshakes_refused);
-            if let Some(before) = gate.strangers.may_speak() {
+            if let Some(before) = gate.refusals.handshakes.may_speak() {
                 tracing::warn!(%from, %error, more = before, "refused a peer in its TLS handshake");
             }
             return None;
@@ -182,7 +191,7 @@ async fn shake_hands(
         Ok(peer) => Some(ProvenStream { stream, peer }),
         Err(error) => {
             PeerCounters::count(&gate.counters.identities_refused);
-            if let Some(before) = gate.strangers.may_speak() {
+            if let Some(before) = gate.refusals.names.may_speak() {
                 tracing::warn!(%from, %error, more = before, "refused a peer by its certificate's name");
             }
             None
@@ -256,7 +265,9 @@ async fn serve_line(
         Ok(peer) => peer,
         Err(error) => {
             PeerCounters::count(&endpoint.gate.counters.heads_refused);
-            tracing::warn!(%error, "refused a peer's line by its head");
+            if let Some(before) = endpoint.gate.refusals.heads.may_speak() {
+                tracing::warn!(%error, more = before, "refused a peer's line by its head; run `muster node --check` on that peer");
+            }
             return Ok(Status::permission_denied(error.to_string()).into_http());
         }
     };

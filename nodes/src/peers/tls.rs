@@ -1,10 +1,14 @@
 //! Mutual TLS 1.3 with the cluster's own authority; no other authority is trusted.
 
+use super::identity::prove;
 use crate::config::PeersConfig;
 use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
+use events::ids::{ClusterId, NodeId};
+use rustls::pki_types::UnixTime;
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{CertificateError, ClientConfig, ServerConfig};
 use std::sync::Arc;
 
 /// Both ends of the peers' TLS.
@@ -18,24 +22,61 @@ const ALPN_H2: &[u8] = b"h2";
 
 impl PeerTls {
     pub fn load(config: &PeersConfig) -> Result<Self, TlsError> {
+        PeerTls::load_if(config, |_| Ok(()))
+    }
+
+    /// As [`PeerTls::load`]. Files that the other members would refuse are not used, also not as renewed ones.
+    pub fn of_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> Result<Self, TlsError> {
+        PeerTls::load_if(config, move |config| check_member(config, cluster, node))
+    }
+
+    fn load_if(
+        config: &PeersConfig,
+        check: impl Fn(&PeersConfig) -> Result<(), TlsError> + Copy + Send + Sync + 'static,
+    ) -> Result<Self, TlsError> {
         let files = [config.authority.clone(), config.certificate.clone(), config.key.clone()];
         let (of_server, of_client) = (config.clone(), config.clone());
         Ok(PeerTls {
-            server: Reloadable::load(files.clone(), move || server(&of_server))?,
-            client: Reloadable::load(files, move || client(&of_client))?,
+            server: Reloadable::load(files.clone(), move || {
+                check(&of_server).and_then(|()| server(&of_server))
+            })?,
+            client: Reloadable::load(files, move || check(&of_client).and_then(|()| client(&of_client)))?,
         })
     }
 }
 
+/// Checks this node's certificate as the other members will: its name, and who signed it.
+pub fn check_member(config: &PeersConfig, cluster: ClusterId, node: NodeId) -> Result<(), TlsError> {
+    let foreign = |why: String| Err(TlsError::Foreign { file: config.certificate.clone(), node, why });
+    let chain = certificates(&config.certificate)?;
+    match prove(cluster, Some(&chain)) {
+        Ok(named) if named.node == node => {}
+        Ok(named) => return foreign(format!("it is that of node {}, and this is node {node}", named.node)),
+        Err(_) => return foreign(format!("it names no node of cluster {cluster}")),
+    }
+    // The time is no mark of a foreign certificate, and the clock may be wrong during a boot.
+    match verifier(config)?.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
+        Ok(_)
+        | Err(rustls::Error::InvalidCertificate(
+            CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. },
+        )) => Ok(()),
+        Err(rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        )) => foreign(format!("no authority in {} signed it", config.authority.display())),
+        Err(error) => foreign(error.to_string()),
+    }
+}
+
+fn verifier(config: &PeersConfig) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    let roots = Arc::new(roots(&config.authority)?);
+    WebPkiClientVerifier::builder_with_provider(roots, provider()).build().map_err(|e| unfit(config, &e))
+}
+
 fn server(config: &PeersConfig) -> Result<Arc<ServerConfig>, TlsError> {
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots(&config.authority)?), provider())
-            .build()
-            .map_err(|e| unfit(config, &e))?;
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| unfit(config, &e))?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(verifier(config)?)
         .with_single_cert(certificates(&config.certificate)?, private_key(&config.key)?)
         .map_err(|e| unfit(config, &e))?;
     server.alpn_protocols = vec![ALPN_H2.to_vec()];

@@ -69,9 +69,9 @@ pub enum StorageError {
     SnapshotBelowFloor { dir: PathBuf, found: u64, floor: u64 },
     #[error(
         "there is no log, and no birth file {path}: node {node} has lived before and its data is gone, or \
-         `muster cluster init` did not lay out this directory. A wiped node must not vote again under its old id. Put \
-         its data directory back as it was last, if it still exists; else this node is gone for good, and the others go on \
-         without it (docs/members.md)"
+         `muster cluster init` did not lay out this directory. A wiped node must not vote again under its old id. See that \
+         its disk is mounted, and that `data_directory` names it. Else this node is gone for good: replace it with \
+         `muster cluster extend`, `muster member add` and `muster member remove {node}` (docs/members.md)"
     )]
     NoBirthFile { path: PathBuf, node: NodeId },
     #[error(

@@ -12,6 +12,7 @@
 //!        └──▶ repair/                      damage below what was durable: made good from peers before raft starts
 //!        └──▶ scrub.rs ─▶ damage_note.rs      what an open does not read is checked beside it; damage is kept in mind, and
 //!                        └─▶ segment_repair.rs       such a segment is mended in its place, with entries of peers
+//!   node --check ────▶ inspect.rs          whether an open would refuse the folder; changes nothing
 //!   replay, verify ──▶ log_reader.rs       committed history, read-only, beside a running node; it seeks by index and time
 //!   a peer repairs ──▶ node_history.rs          ranges of it, from the log that this node has open
 //!   a snapshot came ─▶ gaps.rs             what the log lacks since; backfill.rs keeps what peers gave for it
@@ -35,6 +36,7 @@ pub mod error;
 mod files;
 pub mod gaps;
 mod history;
+pub mod inspect;
 pub mod log;
 pub mod log_reader;
 pub mod node_history;

@@ -18,6 +18,7 @@ mod limits;
 mod listing;
 mod lists;
 mod members;
+mod misfits;
 mod nats_confinement;
 mod nats_download;
 mod nats_tls;
