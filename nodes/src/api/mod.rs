@@ -80,6 +80,7 @@ use crate::peers::watch::PeerReports;
 use crate::peers::{PeerCounters, PeerTransport, Roster};
 use crate::proposer::Proposer;
 use crate::raft::MusterRaft;
+use crate::raft::older_disk::DiskGuard;
 use crate::shared_projector::SharedProjector;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::node_history::NodeHistory;
@@ -126,6 +127,7 @@ pub struct ApiDeps {
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub automation: AutomationSwitch,
     pub clock_guard: Arc<ClockGuard>,
+    pub disk_guard: Arc<DiskGuard>,
     pub held: LeadershipHold,
     pub peer_counters: Arc<PeerCounters>,
     /// Whether what this node takes in can be committed now.

@@ -6,6 +6,7 @@ use crate::clock_guard::{ClockGuard, ClockVerdict};
 use crate::peers::watch::PeerReports;
 use crate::raft::MusterRaft;
 use crate::raft::leadership::{Leadership, LeadershipWatch};
+use crate::raft::older_disk::DiskState;
 use crate::raft_types::TypeConfig;
 use crate::storage::disk_space::DiskSpace;
 use events::ids::LogIndex;
@@ -28,6 +29,7 @@ pub struct ServingMonitor {
     pub clock_guard: Arc<ClockGuard>,
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub disk_space: watch::Receiver<DiskSpace>,
+    pub disk_state: watch::Receiver<DiskState>,
     /// How far this node's fold is.
     pub applied: watch::Receiver<LogIndex>,
     /// A leader that no majority answered for this long does not serve.
@@ -59,6 +61,9 @@ impl ServingMonitor {
     fn judge(&self, metrics: &RaftMetrics<TypeConfig>, lag: &mut Lag) -> bool {
         let is_restoring = self.restore_is_pending.load(Ordering::Relaxed);
         if is_restoring || metrics.running_state.is_err() || !self.disk_space.borrow().is_enough() {
+            return false;
+        }
+        if *self.disk_state.borrow() != DiskState::Current {
             return false;
         }
         match Leadership::of(metrics) {

@@ -31,6 +31,7 @@ use crate::proposer::Proposer;
 use crate::raft::MusterRaft;
 use crate::raft::leadership::LeadershipWatch;
 use crate::raft::log_store::LogStore;
+use crate::raft::older_disk::{DiskGuard, DiskTask};
 use crate::raft::purging::{PurgeTask, Transfers};
 use crate::raft::snapshotting::{LogGrowth, SnapshotTask};
 use crate::shared_projector::SharedProjector;
@@ -74,6 +75,7 @@ pub struct Core {
     watch: PeerWatch,
     transport: Arc<dyn PeerTransport>,
     clock_guard: Arc<ClockGuard>,
+    disk_guard: Arc<DiskGuard>,
     automation: AutomationSwitch,
     checkpoint_signer: Arc<CheckpointSigner>,
     keyring: Arc<Keyring>,
@@ -111,6 +113,9 @@ impl Core {
             tasks.spawn(task.run());
         }
         tasks.spawn(form_cluster(self.raft.clone(), self.config.clone(), self.reports()));
+        let disk =
+            DiskTask { guard: self.disk_guard.clone(), raft: self.raft.clone(), reports: self.reports() };
+        tasks.spawn(self.must_not_end("the check for an older disk", disk.run()));
         let report_monitor = ReportMonitor {
             raft: self.raft.clone(),
             projector: self.projector.clone(),
@@ -137,6 +142,7 @@ impl Core {
             clock_guard: self.clock_guard.clone(),
             reports: self.reports(),
             disk_space: self.disk_space(),
+            disk_state: self.disk_guard.state(),
             applied: self.projector.applied(),
             quorum_within: Duration::from_millis(2 * self.config.raft.election_ms_max),
         };

@@ -15,6 +15,7 @@ use crate::peers::{PeerReply, PeerRequest, PeerService, PeerStatus};
 use crate::proposer::{ProposeError, Proposer};
 use crate::raft::MusterRaft;
 use crate::raft::inbound::{Inbound, Progress};
+use crate::raft::older_disk::DiskGuard;
 use crate::raft::snapshot::other_level;
 use crate::raft::snapshot_bytes::SnapshotBytes;
 use crate::raft_types::TypeConfig;
@@ -49,6 +50,7 @@ pub struct PeerHandler {
     pub clock_guard: Arc<ClockGuard>,
     pub reports: watch::Receiver<Arc<PeerReports>>,
     pub inbound: Inbound,
+    pub disk_guard: Arc<DiskGuard>,
     pub log: Arc<DurableLog>,
     /// For peers that repair their log.
     pub archive: Arc<NodeHistory>,
@@ -81,6 +83,9 @@ impl PeerHandler {
             tracing::warn!(from, other, "refused: a peer sent a request in the name of another");
             return PeerReply::Stopped(format!("node {from} cannot speak for node {other}"));
         }
+        if let Some(refusal) = self.disk_guard.refusal(from, &request).await {
+            return refusal;
+        }
         match request {
             PeerRequest::Append(rpc) => {
                 self.heard.just_now();
@@ -106,6 +111,7 @@ impl PeerHandler {
                 self.webhook_cursors.learn(&theirs);
                 PeerReply::WebhookCursors(self.webhook_cursors.all())
             }
+            PeerRequest::Disks(theirs) => PeerReply::Disks(self.disk_guard.answer(from, &theirs, &self.raft)),
             PeerRequest::DiskSpace => {
                 PeerReply::DiskSpace { is_enough: self.disk_space.borrow().is_enough() }
             }
@@ -224,6 +230,7 @@ fn speaks_for(request: &PeerRequest) -> Option<NodeId> {
         | PeerRequest::LogStanding
         | PeerRequest::LogRange { .. }
         | PeerRequest::WebhookCursors(_)
+        | PeerRequest::Disks(_)
         | PeerRequest::DiskSpace => None,
     }
 }

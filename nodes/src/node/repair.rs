@@ -259,6 +259,7 @@ impl PeerService for RepairService {
                 | PeerRequest::HoldLeadership { .. }
                 | PeerRequest::Status
                 | PeerRequest::WebhookCursors(_)
+                | PeerRequest::Disks(_)
                 | PeerRequest::DiskSpace => takes_no_part(),
                 PeerRequest::LogStanding => self.standing.map_or_else(takes_no_part, PeerReply::LogStanding),
             }

@@ -185,6 +185,7 @@ impl Node {
                 reports: core.reports(),
                 automation: core.automation().clone(),
                 clock_guard: core.clock_guard().clone(),
+                disk_guard: core.disk_guard().clone(),
                 held: core.held().clone(),
                 peer_counters,
                 serving: core.serving(),

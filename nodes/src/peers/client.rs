@@ -50,6 +50,7 @@ impl Lane {
             | PeerRequest::Status
             | PeerRequest::LogStanding
             | PeerRequest::WebhookCursors(_)
+            | PeerRequest::Disks(_)
             | PeerRequest::DiskSpace => Lane::Small,
         }
     }

@@ -61,6 +61,8 @@ pub enum PeerRequest {
     },
     /// Whether this member's disk has enough space, so that it can lead. Members of older versions do not know it.
     DiskSpace,
+    /// What the sender's disk holds, and what it saw on this member's. Members of older versions do not know it.
+    Disks(DiskReport),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -89,6 +91,40 @@ pub enum PeerReply {
     DiskSpace {
         is_enough: bool,
     },
+    Disks(DiskReport),
+}
+
+/// What two members tell each other, so that one with an older copy of its disk finds out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskReport {
+    /// What the sender's disk holds for good, if it knows.
+    pub own: Option<OnDisk>,
+    /// What the sender saw on the receiver's disk.
+    pub yours: Option<Sighting>,
+    /// The voters as the sender knows them, with their addresses.
+    pub voters: BTreeMap<NodeId, String>,
+}
+
+/// The term of a disk's vote, and an entry of its log. Neither ever falls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OnDisk {
+    pub term: u64,
+    pub index: LogIndex,
+}
+
+impl OnDisk {
+    #[must_use]
+    pub fn covers(self, earlier: OnDisk) -> bool {
+        self.term >= earlier.term && self.index >= earlier.index
+    }
+}
+
+/// What one member saw on the disk of another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sighting {
+    pub held: OnDisk,
+    /// The member has run since it saw this.
+    pub is_recent: bool,
 }
 
 /// Where a member's log stands.

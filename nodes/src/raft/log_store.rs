@@ -225,11 +225,11 @@ fn id_to_log(id: &LogId) -> LogPosition {
     LogPosition { term: id.leader_id.term, index: id.index }
 }
 
-fn id_from_log(position: LogPosition) -> LogId {
+pub(super) fn id_from_log(position: LogPosition) -> LogId {
     log_id(position.term, position.index)
 }
 
-fn vote_from_log(vote: VoteRecord) -> Vote {
+pub(super) fn vote_from_log(vote: VoteRecord) -> Vote {
     match vote.committed {
         true => Vote::new_committed(vote.term, vote.node),
         false => Vote::new(vote.term, vote.node),

@@ -4,6 +4,7 @@
 //!   proposer ──▶ openraft ──▶ log_store ──▶ storage/        (append, fsync, vote)
 //!                  │  ▲ └───▶ network ────▶ peers/          (append entries, votes, snapshots out)
 //!                  │  └────── node/peer_handler          (the same, in; inbound: snapshots piece by piece)
+//!                  │  └────── older_disk                 (holds calls back while this node's disk is older than it was)
 //!                  │  └────── purging                    (removes the log's oldest entries, none that a member waits for)
 //!                  │  └────── snapshotting               (decides when a snapshot is made)
 //!                  └────────▶ machine ────▶ shared_projector (committed entries, snapshots)
@@ -15,6 +16,7 @@ pub mod leadership;
 pub mod log_store;
 pub mod machine;
 pub mod network;
+pub mod older_disk;
 pub mod purging;
 pub mod refused_snapshot;
 pub mod settings;

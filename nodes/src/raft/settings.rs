@@ -27,6 +27,8 @@ pub fn settings(cluster: ClusterId, timers: &RaftTimers) -> Result<Arc<Config>, 
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
+        // A member that was restored, or is of a released version, may come back with a shorter log (`super::older_disk`).
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     config.validate().map(Arc::new)

@@ -131,6 +131,24 @@ troubles! {
         cause: "the folder of the archive or of the snapshots does not answer",
         next_step: "check the mount of that folder; the log grows until it answers",
     }
+    /// Another member saw a later term or more entries on this node's disk than it holds.
+    OLDER_DISK {
+        severity: Failure, unready: Some(NotReadyCode::Lagging), alert: critical("MusterOlderDisk", "1m"),
+        cause: "the node came back with an older copy of its disk, so it counts for no majority",
+        next_step: "start all other voters; then it catches up by itself",
+    }
+    /// A node with an older disk went on after a restart of all, and a voter has not followed since.
+    WENT_ON_WITHOUT_VOTER {
+        severity: Failure, alert: critical("MusterWentOnWithoutVoter", "1m"),
+        cause: "the cluster went on from an older disk, and an absent voter may have entries that it lacks",
+        next_step: "run `muster cluster restored`, then start that voter or remove it",
+    }
+    /// The leader's log contradicts an entry that the node knows committed.
+    HISTORY_DIFFERS {
+        severity: Failure, unready: Some(NotReadyCode::Lagging), alert: critical("MusterHistoryDiffers", "0s"),
+        cause: "the other members went on without entries that this node has, so it takes no part",
+        next_step: "keep its data directory, which shows what was lost, and replace the node",
+    }
     /// The daily check or a start found a damaged segment.
     LOG_DAMAGED {
         alert: warning("MusterLogDamaged", "0s"),
@@ -156,6 +174,18 @@ troubles! {
         alert: warning("MusterClockOff", "5m"),
         cause: "the clock is off those of the other members, so the node does not lead",
         next_step: "repair the time service of its machine",
+    }
+    /// A majority of the wall clocks moved more than 5 s further than the time that passed.
+    CLOCKS_JUMPED {
+        alert: critical("MusterClocksJumped", "30s"),
+        cause: "the clocks of the members jumped forward, and the log will follow them within 15 minutes",
+        next_step: "if the new time is wrong, correct the time service now, and restart no node before that",
+    }
+    /// The log's time is more than 30 s ahead of a clock that a majority agrees with.
+    LOG_TIME_AHEAD {
+        alert: warning("MusterLogTimeAhead", "5m"),
+        cause: "log time is ahead of the clocks, and runs at three quarters of their speed until they meet",
+        next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that ended too early",
     }
     /// No member of a region answers, neither here nor to the leader.
     REGION_DARK {

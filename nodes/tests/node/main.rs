@@ -38,6 +38,7 @@ mod mem_disk;
 mod membership;
 mod mended_history;
 mod mixed_versions;
+mod older_disk;
 mod p384_engines;
 mod past_changes;
 mod poison;

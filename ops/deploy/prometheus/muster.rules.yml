@@ -4,7 +4,7 @@ groups:
     rules:
       - alert: MusterNotServed
         # Once for each cause, if the cluster has terminals.
-        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
+        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -91,6 +91,30 @@ groups:
           summary: "FOLDER_HANGS at {{ $labels.instance }}: the folder of the archive or of the snapshots does not answer"
           next_step: "check the mount of that folder; the log grows until it answers"
           runbook: docs/troubles.md#folder_hangs
+      - alert: MusterOlderDisk
+        expr: muster_trouble{code="OLDER_DISK"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "OLDER_DISK at {{ $labels.instance }}: the node came back with an older copy of its disk, so it counts for no majority"
+          next_step: "start all other voters; then it catches up by itself"
+          runbook: docs/troubles.md#older_disk
+      - alert: MusterWentOnWithoutVoter
+        expr: muster_trouble{code="WENT_ON_WITHOUT_VOTER"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "WENT_ON_WITHOUT_VOTER at {{ $labels.instance }}: the cluster went on from an older disk, and an absent voter may have entries that it lacks"
+          next_step: "run `muster cluster restored`, then start that voter or remove it"
+          runbook: docs/troubles.md#went_on_without_voter
+      - alert: MusterHistoryDiffers
+        expr: muster_trouble{code="HISTORY_DIFFERS"} == 1
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "HISTORY_DIFFERS at {{ $labels.instance }}: the other members went on without entries that this node has, so it takes no part"
+          next_step: "keep its data directory, which shows what was lost, and replace the node"
+          runbook: docs/troubles.md#history_differs
       - alert: MusterLogDamaged
         expr: muster_trouble{code="LOG_DAMAGED"} == 1
         for: 0s
@@ -123,6 +147,22 @@ groups:
           summary: "CLOCK_OFF at {{ $labels.instance }}: the clock is off those of the other members, so the node does not lead"
           next_step: "repair the time service of its machine"
           runbook: docs/troubles.md#clock_off
+      - alert: MusterClocksJumped
+        expr: muster_trouble{code="CLOCKS_JUMPED"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "CLOCKS_JUMPED at {{ $labels.instance }}: the clocks of the members jumped forward, and the log will follow them within 15 minutes"
+          next_step: "if the new time is wrong, correct the time service now, and restart no node before that"
+          runbook: docs/troubles.md#clocks_jumped
+      - alert: MusterLogTimeAhead
+        expr: muster_trouble{code="LOG_TIME_AHEAD"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "LOG_TIME_AHEAD at {{ $labels.instance }}: log time is ahead of the clocks, and runs at three quarters of their speed until they meet"
+          next_step: "if the clocks are behind, correct them; if they were ahead, wait, and renew licenses that ended too early"
+          runbook: docs/troubles.md#log_time_ahead
       - alert: MusterPeerLost
         expr: muster_trouble{code="PEER_LOST"} == 1
         for: 5m

@@ -5,11 +5,13 @@
 //! | `readiness` | what keeps the node from serving now, and the board |
 //! | `reported` | the node's status |
 //! | `measured` | what the status does not contain |
+//! | `times` | an older disk, and clocks that went ahead |
 //! | `trends` | how the status changes |
 
 mod measured;
 pub(super) mod readiness;
 mod reported;
+mod times;
 mod trends;
 
 pub use reported::troubles_in;
@@ -46,6 +48,7 @@ pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> V
     let mut found = readiness::troubles(state);
     found.extend(troubles_in(status));
     found.extend(measured::troubles(state, counted));
+    found.extend(times::others(state));
     let has = |trouble: &Trouble| found.iter().any(|finding| finding.trouble == trouble);
     let mut included: Vec<_> =
         INCLUDES.iter().filter(|(worse, _)| has(worse)).map(|(_, lesser)| *lesser).collect();

@@ -53,6 +53,9 @@ fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<F
     if let Err(error) = &metrics.running_state {
         return vec![troubles::STOPPED.because(error.to_string())];
     }
+    if let Some(of_disk) = super::times::of_disk(state) {
+        return vec![of_disk];
+    }
     let deps = &state.deps;
     let space = *deps.disk_space.borrow();
     let DiskSpace { free_bytes, reserve_bytes } = space;

@@ -30,6 +30,7 @@ use crate::raft::leadership::LeadershipWatch;
 use crate::raft::log_store::LogStore;
 use crate::raft::machine::Machine;
 use crate::raft::network::Network;
+use crate::raft::older_disk::{DiskGuard, GuardedTransport};
 use crate::raft::purging::Transfers;
 use crate::raft::settings::settings;
 use crate::raft::snapshot::SnapshotStore;
@@ -76,7 +77,12 @@ impl Core {
         let retaining = retaining(&deps, &recovered)?;
 
         let transfers = Transfers::default();
-        let raft = build_raft(&deps, &recovered.store, machine, &transfers).await?;
+        let disk_guard = Arc::new(DiskGuard::open(
+            (recovered.store.log().clone(), recovered.projector.clone()),
+            (deps.transport.clone(), deps.roster.clone()),
+            (deps.disk.clone(), deps.config.data_directory.clone()),
+        ));
+        let raft = build_raft(&deps, &recovered.store, machine, &transfers, &disk_guard).await?;
         let leadership = LeadershipWatch::start(&raft);
         let clock_guard = Arc::new(ClockGuard::new(deps.clock.clone(), deps.roster.voters().len()));
         let proposer = proposer(&deps, &recovered, &raft, &clock_guard);
@@ -115,6 +121,7 @@ impl Core {
             clock: deps.clock.clone(),
             clock_guard: clock_guard.clone(),
             reports: watch.reports(),
+            disk_guard: disk_guard.clone(),
             inbound: Inbound::new(recovered.shelf),
             log: recovered.store.log().clone(),
             archive: Arc::new(archive(&deps.config, &deps.keyring, deps.disk.clone())?),
@@ -139,6 +146,7 @@ impl Core {
             watch,
             transport: deps.transport,
             clock_guard,
+            disk_guard,
             automation: AutomationSwitch::default(),
             checkpoint_signer: Arc::new(checkpoint_signer),
             keyring: deps.keyring,
@@ -295,11 +303,12 @@ async fn build_raft(
     store: &LogStore,
     machine: Machine,
     transfers: &Transfers,
+    disk_guard: &Arc<DiskGuard>,
 ) -> Result<MusterRaft, NodeError> {
     let timers = &deps.config.raft;
     let network = Network {
         own: deps.config.node,
-        transport: deps.transport.clone(),
+        transport: Arc::new(GuardedTransport(disk_guard.clone())),
         append_within: Duration::from_millis(timers.election_ms_max.max(APPEND_MS_MIN)),
         appends_at_once: if timers.round_trip_ms >= FAR_MS { APPENDS_AT_ONCE_FAR } else { 1 },
         transfers: transfers.clone(),

@@ -6,6 +6,7 @@ use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::home::LeadershipHold;
+use crate::raft::older_disk::DiskGuard;
 use crate::storage::gaps::GapTracker;
 use crate::storage::node_history::NodeHistory;
 use crate::webhooks::WebhookReadings;
@@ -50,6 +51,12 @@ impl Core {
     #[must_use]
     pub fn clock_guard(&self) -> &Arc<ClockGuard> {
         &self.clock_guard
+    }
+
+    /// Whether this node came back with an older disk.
+    #[must_use]
+    pub fn disk_guard(&self) -> &Arc<DiskGuard> {
+        &self.disk_guard
     }
 
     /// Whether a person gave the leadership to this node for a time.

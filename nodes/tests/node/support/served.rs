@@ -91,6 +91,7 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
         reports: core.reports(),
         automation: core.automation().clone(),
         clock_guard: core.clock_guard().clone(),
+        disk_guard: core.disk_guard().clone(),
         peer_counters: Arc::new(PeerCounters::default()),
         serving: core.serving(),
         disk_space: core.disk_space(),

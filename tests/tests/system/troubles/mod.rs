@@ -6,3 +6,4 @@ mod disks;
 mod nats;
 mod observer;
 mod rules;
+mod wrong_times;

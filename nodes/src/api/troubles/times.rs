@@ -1,0 +1,66 @@
+//! The troubles of a disk that went back in time, and of clocks that went ahead.
+
+use crate::api::ApiState;
+use crate::clock_guard::{ClockJump, catch_up_millis};
+use crate::raft::older_disk::DiskState;
+use crate::troubles::{self, Finding};
+use events::ids::NodeId;
+use events::span::in_words;
+use projector::Projector;
+use std::collections::BTreeSet;
+
+/// The clocks of two leaders may differ by some seconds.
+const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
+
+/// Why the node takes no part.
+pub(super) fn of_disk(state: &ApiState) -> Option<Finding> {
+    let older = "it came back with an older copy of its disk";
+    match &*state.deps.disk_guard.state().borrow() {
+        DiskState::Unchecked | DiskState::Current => None,
+        DiskState::Waits { silent } if !silent.is_empty() => {
+            Some(troubles::OLDER_DISK.because(format!("{older}, and waits for {}", named(silent))))
+        }
+        DiskState::Waits { .. } | DiskState::CatchesUp { .. } => {
+            Some(troubles::OLDER_DISK.because(format!("{older}, and catches up")))
+        }
+        DiskState::LeftOut { committed } => Some(troubles::HISTORY_DIFFERS.because(format!(
+            "it has committed entries up to {committed}, and the other members went on without some of them"
+        ))),
+    }
+}
+
+pub(super) fn others(state: &ApiState) -> Vec<Finding> {
+    let (clock, log_time, mut found) = (&state.deps.clock_guard, state.read(Projector::stamp), Vec::new());
+    let without = state.deps.disk_guard.went_on_without();
+    if !without.is_empty() {
+        let what = format!(
+            "it went on from an older disk without {}, which may have later entries",
+            named(&without)
+        );
+        found.push(troubles::WENT_ON_WITHOUT_VOTER.because(what));
+    }
+    if let Some(ClockJump { by_millis, believed_in_millis }) = clock.doubted_jump(log_time) {
+        let (by, left) = (rounded(by_millis), rounded(believed_in_millis));
+        let what =
+            format!("the clocks jumped forward by {by}; the log follows them in {left}, and cannot go back");
+        found.push(troubles::CLOCKS_JUMPED.because(what));
+    }
+    let ahead = clock.log_ahead_millis(log_time);
+    if ahead > LOG_AHEAD_MILLIS_MAX {
+        let (by, left) = (rounded(ahead), rounded(catch_up_millis(ahead)));
+        let what = format!("log time is {by} ahead of the clocks; it runs slower, and they meet in {left}");
+        found.push(troubles::LOG_TIME_AHEAD.because(what));
+    }
+    found
+}
+
+fn named(nodes: &BTreeSet<NodeId>) -> String {
+    nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
+}
+
+/// To the largest unit of which there are two, so that the text seldom changes.
+fn rounded(millis: u64) -> String {
+    let seconds = millis / 1_000;
+    let unit = [86_400, 3_600, 60].into_iter().find(|unit| seconds >= 2 * unit).unwrap_or(1);
+    in_words((seconds + unit / 2) / unit * unit)
+}

@@ -1,0 +1,74 @@
+//! What this node saw on the disks of the other members, and what they saw on its own.
+
+use crate::peers::message::{OnDisk, Sighting};
+use crate::storage::disk::Disk;
+use crate::storage::json_file;
+use events::ids::NodeId;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// The file's name within the data directory.
+pub const SIGHTINGS_FILE: &str = "sightings.json";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Sightings {
+    /// The latest that each member's disk held.
+    of_others: BTreeMap<NodeId, OnDisk>,
+    /// The members whose sighting was made since this process started.
+    #[serde(skip)]
+    recent: BTreeSet<NodeId>,
+    /// The sighting that showed this node's disk to be older, until the node has caught up.
+    pub own: Option<Sighting>,
+    /// The voters without which this node went on, until they are back or removed.
+    pub without: BTreeSet<NodeId>,
+}
+
+impl Sightings {
+    /// Members report again, so a damaged file is dropped.
+    pub fn read(disk: &dyn Disk, file: &Path) -> Self {
+        let kept = json_file::read(disk, file).inspect_err(|error| {
+            tracing::warn!(%error, "what this node saw on the members' disks is lost; they report it again");
+        });
+        kept.ok().flatten().unwrap_or_default()
+    }
+
+    pub fn of(&self, member: NodeId) -> Option<Sighting> {
+        let held = *self.of_others.get(&member)?;
+        Some(Sighting { held, is_recent: self.recent.contains(&member) })
+    }
+
+    /// An earlier term, or less in the same term, changes nothing: that disk is older, and will return in a later term.
+    pub fn see(&mut self, member: NodeId, held: OnDisk) {
+        let seen = self.of_others.entry(member).or_insert(held);
+        if held >= *seen {
+            *seen = held;
+            self.recent.insert(member);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::disk::OsDisk;
+
+    #[test]
+    fn an_older_disk_does_not_change_a_sighting_and_after_a_restart_it_is_not_recent() {
+        let (newer, older) = (OnDisk { term: 3, index: 90 }, OnDisk { term: 3, index: 20 });
+        let mut sightings = Sightings::default();
+        sightings.see(2, newer);
+        sightings.see(2, older);
+        assert_eq!(sightings.of(2), Some(Sighting { held: newer, is_recent: true }));
+
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(SIGHTINGS_FILE);
+        json_file::persist(&OsDisk, &file, &sightings).unwrap();
+        let mut sightings = Sightings::read(&OsDisk, &file);
+        sightings.see(2, older);
+        assert_eq!(sightings.of(2), Some(Sighting { held: newer, is_recent: false }));
+
+        std::fs::write(&file, "{}").unwrap();
+        assert_eq!(Sightings::read(&OsDisk, &file), Sightings::default());
+    }
+}

@@ -1,0 +1,197 @@
+//! Exchanges sightings with the other members, and brings a node with an older disk back.
+
+use super::guard::{DiskGuard, DiskState, RESTORING};
+use super::sightings::{SIGHTINGS_FILE, Sightings};
+use crate::peers::message::DiskReport;
+use crate::peers::watch::{ASK_EVERY, PeerReports};
+use crate::peers::{PeerAddress, PeerReply, PeerRequest};
+use crate::raft::MusterRaft;
+use crate::raft_types::{LogId, Vote, log_id};
+use crate::storage::backup::RESTORED_FILE;
+use crate::storage::json_file;
+use events::ids::NodeId;
+use futures::future::join_all;
+use openraft::raft::VoteRequest;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// Programs from this level on know [`PeerRequest::Disks`].
+const LEVEL: u16 = 11;
+/// Sightings are written this often.
+const WRITE_EVERY: Duration = Duration::from_secs(5);
+/// A node that catches up checks this often whether it is done.
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// After all nodes were stopped, a majority with older disks waits this long for the rest. Then it goes on, since that is
+/// how an operator restores a cluster from copies that he made himself.
+const WAIT_FOR_ALL: Duration = Duration::from_secs(10);
+/// It then skips so many terms. An absent voter has not reached the new one, and so cannot replace the new leader.
+const TERMS_SKIPPED: u64 = 1_000;
+/// No member has this id, so a vote for it elects nobody.
+const NOBODY: NodeId = 0;
+
+pub struct DiskTask {
+    pub guard: Arc<DiskGuard>,
+    pub raft: MusterRaft,
+    pub reports: watch::Receiver<Arc<PeerReports>>,
+}
+
+impl DiskTask {
+    /// Runs for ever.
+    pub async fn run(self) {
+        let guard = &self.guard;
+        let mut written = (Instant::now(), Sightings::default());
+        let mut majority_since = None;
+        loop {
+            let reports = self.exchange_with_all().await;
+            guard.state.send_if_modified(|state| {
+                let is_first = *state == DiskState::Unchecked;
+                is_first.then(|| *state = DiskState::Current).is_some()
+            });
+            self.follow_absent();
+            self.write(&mut written).await;
+            let state = guard.state.borrow().clone();
+            let pause = match state {
+                DiskState::Waits { .. } => {
+                    // A restart must find the note, since the log will soon look like a current one.
+                    if written.1.own.is_some() {
+                        self.ask_voters(&reports, &mut majority_since).await;
+                    }
+                    CHECK_EVERY
+                }
+                DiskState::CatchesUp { term, .. } => {
+                    self.finish_after(term);
+                    CHECK_EVERY
+                }
+                DiskState::Unchecked | DiskState::Current | DiskState::LeftOut { .. } => ASK_EVERY,
+            };
+            sleep(pause).await;
+        }
+    }
+
+    async fn exchange_with_all(&self) -> Vec<DiskReport> {
+        let statuses = self.reports.borrow().clone();
+        let mut peers = self.guard.roster.peers();
+        peers.retain(|peer| {
+            let status = statuses.get(&peer.node).and_then(|report| report.status.as_ref());
+            status.is_none_or(|status| status.level >= LEVEL)
+        });
+        let own = self.guard.synced(&self.raft);
+        join_all(peers.iter().map(|peer| self.guard.exchange(peer, own)))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// Notices the end of a restore, and voters that are back or removed.
+    fn follow_absent(&self) {
+        let guard = &self.guard;
+        if guard.settled_term.load(Ordering::Relaxed) == RESTORING
+            && guard.disk.open_read(&guard.data.join(RESTORED_FILE)).is_err()
+        {
+            guard.settled_term.store(guard.held().term, Ordering::Relaxed);
+        }
+        if *guard.state.borrow() != DiskState::Current {
+            return;
+        }
+        let (reports, voters, term) =
+            (self.reports.borrow().clone(), guard.roster.voters(), guard.held().term);
+        let is_back = |node: &NodeId| {
+            let status = reports.get(node).and_then(|report| report.status.as_ref());
+            status.is_some_and(|status| status.term >= term && status.leader.is_some())
+        };
+        guard.sightings.lock().without.retain(|node| voters.contains(node) && !is_back(node));
+    }
+
+    /// Writes the sightings if they changed: what concerns this node's own disk at once.
+    async fn write(&self, (at, written): &mut (Instant, Sightings)) {
+        let now = self.guard.sightings.lock().clone();
+        let outline = |it: &Sightings| (it.own.map(|own| own.is_recent), it.without.clone());
+        if now == *written || outline(&now) == outline(written) && at.elapsed() < WRITE_EVERY {
+            return;
+        }
+        let (disk, file, text) = (self.guard.disk.clone(), self.guard.data.join(SIGHTINGS_FILE), now.clone());
+        *at = Instant::now();
+        match tokio::task::spawn_blocking(move || json_file::persist(&*disk, &file, &text)).await {
+            Ok(Ok(())) => *written = now,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "what this node saw on the members' disks cannot be stored")
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Asks every voter for its term and its last entry. A candidate stores its term before it asks for votes, and an entry
+    /// that was committed with this node's acknowledgement is in another voter's log too.
+    async fn ask_voters(&self, reports: &[DiskReport], majority_since: &mut Option<Instant>) {
+        let voters = self.other_voters(reports);
+        let answers = join_all(voters.iter().map(|voter| self.standing_of(voter))).await;
+        let unanswered = voters.iter().zip(&answers).filter(|(_, answer)| answer.is_none());
+        let silent: BTreeSet<NodeId> = unanswered.map(|(voter, _)| voter.node).collect();
+        let is_majority = 2 * silent.len() <= voters.len();
+        let was_seen_by_running = self.guard.sightings.lock().own.is_none_or(|own| own.is_recent);
+        *majority_since = is_majority.then(|| majority_since.unwrap_or_else(Instant::now));
+        let has_waited = majority_since.is_some_and(|since| since.elapsed() >= WAIT_FOR_ALL);
+        if !silent.is_empty() && (was_seen_by_running || !has_waited) {
+            return self.enter(DiskState::Waits { silent });
+        }
+        let (terms, logs): (Vec<u64>, Vec<_>) = answers.into_iter().flatten().unzip();
+        let highest = terms.into_iter().fold(self.guard.held().term, u64::max);
+        let term = highest.saturating_add(if silent.is_empty() { 1 } else { TERMS_SKIPPED });
+        let vote = VoteRequest {
+            vote: Vote::new(term, NOBODY),
+            last_log_id: Some(log_id(term, 0)),
+            leadership_transfer: true,
+        };
+        if !self.raft.vote(vote).await.is_ok_and(|answer| answer.vote_granted) {
+            return;
+        }
+        self.guard.sightings.lock().without.extend(silent);
+        *majority_since = None;
+        self.guard.settled_term.store(term, Ordering::Relaxed);
+        self.enter(DiskState::CatchesUp { term, longest: logs.into_iter().flatten().max() });
+    }
+
+    /// The voters as the member with the most entries knows them, since they may have changed after the copy was made.
+    fn other_voters(&self, reports: &[DiskReport]) -> Vec<PeerAddress> {
+        let own = self.guard.held().index;
+        let later = reports.iter().filter_map(|report| Some((report.own?.index, &report.voters)));
+        let voters = later.filter(|(index, _)| *index > own).max().map(|(_, voters)| voters.clone());
+        let voters: BTreeMap<NodeId, String> = voters.unwrap_or_else(|| {
+            let members = self.guard.roster.members().into_iter().filter(|member| member.votes);
+            members.map(|member| (member.id, member.address)).collect()
+        });
+        let others = voters.into_iter().filter(|(node, _)| node != self.raft.node_id());
+        others.map(|(node, address)| PeerAddress { node, address }).collect()
+    }
+
+    /// A pre-vote changes nothing, and members of every version answer it with their term and their last entry.
+    async fn standing_of(&self, voter: &PeerAddress) -> Option<(u64, Option<LogId>)> {
+        let request = PeerRequest::PreVote(VoteRequest::new(Vote::new(0, *self.raft.node_id()), None));
+        match self.guard.transport.call(voter, request, 2 * ASK_EVERY).await {
+            Ok(PeerReply::Vote(answer)) => Some((answer.vote.leader_id.term, answer.last_log_id)),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// A leader after `term` has all committed entries, and they come before its own.
+    fn finish_after(&self, term: u64) {
+        let flushed = self.raft.watch_log_progress().get().and_then(|flushed| flushed.last_log_id);
+        if flushed.is_some_and(|last| last.leader_id.term > term) {
+            self.guard.sightings.lock().own = None;
+            self.enter(DiskState::Current);
+            tracing::warn!("this node has caught up from its older disk, and takes part again");
+        }
+    }
+
+    /// A node that was left out stays so.
+    fn enter(&self, next: DiskState) {
+        self.guard.state.send_if_modified(|state| {
+            !matches!(state, DiskState::LeftOut { .. }) && std::mem::replace(state, next.clone()) != next
+        });
+    }
+}

@@ -1,0 +1,139 @@
+//! A disk that went back in time, and clocks that went ahead.
+
+use super::observer::Observer;
+use crate::update::until;
+use events::ids::NodeId;
+use nodes::api::shapes::Status;
+use nodes::clock::{Clock, SystemClock};
+use nodes::troubles::{CLOCKS_JUMPED, LOG_TIME_AHEAD, OLDER_DISK};
+use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use testbed::cluster::evidence;
+use testbed::cluster::members::DevCluster;
+use testbed::dev::stage::Stage;
+
+const TWO_DAYS_SECONDS: u64 = 2 * 86_400;
+
+async fn beats(stage: &Stage, more: u64) {
+    let acknowledged = || stage.crowd.counters().heartbeats_acknowledged;
+    let before = acknowledged();
+    until("more heartbeats", || (acknowledged() >= before + more).then_some(())).await;
+}
+
+async fn status_until(cluster: &DevCluster, what: &str, holds: impl Fn(&Status) -> bool) -> Status {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    loop {
+        if let Some(status) = cluster.statuses().await.into_iter().find(&holds) {
+            return status;
+        }
+        assert!(Instant::now() < deadline, "in vain: {what}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_disk_is_named_everywhere_while_it_waits_and_no_heartbeat_is_lost() {
+    let mut staged = tests::staged(6).await;
+    let stage = &mut staged.stage;
+    let mut observer = Observer::of(&stage.cluster).await;
+    let leader = stage.cluster.wait_until_ready().await.unwrap();
+    let (older, third): (NodeId, NodeId) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (data, copy) = (stage.cluster.data_directory(older).unwrap(), staged.dir.path().join("copy"));
+    stage.cluster.kill(older).unwrap();
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    stage.cluster.start(older).unwrap();
+    stage.cluster.wait_until_ready().await.unwrap();
+    stage.cluster.kill(third).unwrap();
+    beats(stage, 12).await;
+
+    stage.cluster.kill(older).unwrap();
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    stage.cluster.start(older).unwrap();
+    let status = observer.sees(&OLDER_DISK, &[older], 3).await;
+    assert!(status.contains(&format!("waits for node {third}")), "{status}");
+
+    stage.cluster.start(third).unwrap();
+    observer.sees_all_clear().await;
+    stage.cluster.kill(third).unwrap();
+    beats(stage, 6).await;
+    stage.cluster.launch().await.unwrap();
+    let names: BTreeSet<_> = stage.crowd.stop().await.unwrap().iter().map(|it| it.name).collect();
+    assert_eq!(evidence::gather(&stage.cluster).await.unwrap().found_in_every_log(&names), names.len());
+}
+
+/// The wall clock of the nodes that start from now on, through libfaketime. It reads the offset from a file each second.
+struct Clocks(PathBuf);
+
+impl Clocks {
+    fn of(cluster: &mut DevCluster, dir: &Path) -> Option<Self> {
+        let libraries = std::fs::read_dir("/usr/lib").ok()?.flatten();
+        let library =
+            libraries.map(|it| it.path().join("faketime/libfaketimeMT.so.1")).find(|it| it.exists())?;
+        let (clocks, program) = (Clocks(dir.join("offset")), dir.join("muster-with-offset"));
+        let script = format!(
+            "#!/bin/sh\nexport FAKETIME_TIMESTAMP_FILE='{}' FAKETIME_CACHE_DURATION=1 DONT_FAKE_MONOTONIC=1\nLD_PRELOAD='{}' exec '{}' \"$@\"\n",
+            clocks.0.display(),
+            library.display(),
+            tests::muster().display()
+        );
+        std::fs::write(&program, script).unwrap();
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        cluster.use_program(&program);
+        Some(clocks)
+    }
+
+    fn set_ahead(&self, seconds: u64) {
+        control::files::write_public(&self.0, format!("+{seconds}\n").as_bytes()).unwrap();
+    }
+}
+
+async fn restart_all(cluster: &mut DevCluster, clocks: &Clocks, ahead_seconds: u64) {
+    (1..=3).for_each(|node| cluster.kill(node).unwrap());
+    clocks.set_ahead(ahead_seconds);
+    cluster.launch().await.unwrap();
+}
+
+fn seconds_ahead(status: &Status) -> u64 {
+    status.stamp.millis_since(SystemClock::new().now()) / 1_000
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_named_everywhere() {
+    let mut staged = tests::staged(6).await;
+    let stage = &mut staged.stage;
+    let Some(clocks) = Clocks::of(&mut stage.cluster, staged.dir.path()) else {
+        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+    };
+    restart_all(&mut stage.cluster, &clocks, 0).await;
+    let mut observer = Observer::of(&stage.cluster).await;
+    observer.sees_all_clear().await;
+
+    // Running nodes see the jump, and keep it out of the log.
+    clocks.set_ahead(TWO_DAYS_SECONDS);
+    observer.sees(&CLOCKS_JUMPED, &[1, 2, 3], 0).await;
+    beats(stage, 6).await;
+    clocks.set_ahead(0);
+    observer.sees_all_clear().await;
+    assert!(stage.cluster.statuses().await.iter().all(|status| seconds_ahead(status) == 0));
+
+    // For nodes that start, it looks as if the cluster had been off: they go on in the present at once.
+    restart_all(&mut stage.cluster, &clocks, TWO_DAYS_SECONDS).await;
+    status_until(&stage.cluster, "the new time", |status| seconds_ahead(status) > TWO_DAYS_SECONDS - 60)
+        .await;
+    observer.sees_all_clear().await;
+    clocks.set_ahead(0);
+    observer.sees(&LOG_TIME_AHEAD, &[1, 2, 3], 0).await;
+
+    // Log time goes on: a terminal that stops becomes silent.
+    status_until(&stage.cluster, "nobody silent", |status| status.silent == Some(0)).await;
+    stage.agents[0].1.stop().await.unwrap();
+    let status = status_until(&stage.cluster, "a silent terminal", |status| status.silent == Some(1)).await;
+
+    // Real time catches up.
+    clocks.set_ahead(seconds_ahead(&status));
+    observer.sees_all_clear().await;
+}
