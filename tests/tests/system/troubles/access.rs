@@ -4,7 +4,8 @@ use super::observer::Observer;
 use control::cluster::certificates::Authority;
 use control::context::Context;
 use nodes::troubles::{
-    ACCESS_REFUSED, API_UNTRUSTED, BREAKER_OPEN, NO_LEADER, NODE_AWAY, NOT_A_NODE, PEER_LOST, TOO_FEW_ANSWER,
+    ACCESS_REFUSED, API_UNTRUSTED, BREAKER_OPEN, NO_LEADER, NO_QUORUM, NODE_AWAY, NOT_A_NODE, PEER_LOST,
+    TOO_FEW_ANSWER,
 };
 use testbed::cluster::{LocalCluster, LocalPlan};
 
@@ -44,7 +45,9 @@ async fn a_wrong_context_is_not_blamed_on_the_quorum_and_a_lost_quorum_is() {
     observer.sees(&PEER_LOST, &[leader, left], 0).await;
     observer.sees(&NODE_AWAY, &[], 0).await;
     cluster.kill(leader).unwrap();
-    observer.sees(&NO_LEADER, &[left], 3).await;
+    // A follower that is left alone still names its last leader.
+    let status = observer.sees(&NO_QUORUM, &[left], 3).await;
+    assert!(status.contains(NO_LEADER.code) && status.contains(NO_LEADER.next_step), "{status}");
     cluster.launch().await.unwrap();
     for node in [leader, other] {
         let metrics = observer.scrape(node).await.unwrap();

@@ -209,7 +209,7 @@ async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
     site.mend_server();
     observer.sees_all_clear().await;
 
-    // The nodes may answer the server, and no terminal: heartbeats are committed, and no verdict arrives.
+    // The nodes may answer the server, and no terminal.
     site.restart_server(&[(
         r#""*.*", "*.*.*", "*.*.*.*""#,
         r#""$SYS._INBOX.>", "_INBOX_gate.>", "muster.v1.networks""#,
