@@ -214,18 +214,22 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     let why = in_words(error);
     let says = |words: &[&str]| words.iter().any(|words| why.contains(words));
     let is_refusal = code_of(error) == REFUSED;
-    let (trouble, does) = if says(&["invalid peer certificate"]) {
-        (&troubles::API_UNTRUSTED, "shows a certificate that does not fit this context")
+    let address = url.trim_start_matches("https://");
+    let (trouble, what) = if says(&["invalid peer certificate"]) {
+        (
+            &troubles::API_UNTRUSTED,
+            format!("node {address} shows a certificate that does not fit this context"),
+        )
     } else if (is_refusal && refusal_of(error).is_some())
         || says(&["alert: UnknownCA", "Certificate", "DecryptError"])
     {
-        (&troubles::ACCESS_REFUSED, "refuses this context")
+        (&troubles::ACCESS_REFUSED, format!("node {address} refuses this context"))
     } else if is_refusal || says(&["corrupt message", "another shape"]) {
-        (&troubles::NOT_A_NODE, "is not the API of a node")
+        (&troubles::NOT_A_NODE, format!("what answers at {address} is not the API of a node"))
     } else {
-        (&troubles::NODE_AWAY, "does not answer")
+        (&troubles::NODE_AWAY, format!("node {address} does not answer"))
     };
-    trouble.because(format!("{url} {does}: {why}"))
+    trouble.because(format!("{what}: {why}"))
 }
 
 /// Whether two nodes of one level have different digests at one index.
