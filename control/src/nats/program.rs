@@ -7,7 +7,7 @@ use std::process::Command;
 /// garbage many times a second. So it collects only at nine times the memory in use ……
 const GARBAGE_PERCENT: &str = "800";
 /// … and more often above this size, if there are many connections.
-const HEAP_LIMIT: &str = "1GiB";
+const HEAP_LIMIT: &str = "3GiB";
 
 /// The command for the server with its configuration, as in docs/nats.md.
 #[must_use]

@@ -16,8 +16,6 @@ use super::phase::Phase;
 const SHORT_SPREAD_MILLIS: u64 = 15_000;
 /// A round tries every server, and has so many attempts more: a server that sheds a login takes it a moment later.
 const MORE_ATTEMPTS: usize = 3;
-/// The back-off within a round grows as far as that of this attempt.
-const QUICK_ATTEMPTS: usize = 4;
 
 /// Milliseconds to wait before attempt number `attempt` (from 1) to log in at one of `servers`. With a spread of 0 this
 /// is the back-off of released agents.
@@ -29,7 +27,7 @@ pub fn login_delay(attempt: usize, spread_millis: u32, servers: usize, random: u
         _ if attempt <= 1 => random % spread.max(back_off(1)),
         _ if spread <= SHORT_SPREAD_MILLIS => random % back_off(attempt),
         0 => spread,
-        failed => random % back_off((failed + 1).min(QUICK_ATTEMPTS)),
+        failed => random % back_off((failed + 1).saturating_sub(servers) + 1),
     }
 }
 
@@ -69,7 +67,7 @@ mod tests {
     #[test]
     fn a_terminal_tries_every_server_at_its_turn_and_keeps_its_place_for_the_next() {
         let bounds = [1, 2, 3, 4, 5, 7].map(|attempt| bound(attempt, 90_000, 2));
-        assert_eq!(bounds, [90_000, 1_000, 2_000, 4_000, 4_000, 1_000]);
+        assert_eq!(bounds, [90_000, 500, 1_000, 2_000, 4_000, 500]);
         assert_eq!([6, 11].map(|attempt| login_delay(attempt, 90_000, 2, 17)), [90_000; 2]);
     }
 }

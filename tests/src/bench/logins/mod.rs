@@ -33,6 +33,7 @@ use testbed::cluster::LocalPlan;
 use testbed::cluster::sales::issue_codes;
 use testbed::fleet::Acknowledgement;
 use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 /// Identities of the terminals that come back.
@@ -82,7 +83,7 @@ pub async fn run_in(dir: &Path, plan: &LoginsPlan, say: &dyn Fn(&str)) -> Result
         ..LocalPlan::new(&plan.muster, &plan.nats_server, dir, plan.nodes)
     };
     let stage = GateStage::of(cluster, plan.staying + IDENTITIES as u32).await?;
-    let mut staying = start_staying(&stage, dir, plan.staying).await?;
+    let (mut staying, _thread) = start_staying(&stage, dir, plan.staying).await?;
     let terminals = (0..IDENTITIES).map(|number| stage.terminal(number)).collect::<Result<_>>()?;
     let region = Region::new(&stage.nats, terminals, plan)?;
     // Activations must not fall into the measurement.
@@ -141,7 +142,13 @@ fn allow_files(logins: u64) -> Result<()> {
     Ok(())
 }
 
-async fn start_staying(stage: &GateStage, dir: &Path, count: u32) -> Result<SimulatedFleet> {
+/// They have a thread of their own, so that their verdicts do not wait behind the tasks of the storm. It ends when the
+/// sender is dropped.
+async fn start_staying(
+    stage: &GateStage,
+    dir: &Path,
+    count: u32,
+) -> Result<(SimulatedFleet, oneshot::Sender<()>)> {
     let codes = issue_codes(&stage.cluster.api, dir, count).await?;
     let plan = FleetPlan {
         nats_url: stage.nats.url(),
@@ -152,7 +159,11 @@ async fn start_staying(stage: &GateStage, dir: &Path, count: u32) -> Result<Simu
         codes: &codes,
         flash: None,
     };
-    SimulatedFleet::start_with_authority(plan, stage.nats.authority.clone())
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (handle, (keep, ended)) = (runtime.handle().clone(), oneshot::channel());
+    std::thread::spawn(move || runtime.block_on(ended));
+    let _entered = handle.enter();
+    Ok((SimulatedFleet::start_with_authority(plan, stage.nats.authority.clone())?, keep))
 }
 
 /// Median and 99th percentile of the time to the verdicts that were waited for in this interval.

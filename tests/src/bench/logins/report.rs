@@ -81,7 +81,8 @@ impl LoginsReport {
                 seconds => format!("{} min without servers", seconds / 60),
             };
             let paced = terminals as f64 / f64::from(servers * logins_per_second);
-            let all = seconds.map_or("never |".to_owned(), |all| format!("{all:.0} s | {:.2}", all / paced));
+            let all = seconds
+                .map_or("not within an hour |".to_owned(), |all| format!("{all:.0} s | {:.2}", all / paced));
             let _ =
                 writeln!(text, "| {terminals} {pacing} | {servers} | {after} | {all} | {attempts_each:.2} |");
         }

@@ -11,8 +11,8 @@ use serde::Serialize;
 const TICK_MILLIS: u64 = 10;
 /// The server's time limit for a login.
 const GIVES_UP_MILLIS: f64 = 2_000.0;
-/// A region that is not back after this time never is.
-const END_MILLIS: u64 = 3 * 3_600_000;
+/// The simulation ends then.
+const END_MILLIS: u64 = 3_600_000;
 const SERVERS: u32 = 8;
 const CORES: f64 = 2.0;
 const OUTAGE_SECONDS: u64 = 900;
@@ -49,7 +49,7 @@ pub struct Case {
 pub struct Simulated {
     #[serde(flatten)]
     pub case: Case,
-    /// From the end of the outage until all are admitted; none if they never are.
+    /// From the end of the outage until all are admitted; none if the simulation ends before.
     pub seconds: Option<f64>,
     /// From the end of the outage on.
     pub attempts_each: f64,
@@ -57,8 +57,12 @@ pub struct Simulated {
 
 /// The run that was measured, which shows how good the model is, and the large region.
 pub(super) fn cases(plan: &LoginsPlan, costs: Costs) -> Vec<Simulated> {
-    let regions =
-        [(plan.logins as u64, 1, 0), (plan.simulated, SERVERS, 0), (plan.simulated, SERVERS, OUTAGE_SECONDS)];
+    let regions = [
+        (plan.logins as u64, 1, 0),
+        (plan.simulated, SERVERS, 0),
+        (plan.simulated, SERVERS, OUTAGE_SECONDS),
+        (plan.simulated, 2 * SERVERS, 0),
+    ];
     let logins_per_second = plan.logins_per_second;
     let cases = regions.into_iter().flat_map(|(terminals, servers, outage_seconds)| {
         [Pacing::NewAgents, Pacing::ReleasedAgents].map(|pacing| Case {

@@ -1,6 +1,12 @@
 //! All terminals of a region come back at once. How long 20,000 take is measured by `./ops/bench logins`.
 
-use std::time::Duration;
+use super::support::{PATIENCE, World};
+use serde_json::Value;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use testbed::agents::{AgentHome, AgentPlan};
+use testbed::cluster::sales::issue_codes;
+use testbed::cluster::sources;
 use tests::bench::logins::{LoginsPlan, run_in};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -19,4 +25,33 @@ async fn terminals_that_come_back_at_once_are_all_admitted_and_others_get_verdic
     let report = run_in(dir.path(), &plan, &|_| {}).await.unwrap();
     assert!(report.gate["gate_admitted"] >= 3 * 60, "{:?}", report.gate);
     assert_eq!(report.measured.len(), 3, "{}", report.text());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_keeps_the_spread_that_a_node_tells_it() {
+    let world = World::new(1).await;
+    let plan = AgentPlan {
+        binary: tests::programs().agent,
+        nats_url: world.nats.url(),
+        cluster_public: world.cluster.files.public.clone(),
+        firmware: world.burned.firmware.clone(),
+        traces: false,
+    };
+    let home = AgentHome::set_up(&plan, &world.burned.terminals[0], &sources::terminal_at_gate()).unwrap();
+    home.activate(&issue_codes(&world.cluster.api, world.dir(), 1).await.unwrap()[0]).await.unwrap();
+    let spread = || {
+        let status =
+            Command::new(&plan.binary).args(["--json", "--config"]).arg(home.config()).arg("status").output();
+        serde_json::from_slice::<Value>(&status.unwrap().stdout).unwrap()["state"]["spread_millis"].clone()
+    };
+    // One terminal, and 250 logins a second. The node counts it after its first heartbeat, and tells it at a boot.
+    let give_up = Instant::now() + PATIENCE;
+    while spread() != 4 {
+        assert!(Instant::now() < give_up, "{}", spread());
+        let mut agent = home.run().unwrap();
+        let before = agent.acknowledged(home.device).unwrap().len();
+        let is_heard = || Ok(agent.acknowledged(home.device)?.len() > before + 1);
+        testbed::wait::until("two verdicts", PATIENCE, is_heard).await.unwrap();
+        agent.stop().await.unwrap();
+    }
 }
