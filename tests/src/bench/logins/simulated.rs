@@ -161,8 +161,9 @@ mod tests {
     #[test]
     fn released_agents_need_a_server_that_sheds() {
         let region = Case { terminals: 19_500, servers: 1, pacing: Pacing::ReleasedAgents, ..MILLION };
-        let seconds =
-            |logins_per_second| simulate(Case { logins_per_second, ..region }, COSTS).seconds.unwrap();
+        let seconds = |logins_per_second| {
+            simulate(Case { logins_per_second, ..region }, COSTS).seconds.unwrap_or(f64::INFINITY)
+        };
         assert!(seconds(250) < 2.0 * 78.0, "{}", seconds(250));
         assert!(seconds(1_000) > 2.0 * 78.0, "{}", seconds(1_000));
     }
