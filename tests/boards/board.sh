@@ -84,7 +84,7 @@ become_board() {
   exec env -i "$(command -v chroot)" "$root" /sbin/init
 }
 
-has_booted() { init=$(pgrep --parent "$1" --newest) && [[ -e /proc/$init/root/run/booted ]]; }
+has_booted() { init=$(pgrep --parent "$1" --newest) && [[ -e /proc/$init/cwd/run/booted ]]; }
 
 is_off() { ! kill -0 "$power" 2>/dev/null; }
 
