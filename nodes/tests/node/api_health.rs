@@ -204,16 +204,16 @@ async fn a_node_that_is_scraped_without_a_rest_goes_on_committing() {
     let scrape = async || {
         for _ in 0..300 {
             for path in ["/metrics", "/health/ready", "/v1/status"] {
-                served.asked(TOKEN, path).await;
+                in_time("a scrape", served.asked(TOKEN, path)).await;
             }
         }
     };
     let commit = async || {
         for number in 1..=600 {
-            proposer.propose_events(&[lot_created(number)]).await.unwrap();
+            in_time("a commit", proposer.propose_events(&[lot_created(number)])).await.unwrap();
         }
     };
-    in_time("scrapes and commits", async { tokio::join!(scrape(), scrape(), scrape(), commit()) }).await;
+    tokio::join!(scrape(), scrape(), scrape(), commit());
 }
 
 #[tokio::test(flavor = "multi_thread")]
