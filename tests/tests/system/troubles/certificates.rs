@@ -67,7 +67,6 @@ async fn each_certificate_is_named_a_month_and_a_week_before_its_end_until_it_is
     assert!(as_operator("ada", "2d").contains("your certificate"));
     observer.sees(&OPERATOR_CERTIFICATE_ENDS, &[1], 0).await;
     let status = observer.sees(&OPERATOR_CERTIFICATE_ENDS_SOON, &[1], 0).await;
-    println!("{status}");
     for (trouble, certificate, days) in [
         (&CERTIFICATE_ENDS, "/node.pem", 20),
         (&CERTIFICATE_ENDS, "/nats-ca.pem", 29),
