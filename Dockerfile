@@ -1,6 +1,6 @@
 # The conventional way to build muster's images, for machines that reach a registry:
 #   docker build --target muster .        docker build --target muster-agent .
-# ./ops/image builds the same without pulling anything. The third one, muster-nats, which ops/deploy/compose uses, is
+# ./ops/image builds the same without pulling an image. The third one, muster-nats, which ops/deploy/compose uses, is
 # the vendor's program as it is:
 #   docker build --target muster-nats .
 FROM rust:1.95-bookworm AS build
