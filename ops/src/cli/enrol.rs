@@ -56,6 +56,18 @@ pub(super) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     global.answer(fields! { name, role, until, context }, &text)
 }
 
+/// Tells the owner of a certificate in its last month. A file that cannot be read is reported where it is used.
+pub(super) fn warn_before_end(client: &ClientCertificate) {
+    let (chain, now) = (nodes::tls::certificates(&client.certificate).unwrap_or_default(), super::now());
+    let own = chain.first().and_then(|certificate| Validity::of(certificate));
+    if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
+        let (file, end) = (client.certificate.display(), own.in_words(now));
+        control::output::say(&format!(
+            "muster: your certificate {file} {end}; `muster cluster enrol` makes a new one"
+        ));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -67,17 +79,5 @@ mod tests {
         for role in AccessRole::ALL {
             assert!(help.contains(role.as_str()) && refused.contains(role.as_str()), "{role}");
         }
-    }
-}
-
-/// Tells the owner of a certificate in its last month. A file that cannot be read is reported where it is used.
-pub(super) fn warn_before_end(client: &ClientCertificate) {
-    let (chain, now) = (nodes::tls::certificates(&client.certificate).unwrap_or_default(), super::now());
-    let own = chain.first().and_then(|certificate| Validity::of(certificate));
-    if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
-        let (file, end) = (client.certificate.display(), own.in_words(now));
-        control::output::say(&format!(
-            "muster: your certificate {file} {end}; `muster cluster enrol` makes a new one"
-        ));
     }
 }
