@@ -29,6 +29,7 @@ const INTERVAL_SECONDS: u64 = 60;
 const SPAN_ONE_IN: u64 = 10;
 /// The time limit for work that reads a whole log.
 const PATIENCE: Duration = Duration::from_secs(6 * 3_600);
+const STOP_WITHIN: Duration = Duration::from_secs(60);
 /// A node that reads less than this within that time has no work in the background.
 const IDLE_BYTES: u64 = 64 * 1024;
 const IDLE_FOR: Duration = Duration::from_secs(3);
@@ -74,9 +75,13 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
 
     let mut node = jobs.cluster.start(plan.released.as_ref().unwrap_or(&plan.muster), PATIENCE).await?;
     say("the first node has folded it");
-    if plan.released.is_some() {
+    if let Some(released) = &plan.released {
         wait_until_idle(&mut node).await?;
         ensure!(log_bytes::of(&log.data.join(SNAPSHOT_FOLDER))? > 0, "the release's node made no snapshot");
+        // The header of the newest segment says from where a start must read. A node that serves writes one with each
+        // segment. This one writes no heartbeats, so it needs a restart for that.
+        node.stop(STOP_WITHIN).await?;
+        node = jobs.cluster.start(released, PATIENCE).await?;
         node = jobs.restart("start after an upgrade", node).await?;
     }
     jobs.prepare("log index --data DATA");
@@ -124,8 +129,9 @@ fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedClus
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --segment-bytes {segment_bytes} --begin {begin}s"
     );
-    // By default a node makes no snapshot of a log with as few entries as the shortest one.
-    GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + "\n[raft]\nsnapshot_entries = 20\n")
+    // By default a node makes no snapshot of a log with as few entries as the shortest one, and keeps all of them for peers.
+    let raft = "\n[raft]\nsnapshot_entries = 20\nkeep_entries = 1000\n";
+    GeneratedCluster::lay_out(&plan.muster, dir, &flags, |text| text + raft)
 }
 
 /// The time in which the fleet sends so many heartbeats.
@@ -182,7 +188,7 @@ impl Jobs<'_> {
 
     /// Stops the node, and starts it with today's program.
     async fn restart(&mut self, job: &'static str, mut node: Child) -> Result<Child> {
-        node.stop(Duration::from_secs(60)).await?;
+        node.stop(STOP_WITHIN).await?;
         let began = Instant::now();
         let node = self.cluster.start(self.muster, PATIENCE).await?;
         self.note(job, Cost::of_process(node.pid(), began));
