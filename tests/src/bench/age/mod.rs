@@ -11,7 +11,7 @@ mod report;
 use super::log_bytes;
 use super::machine::Machine;
 use crate::generated::GeneratedCluster;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use cost::{Cost, read_bytes};
 use events::time::Timestamp;
 use nodes::storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
@@ -29,6 +29,7 @@ const INTERVAL_SECONDS: u64 = 60;
 const SPAN_ONE_IN: u64 = 10;
 /// The time limit for work that reads a whole log.
 const PATIENCE: Duration = Duration::from_secs(6 * 3_600);
+const SNAPSHOT_WITHIN: Duration = Duration::from_secs(600);
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 /// A node that reads less than this within that time has no work in the background.
 const IDLE_BYTES: u64 = 64 * 1024;
@@ -76,8 +77,8 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
     let mut node = jobs.cluster.start(plan.released.as_ref().unwrap_or(&plan.muster), PATIENCE).await?;
     say("the first node has folded it");
     if let Some(released) = &plan.released {
+        wait::until("the release's node has a snapshot", SNAPSHOT_WITHIN, || has_snapshot(&log.data)).await?;
         wait_until_idle(&mut node).await?;
-        ensure!(log_bytes::of(&log.data.join(SNAPSHOT_FOLDER))? > 0, "the release's node made no snapshot");
         // The header of the newest segment says from where a start must read. A node that serves writes one with each
         // segment. This one writes no heartbeats, so it needs a restart for that.
         node.stop(STOP_WITHIN).await?;
@@ -137,6 +138,11 @@ fn generate(plan: &AgePlan, heartbeats: u64, dir: &Path) -> Result<GeneratedClus
 /// The time in which the fleet sends so many heartbeats.
 fn seconds_of(plan: &AgePlan, heartbeats: u64) -> u64 {
     heartbeats * INTERVAL_SECONDS / u64::from(plan.devices)
+}
+
+fn has_snapshot(data: &Path) -> Result<bool> {
+    let mut files = std::fs::read_dir(data.join(SNAPSHOT_FOLDER))?.flatten();
+    Ok(files.any(|file| file.path().extension() == Some("snap".as_ref())))
 }
 
 async fn wait_until_idle(node: &mut Child) -> Result<()> {
