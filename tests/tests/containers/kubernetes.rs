@@ -38,7 +38,7 @@ muster station export --dir station --out manifest.bin
 muster manifest import manifest.bin --factory-key factory/factory.pub
 muster code issue --count 1 --plan basic --out codes.csv
 tail -n 1 codes.csv | cut -d , -f 1 >code
-cp cluster/nats/home/ca.pem .
+cp cluster/nats/*/ca.pem .
 cat >agent.toml <<END
 firmware = 1
 state_dir = "state"
@@ -46,7 +46,7 @@ cluster_file = "cluster/cluster.public.json"
 lot_firmware_file = "$lot/lot.firmware.json"
 otp.record = "otp.bin"
 components.soc-serial = "soc-serial"
-$(cat cluster/nats/home/terminals.toml)
+$(cat cluster/nats/*/terminals.toml)
 END
 "#;
 

@@ -45,7 +45,8 @@ async fn each_certificate_is_named_a_month_and_a_week_before_its_end_until_it_is
     let (members, servers) = (format!("muster {cluster}"), format!("nats of {cluster}"));
     shorten(dir, "nodes/1/node", &[&format!("node-1.{cluster}.muster"), "127.0.0.1"], ("ca", &members), 20);
     shorten(dir, "ca", &[], ("ca", &members), 6);
-    shorten(dir, "nats/home/tls", &["127.0.0.1"], ("nats-ca", &servers), 3);
+    let region = "home";
+    shorten(dir, &format!("nats/{region}/tls"), &["127.0.0.1"], ("nats-ca", &servers), 3);
     shorten(dir, "nats-ca", &[], ("nats-ca", &servers), 29);
 
     let (mut server, mut node) = (Command::new(tests::nats_server()), Command::new(tests::muster()));
