@@ -73,6 +73,7 @@ pub(super) async fn play_session(release: &Path, programs: &Path) {
             false => found.push(format!("{at}: ended with {}: {}{}", ran.code, ran.stdout, ran.stderr)),
         }
     }
+    found.retain(|difference| !stored.is_its_new_address(difference));
     stored.stop().await;
     assert_kept(release, found);
 }
@@ -136,6 +137,7 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
         found.extend(
             metrics.lines().filter(|name| !today.contains(*name)).map(|name| format!("{name} is gone")),
         );
+        found.retain(|difference| !stored.is_its_new_address(difference));
         stored.stop().await;
         assert_kept(&release, found);
     }

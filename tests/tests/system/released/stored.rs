@@ -3,6 +3,7 @@
 use super::text_of;
 use crate::support::CommandOutput;
 use control::cluster::certificates::Authority;
+use control::offline::{Fold, Moment, open_logs, read_keyring};
 use events::time::Timestamp;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
@@ -36,6 +37,8 @@ impl Clock for StoppedClock {
 pub(super) struct RestartedNode {
     pub(super) dir: TempDir,
     pub(super) api: SocketAddr,
+    /// Its address for peers. The log has another, as that of a member that moved.
+    peers: SocketAddr,
     /// Where the node sends its webhooks.
     pub(super) receiver: SocketAddr,
     /// It sends no `User-Agent`.
@@ -63,7 +66,8 @@ impl RestartedNode {
             fs::write(file(name), PORTS.iter().zip(&free).fold(text_of(file(name)), put)).unwrap();
         }
         close(dir.path());
-        let cluster = control::offline::read_keyring(&file("cluster/keyring.json")).unwrap().cluster;
+        let keyring = read_keyring(&file("cluster/keyring.json")).unwrap();
+        let cluster = keyring.cluster;
         let year = SystemClock::new().now().to_string()[..4].parse().unwrap();
         let authority = Authority::generate(cluster, year).unwrap();
         let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
@@ -78,12 +82,22 @@ impl RestartedNode {
         let http = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
         let config = NodeConfig::load(&file(CONFIG)).unwrap();
         let time = Timestamp::from_millis(text_of(release.join("time.txt")).trim().parse().unwrap());
-        let clock = Arc::new(StoppedClock(time, SystemClock::new()));
+        // The log's time would go on if it were ahead of the clock.
+        let mut fold = Fold::new(open_logs(std::slice::from_ref(&config.data_directory), &keyring).unwrap());
+        while fold.next_up_to(Moment::Index(u64::MAX)).unwrap().is_some() {}
+        let clock = Arc::new(StoppedClock(time.max(fold.stamp()), SystemClock::new()));
         let deps = NodeDeps { clock, ..NodeDeps::system(&config).await.unwrap() };
         let node = Node::start(config, deps).await.unwrap();
         let is_raised = || node.core().projector().read(|fold| fold.has_level(projector::SNAPSHOT_VERSION));
         crate::update::until("the level of this version", || is_raised().then_some(())).await;
-        RestartedNode { api: free[2], receiver: free[3], http: http.build().unwrap(), dir, node }
+        RestartedNode {
+            peers: free[1],
+            api: free[2],
+            receiver: free[3],
+            http: http.build().unwrap(),
+            dir,
+            node,
+        }
     }
 
     /// A request with the operator's token.
@@ -91,6 +105,11 @@ impl RestartedNode {
         let token = text_of(self.dir.path().join("cluster/operator.token"));
         let url = format!("https://{}{path}", self.api);
         self.http.request(method.parse().unwrap(), url).bearer_auth(token.trim())
+    }
+
+    /// Whether a difference is the corrected address of a moved member: releases showed the one in the log.
+    pub(super) fn is_its_new_address(&self, difference: &str) -> bool {
+        difference.contains("[].address was") && difference.ends_with(&format!("is \"{}\"", self.peers))
     }
 
     /// Runs a program among the files, as the recorder did.
