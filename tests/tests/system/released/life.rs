@@ -70,6 +70,11 @@ impl Life {
             }
             Step::ColdStorage => {
                 let archived = self.archive(1).join(FIRST_SEGMENT);
+                if !archived.exists() {
+                    // A segment is archived once a later one says that raft no longer needs it.
+                    self.cluster.purge().await;
+                    self.cluster.restart_as(1, &self.programs).await;
+                }
                 until("an archived segment", || std::fs::rename(&archived, self.cold_segment()).ok()).await;
             }
             Step::Backup => self.back_up(),
@@ -113,7 +118,10 @@ impl Life {
             self.cluster.staged.stage.cluster.kill(node).unwrap();
             std::fs::remove_dir_all(self.cluster.data(node)).unwrap();
         }
-        std::fs::remove_dir_all(self.archive(2)).unwrap();
+        // A young node has archived nothing yet.
+        if self.archive(2).exists() {
+            std::fs::remove_dir_all(self.archive(2)).unwrap();
+        }
         for node in self.nodes() {
             self.run(&format!("cluster restore --config cluster/nodes/{node}/node.toml --from backups"));
         }
