@@ -14,6 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The leader and its two followers.
@@ -154,6 +155,48 @@ async fn a_lone_leader_goes_on_once_both_followers_are_back_with_older_disks() {
     waits_for(&members, one, other).await;
     members.open(other).await;
     all_have(&members, leader, 10).await;
+}
+
+/// A member that is opened while this is set gets no append until it is cleared.
+static HOLDS_APPENDS: AtomicBool = AtomicBool::new(false);
+
+struct WithoutAppends(Arc<dyn PeerService>);
+
+impl PeerService for WithoutAppends {
+    fn answer(&self, from: NodeId, request: PeerRequest) -> BoxFuture<'_, PeerReply> {
+        match request {
+            PeerRequest::Append(_) if HOLDS_APPENDS.load(Ordering::SeqCst) => {
+                Box::pin(std::future::ready(PeerReply::Refused("held".to_owned())))
+            }
+            request => self.0.answer(from, request),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_an_older_disk_takes_part_again_when_the_others_elect_a_leader_in_the_term_that_it_chose()
+ {
+    let mut members = Members::start_behind(3, |service| match HOLDS_APPENDS.load(Ordering::SeqCst) {
+        true => Arc::new(WithoutAppends(service)),
+        false => service,
+    })
+    .await;
+    let [leader, older, third] = roles(&members).await;
+    take_copy(&mut members, older).await;
+    let last = propose_lots(&members, leader, 0..10).await;
+    seen(&members, (leader, older), last).await;
+    members.kill(older).await;
+    put_copy_back(&members, older);
+    HOLDS_APPENDS.store(true, Ordering::SeqCst);
+    members.open(older).await;
+    reaches(&members, older, |state| matches!(state, DiskState::CatchesUp { .. })).await;
+
+    let before = term(&members, leader);
+    members.core(leader).raft().trigger().transfer_leader(third).await.unwrap();
+    until("an election", async || term(&members, leader) > before || term(&members, third) > before).await;
+    propose_lots(&members, third, 10..11).await;
+    HOLDS_APPENDS.store(false, Ordering::SeqCst);
+    all_have(&members, third, 11).await;
 }
 
 /// A member of a released version: it knows no sightings.

@@ -31,7 +31,7 @@ pub enum DiskState {
     Waits {
         silent: BTreeSet<NodeId>,
     },
-    /// The node follows leaders after `term`, and helps to elect only a log that reaches `longest`.
+    /// The node follows leaders from `term` on, and helps to elect only a log that reaches `longest`.
     CatchesUp {
         term: u64,
         longest: Option<LogId>,

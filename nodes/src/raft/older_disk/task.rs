@@ -63,7 +63,7 @@ impl DiskTask {
                     CHECK_EVERY
                 }
                 DiskState::CatchesUp { term, .. } => {
-                    self.finish_after(term);
+                    self.finish_from(term);
                     CHECK_EVERY
                 }
                 DiskState::Unchecked | DiskState::Current | DiskState::LeftOut { .. } => ASK_EVERY,
@@ -178,10 +178,11 @@ impl DiskTask {
         }
     }
 
-    /// A leader after `term` has all committed entries, and they come before its own.
-    fn finish_after(&self, term: u64) {
+    /// A leader of `term` or later has all committed entries, and they come before its own. The others may elect one in
+    /// `term` itself, and then no further election comes.
+    fn finish_from(&self, term: u64) {
         let flushed = self.raft.watch_log_progress().get().and_then(|flushed| flushed.last_log_id);
-        if flushed.is_some_and(|last| last.leader_id.term > term) {
+        if flushed.is_some_and(|last| last.leader_id.term >= term) {
             self.guard.sightings.lock().own = None;
             self.enter(DiskState::Current);
             tracing::warn!("this node has caught up from its older disk, and takes part again");
