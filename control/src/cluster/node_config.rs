@@ -68,7 +68,7 @@ pub(super) fn node_config_text(
         plan.heartbeat_millis
     );
     if let Some(archive) = &plan.archive {
-        let _ = writeln!(text, "\n[retention]\narchive_directory = {}", quoted(archive));
+        let _ = writeln!(text, "\n[retention]\narchive_directory = {}\nmake_room = true", quoted(archive));
     }
     let voters: BTreeSet<RegionName> = plan.nodes.iter().map(|node| node.region.clone()).collect();
     if voters.len() > 1 {

@@ -235,6 +235,7 @@ impl Checker<'_> {
             archive_directory,
             age_millis_max: file.age_days_max.map(|days| days * 86_400_000),
             bytes_max: file.bytes_max,
+            make_room: file.make_room,
             check_seconds: file.check_seconds,
         })
     }

@@ -133,6 +133,8 @@ pub(super) struct RetentionFile {
     #[serde(default, deserialize_with = "span::days")]
     pub(super) age_days_max: Option<u64>,
     pub(super) bytes_max: Option<u64>,
+    #[serde(default)]
+    pub(super) make_room: bool,
     #[serde(default = "retention_check_seconds", deserialize_with = "span::seconds")]
     pub(super) check_seconds: u64,
 }

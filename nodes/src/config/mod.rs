@@ -214,6 +214,8 @@ pub struct RetentionConfig {
     pub age_millis_max: Option<u64>,
     /// The oldest archived segments are removed while the log is larger than this, in bytes.
     pub bytes_max: Option<u64>,
+    /// Whether the oldest archived segments are also removed before the disk is full.
+    pub make_room: bool,
     /// How often limits and archive are checked, in seconds.
     pub check_seconds: u64,
 }

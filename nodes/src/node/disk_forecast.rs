@@ -37,13 +37,15 @@ pub(super) async fn run(config: Arc<NodeConfig>, disk: Arc<dyn Disk>, measures: 
         };
         watch(|| usable_in(&retention.archive_directory, 0), tell).await;
     };
+    let may_make_room = config.retention.as_ref().is_some_and(|retention| retention.make_room);
     // Each by itself, since one may hang.
-    tokio::join!(watch(data, |forecast| tell_of_data(&measures, forecast)), archive);
+    tokio::join!(watch(data, |forecast| tell_of_data(&measures, may_make_room, forecast)), archive);
 }
 
-fn tell_of_data(measures: &Measures, forecast: Option<Forecast>) {
+fn tell_of_data(measures: &Measures, may_make_room: bool, forecast: Option<Forecast>) {
     // While the archive works, the node makes room by itself.
-    let makes_room = measures.archive.lock().as_ref().is_some_and(|report| report.failure.is_none());
+    let makes_room =
+        may_make_room && measures.archive.lock().as_ref().is_some_and(|report| report.failure.is_none());
     for (trouble, is_soon) in [(&DISK_FULL_SOON, true), (&DISK_FILLING, false)] {
         let forecast = forecast.filter(|it| !makes_room && it.is_soon() == is_soon);
         measures.troubles.set(trouble, forecast.map(|it| it.in_words("its disk")));
@@ -153,7 +155,7 @@ mod tests {
             assert_eq!(after(1).await, "DISK_FULL_SOON");
         };
         tokio::select! {
-            () = watch(usable, |forecast| tell_of_data(&measures, forecast)) => unreachable!(),
+            () = watch(usable, |forecast| tell_of_data(&measures, true, forecast)) => unreachable!(),
             () = story => {}
         }
     }

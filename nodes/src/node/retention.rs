@@ -149,9 +149,12 @@ fn check(logs: &[Arc<Retention>]) -> ArchiveReport {
     report
 }
 
-/// The configured limits, and one more: the log leaves a tenth of its possible space free, for snapshots and for the time
+/// The configured limits, and with `make_room` one more: the log leaves a tenth of its possible space free, for snapshots and for the time
 /// in which somebody mends a failing archive.
 fn within_disk(config: &RetentionConfig, holdings: &[Holdings], free: u64, reserve: u64) -> RetentionConfig {
+    if !config.make_room {
+        return config.clone();
+    }
     let log_bytes: u64 = holdings.iter().map(|held| held.log_bytes).sum();
     let fits = log_bytes.saturating_add(free).saturating_sub(reserve) / 10 * 9;
     RetentionConfig { bytes_max: Some(config.bytes_max.map_or(fits, |max| max.min(fits))), ..config.clone() }
@@ -184,7 +187,13 @@ mod tests {
     use super::*;
 
     fn config(age_millis_max: Option<u64>, bytes_max: Option<u64>) -> RetentionConfig {
-        RetentionConfig { archive_directory: "/archive".into(), age_millis_max, bytes_max, check_seconds: 60 }
+        RetentionConfig {
+            archive_directory: "/archive".into(),
+            age_millis_max,
+            bytes_max,
+            make_room: true,
+            check_seconds: 60,
+        }
     }
 
     /// Segments of 100 bytes, the first of which was last written at 1000, each after it 1000 later; two are not
@@ -204,7 +213,9 @@ mod tests {
 
     #[test]
     fn without_limits_nothing_is_removed() {
-        assert_eq!(too_much(&[holdings(9)], &config(None, None), at(1_000_000)), [None]);
+        let (held, only_archive) =
+            ([holdings(9)], RetentionConfig { make_room: false, ..config(None, None) });
+        assert_eq!(too_much(&held, &within_disk(&only_archive, &held, 0, 100), at(1_000_000)), [None]);
     }
 
     #[test]

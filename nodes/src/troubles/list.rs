@@ -105,13 +105,13 @@ troubles! {
     DISK_FULL_SOON {
         alert: critical("MusterDiskFullSoon", "5m"),
         cause: "the disk will be full within two days, and those of the other nodes probably too",
-        next_step: "enlarge the disk now, or give the node a working archive in `[retention]`",
+        next_step: "enlarge the disk now, or give the node a working archive and `make_room` in `[retention]`",
     }
     /// The same, within two weeks.
     DISK_FILLING {
         alert: warning("MusterDiskFilling", "1h"),
         cause: "the disk will be full within two weeks",
-        next_step: "enlarge the disk, or give the node a working archive in `[retention]`",
+        next_step: "enlarge the disk, or give the node a working archive and `make_room` in `[retention]`",
     }
     /// The free space in `retention.archive_directory` falls, and ends within two weeks.
     ARCHIVE_FILLING {

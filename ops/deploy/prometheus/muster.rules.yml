@@ -57,7 +57,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "DISK_FULL_SOON at {{ $labels.instance }}: the disk will be full within two days, and those of the other nodes probably too"
-          next_step: "enlarge the disk now, or give the node a working archive in `[retention]`"
+          next_step: "enlarge the disk now, or give the node a working archive and `make_room` in `[retention]`"
           runbook: docs/troubles.md#disk_full_soon
       - alert: MusterDiskFilling
         expr: muster_trouble{code="DISK_FILLING"} == 1
@@ -65,7 +65,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "DISK_FILLING at {{ $labels.instance }}: the disk will be full within two weeks"
-          next_step: "enlarge the disk, or give the node a working archive in `[retention]`"
+          next_step: "enlarge the disk, or give the node a working archive and `make_room` in `[retention]`"
           runbook: docs/troubles.md#disk_filling
       - alert: MusterArchiveFilling
         expr: muster_trouble{code="ARCHIVE_FILLING"} == 1
