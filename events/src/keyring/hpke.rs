@@ -1,7 +1,7 @@
 //! HPKE keys (RFC 9180, DHKEM(P-384, HKDF-SHA384), HKDF-SHA384, AES-256-GCM) with the number by which messages name
 //! them. Also base mode, which manifest entries use.
 
-use super::engine::{EncapsulatedKey, EngineKem, P384Engine, Recipient};
+use super::engine::{EncapsulatedKey, EngineKem, P384Engine, PureEngine, Recipient};
 use crate::identity::key::PublicKey;
 use hpke::aead::AesGcm256;
 use hpke::kdf::HkdfSha384;
@@ -151,15 +151,22 @@ pub fn hpke_open(
     aad: &[u8],
     sealed: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, HpkeError> {
+    hpke_open_with(&(Arc::new(PureEngine) as _), key, info, aad, sealed)
+}
+
+/// [`hpke_open`] with the engine's arithmetic.
+pub(crate) fn hpke_open_with(
+    engine: &Arc<dyn P384Engine>,
+    key: &HpkeSecretKey,
+    info: &[u8],
+    aad: &[u8],
+    sealed: &[u8],
+) -> Result<Zeroizing<Vec<u8>>, HpkeError> {
     let (encapsulated, ciphertext) = sealed.split_at_checked(ENCAPSULATED_BYTES).ok_or(HpkeError)?;
-    let encapsulated =
-        <DhP384HkdfSha384 as Kem>::EncappedKey::from_bytes(encapsulated).map_err(|_| HpkeError)?;
-    let mut context = setup_receiver::<AesGcm256, HkdfSha384, DhP384HkdfSha384>(
-        &OpModeR::Base,
-        key.secret(),
-        &encapsulated,
-        info,
-    )
-    .map_err(|_| HpkeError)?;
+    let encapsulated = EncapsulatedKey::from_bytes(encapsulated).map_err(|_| HpkeError)?;
+    let recipient = Recipient { key: key.clone(), engine: Arc::clone(engine) };
+    let mut context =
+        setup_receiver::<AesGcm256, HkdfSha384, EngineKem>(&OpModeR::Base, &recipient, &encapsulated, info)
+            .map_err(|_| HpkeError)?;
     context.open(ciphertext, aad).map(Zeroizing::new).map_err(|_| HpkeError)
 }

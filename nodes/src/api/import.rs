@@ -8,6 +8,7 @@ use super::factory::{factory_key, lot_created, station_certified};
 use super::refusal::{Answer, Refused};
 use super::shapes::{ImportManifest, ImportReport, RefusedUnit};
 use super::write::append;
+use crate::crypto_engine::node_engine;
 use crate::entropy::EntropyRng;
 use axum::Json;
 use events::identity::key::PublicKey;
@@ -69,7 +70,7 @@ fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedMan
     let malformed =
         |e: events::identity::manifest::ManifestError| Refused::malformed(format!("`manifest`: {e}"));
     let verified = Manifest::parse(bytes).and_then(|manifest| manifest.verify(factory)).map_err(malformed)?;
-    verified.open(&state.deps.keyring).map_err(malformed)
+    verified.open_with(&node_engine(), &state.deps.keyring).map_err(malformed)
 }
 
 /// Registers lot and station, if the log does not know them yet.

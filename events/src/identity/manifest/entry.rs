@@ -13,13 +13,16 @@ use crate::identity::fingerprint::Fingerprint;
 use crate::identity::key::{DeviceSeed, PreSharedKey, PublicKey};
 use crate::identity::otp::OtpRecord;
 use crate::ids::{ClusterId, DeviceId, LotId, RecordDigest, StationId};
-use crate::keyring::{HpkePublicKey, Keyring, hpke_open, hpke_seal};
+use crate::keyring::engine::P384Engine;
+use crate::keyring::hpke::hpke_open_with;
+use crate::keyring::{HpkePublicKey, Keyring, hpke_seal};
 use crate::limits::COMPONENTS_MAX;
 use crate::reader::Reader;
 use crate::time::Timestamp;
 use crate::vocabulary::provisioning::ComponentDigest;
 use crate::vocabulary::shared::ComponentKind;
 use rand_core::CryptoRng;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const VERSION: u8 = 1;
@@ -141,6 +144,7 @@ pub(super) fn unit_of(sealed: &[u8]) -> Option<u32> {
 }
 
 pub(super) fn open_entry(
+    engine: &Arc<dyn P384Engine>,
     keyring: &Keyring,
     lot: LotId,
     station: StationId,
@@ -151,7 +155,8 @@ pub(super) fn open_entry(
         return Err(ManifestError::Malformed("entry"));
     };
     let key = keyring.import_key(key).ok_or(ManifestError::ImportKey(key))?;
-    let plain = hpke_open(key, &info(keyring.cluster), &associated_data(lot, station, unit), reader.rest())
+    let aad = associated_data(lot, station, unit);
+    let plain = hpke_open_with(engine, key, &info(keyring.cluster), &aad, reader.rest())
         .map_err(|_| ManifestError::Entry { unit })?;
     EntryBody::decode(lot, station, unit, &plain).ok_or(ManifestError::Entry { unit })
 }

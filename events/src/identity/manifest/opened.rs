@@ -4,9 +4,11 @@ use super::entry::open_entry;
 use super::{EntryBody, Manifest, ManifestError, tamper_info};
 use crate::identity::certificate::CertifiedStation;
 use crate::identity::lot::{LotDeclaration, TamperKey};
+use crate::keyring::engine::{P384Engine, PureEngine};
 use crate::keyring::{Keyring, hpke_open};
 use crate::reader::Reader;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// A manifest with valid signatures.
 #[derive(Clone, Debug)]
@@ -42,12 +44,21 @@ impl VerifiedManifest {
 
     /// Opens all entries or none. Costs one P-384 operation per entry, about a millisecond.
     pub fn open(&self, keyring: &Keyring) -> Result<OpenedManifest, ManifestError> {
+        self.open_with(&(Arc::new(PureEngine) as _), keyring)
+    }
+
+    /// [`VerifiedManifest::open`] with the engine's arithmetic.
+    pub fn open_with(
+        &self,
+        engine: &Arc<dyn P384Engine>,
+        keyring: &Keyring,
+    ) -> Result<OpenedManifest, ManifestError> {
         let (expected, got) = (keyring.cluster, self.manifest.cluster);
         if expected != got {
             return Err(ManifestError::OtherCluster { expected, got });
         }
         let tamper_key = self.open_tamper_key(keyring)?;
-        let entries = self.open_entries(keyring).collect::<Result<Vec<_>, _>>()?;
+        let entries = self.open_entries(engine, keyring)?;
         let mut devices = BTreeSet::new();
         if let Some(twice) = entries.iter().map(EntryBody::device).find(|device| !devices.insert(*device)) {
             return Err(ManifestError::DeviceTwice(twice));
@@ -56,13 +67,18 @@ impl VerifiedManifest {
         Ok(OpenedManifest { declaration, station, tamper_key, entries })
     }
 
-    fn open_entries(&self, keyring: &Keyring) -> impl Iterator<Item = Result<EntryBody, ManifestError>> {
+    fn open_entries(
+        &self,
+        engine: &Arc<dyn P384Engine>,
+        keyring: &Keyring,
+    ) -> Result<Vec<EntryBody>, ManifestError> {
         let (lot, station) = (self.station.lot(), self.station.station());
-        self.manifest.entries.iter().map(move |sealed| {
-            let body = open_entry(keyring, lot, station, sealed)?;
+        let opened = self.manifest.entries.iter().map(|sealed| {
+            let body = open_entry(engine, keyring, lot, station, sealed)?;
             self.check(&body)?;
             Ok(body)
-        })
+        });
+        opened.collect()
     }
 
     fn check(&self, body: &EntryBody) -> Result<(), ManifestError> {

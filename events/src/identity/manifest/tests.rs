@@ -60,7 +60,8 @@ proptest! {
         };
         let record = OtpRecord::seal(&params, &seed, &fingerprint, &station()).unwrap();
         let body = EntryBody::new(&seed, &fingerprint, &record, Timestamp::from_millis(burned_at));
-        let opened = entry::open_entry(keyring(), lot(), station().public().station_id(), &sealed(&body));
+        let engine = std::sync::Arc::new(crate::keyring::engine::PureEngine) as _;
+        let opened = entry::open_entry(&engine, keyring(), lot(), station().public().station_id(), &sealed(&body));
         prop_assert_eq!(opened, Ok(body));
     }
 
