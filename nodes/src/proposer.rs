@@ -37,8 +37,14 @@ use openraft::impls::ProgressResponder;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
+
+/// Changes of operators that one node has in flight. The fold remembers the lanes of three processes.
+const LANES: usize = 128;
+/// Before this level the fold remembers too few lanes.
+const LEVEL_OF_LANES: u16 = 11;
 
 /// What a proposer needs.
 pub struct ProposerDeps {
@@ -59,18 +65,29 @@ pub struct Proposer(Arc<Inner>);
 
 struct Inner {
     deps: ProposerDeps,
-    boot: u64,
-    /// Batches of [`Proposer::propose_events`] so far. Held while one is under way.
-    own_batches: tokio::sync::Mutex<u64>,
+    /// The last batch of [`Proposer::propose_events`]. Held while one is under way.
+    in_turn: tokio::sync::Mutex<BatchId>,
+    /// The last batch of each lane of [`Proposer::propose_alongside`], likewise.
+    lanes: Vec<tokio::sync::Mutex<BatchId>>,
+    free_lanes: Semaphore,
 }
 
 impl Proposer {
     pub fn new(deps: ProposerDeps, entropy: &dyn Entropy) -> Self {
-        Proposer(Arc::new(Inner { deps, boot: entropy.number(), own_batches: tokio::sync::Mutex::default() }))
+        let boot = entropy.number();
+        let lane = |number: usize| {
+            tokio::sync::Mutex::new(BatchId {
+                node: deps.node,
+                boot: boot.wrapping_add(number as u64),
+                counter: 0,
+            })
+        };
+        let (in_turn, lanes) = (lane(0), (1..=LANES).map(lane).collect());
+        Proposer(Arc::new(Inner { deps, in_turn, lanes, free_lanes: Semaphore::new(LANES) }))
     }
 
-    /// Commits events of this node itself in one batch: those that operators post and those that a leader must
-    /// propose. Only one such batch is in flight at a time.
+    /// Commits events of this node itself in one batch, such as those that a leader must propose. Only one such batch is in
+    /// flight at a time.
     pub async fn propose_events(&self, events: &[Event]) -> Result<Outcomes, ProposeError> {
         self.propose_in_turn(|| Ok(events.to_vec())).await
     }
@@ -81,15 +98,34 @@ impl Proposer {
         &self,
         make: impl FnOnce() -> Result<Vec<Event>, E>,
     ) -> Result<Outcomes, E> {
-        let waited = tokio::time::timeout(self.0.deps.within, self.0.own_batches.lock()).await;
-        let mut counter = waited.map_err(|_| ProposeError::Unavailable {
+        let mut last = self.wait_for(self.0.in_turn.lock()).await?;
+        Ok(self.propose_after(&mut last, &make()?).await?)
+    }
+
+    /// As [`Proposer::propose_events`], for the changes of operators: many are in flight, in any order.
+    pub async fn propose_alongside(&self, events: &[Event]) -> Result<Outcomes, ProposeError> {
+        if !self.0.deps.projector.read(|fold| fold.has_level(LEVEL_OF_LANES)) {
+            return self.propose_events(events).await;
+        }
+        let _one_is_free = self.wait_for(self.0.free_lanes.acquire()).await?;
+        // The first free lane, so that a change that was given up cannot be applied after the next one of a quiet node.
+        match self.0.lanes.iter().find_map(|lane| lane.try_lock().ok()) {
+            Some(mut last) => self.propose_after(&mut last, events).await,
+            // Others took the lanes ahead while those behind became free.
+            None => self.propose_events(events).await,
+        }
+    }
+
+    async fn wait_for<T>(&self, lane: impl Future<Output = T>) -> Result<T, ProposeError> {
+        tokio::time::timeout(self.0.deps.within, lane).await.map_err(|_| ProposeError::Unavailable {
             why: "earlier proposals of this node still wait for a majority".to_owned(),
-        })?;
-        let events = make()?;
-        *counter += 1;
-        let id = BatchId { node: self.0.deps.node, boot: self.0.boot, counter: *counter };
+        })
+    }
+
+    async fn propose_after(&self, last: &mut BatchId, events: &[Event]) -> Result<Outcomes, ProposeError> {
+        last.counter += 1;
         let malformed = |why: String| ProposeError::Malformed { why };
-        let mut batch = Batch::new(id);
+        let mut batch = Batch::new(*last);
         events.iter().try_for_each(|event| batch.push(event)).map_err(|e| malformed(e.to_string()))?;
         let bytes = batch.encode().map_err(|e| malformed(e.to_string()))?;
         let outcomes = self.propose(bytes).await?;
@@ -97,7 +133,7 @@ impl Proposer {
         // look at the state or ask again.
         if outcomes.duplicate {
             let why = "it was committed, but its first answer was lost".to_owned();
-            return Err(ProposeError::Unknown { why }.into());
+            return Err(ProposeError::Unknown { why });
         }
         Ok(outcomes)
     }

@@ -1,12 +1,15 @@
 //! How many batches without effect three members commit, to know what the rest stands on.
 
-use crate::support::members::Members;
+use crate::support::PATIENCE;
+use crate::support::members::{Members, lot, lot_created};
 use crate::whole::House;
 use events::batch::{Batch, BatchId};
 use events::ids::NodeId;
-use events::vocabulary::Tick;
+use events::vocabulary::{LevelRaised, Tick};
+use futures::future::join_all;
 use nodes::node::core::Core;
 use nodes::proposer::Proposer;
+use projector::{Outcome, Projector};
 use std::time::{Duration, Instant};
 
 /// Proposers at one time.
@@ -62,6 +65,40 @@ async fn three_members_commit_batches_one_after_the_other_and_side_by_side() {
     let members = Members::start(3).await;
     let leader = members.leader().await;
     measure("three cores, wire in memory", members.core(leader)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_changes_of_operators_are_in_flight_and_each_is_applied_once() {
+    const CHANGES: u32 = 200;
+    let members = Members::start(3).await;
+    let leader = members.leader().await;
+    let raised = members.core(leader).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await;
+    let before = raised.unwrap().index;
+    members.all_applied(before).await;
+    members.all().filter(|(node, _)| *node != leader).for_each(|(node, _)| members.board.withhold(node));
+
+    let proposer = members.core(leader % 3 + 1).proposer();
+    let propose = async |number| proposer.propose_alongside(&[lot_created(number)]).await;
+    let commit = async {
+        let wait = members.core(leader).raft().wait(Some(PATIENCE));
+        wait.log_index_at_least(Some(before + 100), "entries in flight").await.unwrap();
+        members.board.heal();
+    };
+    let (answers, ()) = tokio::join!(join_all((0..CHANGES).map(propose)), commit);
+    let mut last = 0;
+    for answer in answers {
+        match answer {
+            Ok(outcomes) => {
+                assert_eq!(outcomes.events, [Outcome::Accepted]);
+                last = last.max(outcomes.index);
+            }
+            // On a slow machine the first attempt times out, and the fold knows the second as a repetition.
+            Err(error) => assert!(error.to_string().contains("it was committed"), "{error}"),
+        }
+    }
+    members.all_applied(last).await;
+    let lots = |fold: &Projector| (0..CHANGES).filter(|number| fold.lot(&lot(*number)).is_some()).count();
+    assert_eq!(members.core(leader).projector().read(lots), CHANGES as usize);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -90,7 +90,8 @@ pub(crate) fn entry(
     }
 
     let mut step = Step::begin(state, index, stamp);
-    let duplicate = step.state.batches.is_repetition(batch.batch_id());
+    let has_level_11 = step.state.has_level(11);
+    let duplicate = step.state.batches.is_repetition(batch.batch_id(), has_level_11);
     let mut heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     if duplicate {
         batch.heartbeats.rows().for_each(|row| heartbeats.push(step.repeated_row(&row)));

@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 /// Boots remembered per node: those of the lanes of three processes, since a batch of a killed process may still be
 /// in flight when the next one begins.
-const BOOTS_KEPT: usize = 16;
+const BOOTS_KEPT: usize = 512;
+/// The same before level 11, when the changes of operators had only one lane.
+const BOOTS_KEPT_AT_10: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Batches {
@@ -21,14 +23,14 @@ pub(crate) struct Batches {
 
 impl Batches {
     /// Whether this batch is a repetition; records it.
-    pub(crate) fn is_repetition(&mut self, id: BatchId) -> bool {
+    pub(crate) fn is_repetition(&mut self, id: BatchId, has_level_11: bool) -> bool {
         let boots = self.nodes.entry(id.node).or_default();
         if let Some((_, highest)) = boots.iter_mut().find(|(boot, _)| *boot == id.boot) {
             let before = id.counter <= *highest;
             *highest = id.counter.max(*highest);
             return before;
         }
-        if boots.len() == BOOTS_KEPT {
+        if boots.len() == if has_level_11 { BOOTS_KEPT } else { BOOTS_KEPT_AT_10 } {
             boots.remove(0);
         }
         boots.push((id.boot, id.counter));
@@ -47,26 +49,28 @@ mod tests {
     #[test]
     fn a_repeated_batch_is_recognised() {
         let mut batches = Batches::default();
-        assert!(!batches.is_repetition(id(7, 1)));
-        assert!(!batches.is_repetition(id(7, 2)));
-        assert!(batches.is_repetition(id(7, 2)));
-        assert!(batches.is_repetition(id(7, 1)));
-        assert!(!batches.is_repetition(BatchId { node: 2, ..id(7, 1) }));
+        assert!(!batches.is_repetition(id(7, 1), true));
+        assert!(!batches.is_repetition(id(7, 2), true));
+        assert!(batches.is_repetition(id(7, 2), true));
+        assert!(batches.is_repetition(id(7, 1), true));
+        assert!(!batches.is_repetition(BatchId { node: 2, ..id(7, 1) }, true));
     }
 
     #[test]
     fn a_late_batch_of_the_boot_before_is_still_known() {
         let mut batches = Batches::default();
-        assert!(!batches.is_repetition(id(7, 9)));
-        assert!(!batches.is_repetition(id(8, 1)));
-        assert!(batches.is_repetition(id(7, 9)));
-        assert!(batches.is_repetition(id(8, 1)));
+        assert!(!batches.is_repetition(id(7, 9), true));
+        assert!(!batches.is_repetition(id(8, 1), true));
+        assert!(batches.is_repetition(id(7, 9), true));
+        assert!(batches.is_repetition(id(8, 1), true));
     }
 
     #[test]
     fn a_node_that_restarts_for_ever_takes_bounded_space() {
-        let mut batches = Batches::default();
-        (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1))));
-        assert_eq!(batches.nodes[&1].len(), BOOTS_KEPT);
+        for (has_level_11, kept) in [(false, 16), (true, BOOTS_KEPT)] {
+            let mut batches = Batches::default();
+            (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1), has_level_11)));
+            assert_eq!(batches.nodes[&1].len(), kept);
+        }
     }
 }
