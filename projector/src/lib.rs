@@ -61,6 +61,11 @@ pub use view::whole_story::WholeStory;
 pub use view::{find, reasons};
 pub use vocabulary::{DirectiveView, FleetPart};
 
+/// The limits of large changes.
+pub mod large_change {
+    pub use crate::state::large_change::{FEW, HELD_EVENTS_MAX, KEPT, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
+}
+
 /// Scenarios, their test cases, and back-tests.
 pub mod scenario {
     pub use crate::apply::notes::{Note, OrderNote, ProofNote};

@@ -13,6 +13,7 @@ pub mod challenge;
 pub mod cluster;
 pub mod flag;
 pub mod heartbeat;
+pub mod large_change;
 mod level;
 pub mod license;
 pub mod naming;
@@ -36,6 +37,7 @@ pub use cluster::{
 };
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
+pub use large_change::{LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded};
 pub use license::{
     CodeVoided, CodesIssued, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended,
     LicenseTokenRecalled, LicenseTransferred,
@@ -210,6 +212,10 @@ vocabulary! {
     100 => RequestKeyed since 9,
     101 => WriteKeyed since 10,
     102 => WriteConditioned since 11,
+    117 => WriteGuarded since 11,
+    118 => LargeChangeConfirmed since 11,
+    119 => LargeChangeRejected since 11,
+    120 => LargeChangeUndone since 11,
     old:
 }
 

@@ -338,6 +338,35 @@ pub fn samples() -> Vec<Event> {
         UpdatePaused { rollout, by: "kim".into(), reason: "look".into() }.into(),
         UpdateResumed { rollout, by: "kim".into(), reason: "fine".into() }.into(),
         UpdateAborted { rollout, by: "kim".into(), reason: "not fine".into() }.into(),
+        WriteGuarded {
+            guarded: 1,
+            author: "kim".into(),
+            is_person: true,
+            right: "operate".into(),
+            what: "ban eu.shop-7 without end".into(),
+            hit_by_rules: 0,
+            alone_max: Some(50),
+            by: "kim (operator)".into(),
+            reason: "a flood".into(),
+        }
+        .into(),
+        LargeChangeConfirmed {
+            large_change: 4_711,
+            guarded: 1,
+            confirmer: "ali".into(),
+            is_person: true,
+            by: "ali (operator)".into(),
+            reason: "seen".into(),
+        }
+        .into(),
+        LargeChangeRejected { large_change: 4_711, by: "ali".into(), reason: "too many".into() }.into(),
+        LargeChangeUndone {
+            large_change: 4_711,
+            is_complete: true,
+            by: "ali".into(),
+            reason: "wrong".into(),
+        }
+        .into(),
         RequestKeyed { key: [31; 16], content: [32; 16] }.into(),
         WriteKeyed { caller: [36; 8], key: [37; 16], content: [38; 16], bytes: [39; 16] }.into(),
         WriteConditioned { subject: WriteSubject::License(license), unchanged_since: 4_711 }.into(),

@@ -6,7 +6,8 @@ use super::decide::ban::admit_ban;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use crate::state::bans::Ban;
-use events::ids::FlagId;
+use crate::state::story::HistoryEvent;
+use events::ids::{FlagId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
@@ -38,6 +39,7 @@ impl Step<'_> {
                     self.end_case(at);
                 }
                 self.last_as_ban(&event.source, event.until);
+                self.tell_devices_on(&event.source, HistoryEvent::SourceBanned { until: event.until });
                 self.ban(event);
                 Outcome::Accepted
             }
@@ -72,9 +74,18 @@ impl Step<'_> {
         self.state.bans.insert(Ban { source, until, cause, index: self.index, at: self.now });
     }
 
+    /// Adds a line to the history of each device that spoke last on this source.
+    fn tell_devices_on(&mut self, source: &SourceId, what: HistoryEvent) {
+        if self.state.has_level(11) {
+            let slots = self.state.on_sources(std::iter::once(source)).into_values().flatten();
+            slots.for_each(|slot| self.add_history(slot, what));
+        }
+    }
+
     pub(crate) fn source_unbanned(&mut self, event: &SourceUnbanned) -> Outcome {
         match self.state.bans.remove(&event.source) {
             Some(ban) => {
+                self.tell_devices_on(&event.source, HistoryEvent::SourceUnbanned);
                 self.let_in(ban, &event.by, &event.reason);
                 Outcome::Accepted
             }

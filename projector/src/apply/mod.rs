@@ -25,7 +25,9 @@ mod flag;
 mod grant;
 mod heartbeat;
 mod holder;
+mod impact;
 pub(crate) mod judgement;
+mod large_change;
 mod license;
 pub(crate) mod lookup;
 mod members;
@@ -56,6 +58,7 @@ use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
 use events::vocabulary::{Event, EventError, OperationOrdered};
+use large_change::GuardedWrite;
 use outcome::{Decline, HeartbeatOutcomes, Outcome, Outcomes};
 use projector::ApplyError;
 use request::RequestStatus;
@@ -92,6 +95,7 @@ pub(crate) fn entry(
     let mut step = Step::begin(state, index, stamp);
     let has_level_11 = step.state.has_level(11);
     let duplicate = step.state.batches.is_repetition(batch.batch_id(), has_level_11);
+    step.guarded = GuardedWrite::among(&events);
     let mut heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     if duplicate {
         batch.heartbeats.rows().for_each(|row| heartbeats.push(step.repeated_row(&row)));
@@ -103,6 +107,7 @@ pub(crate) fn entry(
         false => step.event(u16::try_from(ordinal).unwrap_or(u16::MAX), event),
     };
     let events: Vec<Outcome> = events.into_iter().enumerate().map(answer).collect();
+    step.close_guarded_write(&events);
     step.close_request(&events);
     step.judge_signals();
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };
@@ -182,6 +187,10 @@ impl Step<'_> {
             Event::OperationSettled(event) => self.operation_settled(&event),
             Event::BreakerReset(_) => self.breaker_reset(),
             Event::BreakerTripped(_) => self.breaker_tripped(),
+            Event::WriteGuarded(event) => self.write_guarded(&event),
+            Event::LargeChangeConfirmed(event) => self.large_change_confirmed(&event),
+            Event::LargeChangeRejected(event) => self.large_change_rejected(&event),
+            Event::LargeChangeUndone(event) => self.large_change_undone(&event),
             Event::SourceBanned(event) => self.source_banned(event),
             Event::SourceUnbanned(event) => self.source_unbanned(&event),
             Event::UpdateCreated(event) => self.update_created(ordinal, event),

@@ -2,6 +2,7 @@
 //! the node that accepted a message seals its answer from the outcome alone.
 
 use crate::state::bans::BANS_MAX;
+use crate::state::large_change::{HELD_EVENTS_MAX, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
 use crate::vocabulary::DirectiveView;
 use events::ids::{DeviceId, Epoch, Generation, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -145,6 +146,21 @@ pub enum Decline {
     NoAnswer,
     #[error("no breaker holds such a step because of this finding, or no longer")]
     NothingHeld,
+    #[error("a second person must confirm it")]
+    NeedsSecondPerson,
+    #[error(
+        "it needs a second person, and cannot wait for one: at most {} changes of one author wait, {} in all, each with {} items",
+        WAITING_OF_AUTHOR_MAX,
+        WAITING_MAX,
+        HELD_EVENTS_MAX
+    )]
+    TooManyWaiting,
+    #[error("only another person can confirm it; a program's token cannot confirm for a person")]
+    SamePerson,
+    #[error("this change does not wait for a second person, or no longer")]
+    DoesNotWait,
+    #[error("nothing of this change can be undone, or nothing is left of it")]
+    NothingToUndo,
     #[error("somebody changed it after it was read")]
     ChangedMeanwhile,
 }

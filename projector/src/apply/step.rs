@@ -2,6 +2,7 @@
 
 use super::changes::Change;
 use super::effects::{Effect, Notice};
+use super::large_change::GuardedWrite;
 use super::notes::Note;
 use super::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
 use super::request::RequestStatus;
@@ -34,6 +35,7 @@ pub(crate) struct Step<'a> {
     pub noted: Vec<Note>,
     /// What the batch's key says about its events.
     pub keyed: RequestStatus,
+    pub guarded: GuardedWrite,
     /// What a node reported about the next resume or activation.
     pub seen: Option<AbilitiesSeen>,
     /// Another terminal with the device's identity is in its row while that one is judged.
@@ -57,6 +59,7 @@ impl<'a> Step<'a> {
             signals: Vec::new(),
             noted: Vec::new(),
             keyed: RequestStatus::No,
+            guarded: GuardedWrite::default(),
             seen: None,
             beside: false,
             shared_sources: None,

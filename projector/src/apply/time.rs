@@ -50,6 +50,7 @@ impl Step<'_> {
             self.request_wanted();
         }
         self.state.buckets.forget_drained(self.now);
+        self.state.additions.large_changes.pass_time(self.now);
         self.state.detection.pass_time(self.now);
         self.pass_allowances();
     }

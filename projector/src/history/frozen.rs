@@ -11,6 +11,7 @@ use crate::apply::projector::Projector;
 use crate::state::State;
 use crate::state::row::Row;
 use crate::state::session::Session;
+use events::ids::SourceId;
 use events::vocabulary::shared::Legitimacy;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,6 +86,23 @@ impl FrozenState {
             (counted.heard, counted.silent) = (counted.heard + heard, counted.silent + silent);
         }
         regions
+    }
+
+    /// Silent terminals whose source is banned, by that source.
+    #[must_use]
+    pub fn silent_by_ban(&self) -> BTreeMap<SourceId, u64> {
+        let state = &self.state;
+        let banned = state.sources.numbered().filter(|(_, source)| state.bans.get(&source.name).is_some());
+        let mut banned: BTreeMap<u32, _> =
+            banned.map(|(at, source)| (at, (source.name.clone(), 0))).collect();
+        if !banned.is_empty() {
+            for (slot, row) in state.rows.numbered() {
+                banned
+                    .entry(row.source)
+                    .and_modify(|(_, count)| *count += u64::from(state.is_silent(slot, row)));
+            }
+        }
+        banned.into_values().filter(|(_, count)| *count > 0).collect()
     }
 
     /// The same bytes that [`Projector::to_snapshot`] would have given at that moment.

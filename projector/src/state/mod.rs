@@ -27,6 +27,7 @@ pub(crate) mod incidents;
 pub(crate) mod index;
 mod inline_list;
 mod keyed_writes;
+pub(crate) mod large_change;
 pub(crate) mod level;
 pub(crate) mod license;
 pub(crate) mod members;
@@ -36,7 +37,7 @@ mod numbers;
 mod octets;
 pub(crate) mod order;
 pub(crate) mod packed_list;
-mod pages;
+pub(crate) mod pages;
 pub(crate) mod places;
 mod rare_list;
 mod requests;
@@ -70,6 +71,7 @@ use factory::{Lot, Station};
 use flag::Flag;
 use holder::Challenge;
 use keyed_writes::KeyedWrites;
+use large_change::LargeChanges;
 use level::Since;
 use license::{Code, CodeBatch, License, LicenseChange};
 use members::Members;
@@ -147,6 +149,8 @@ pub(crate) struct Additions {
     /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,
+    #[serde(with = "Since::<11>")]
+    pub large_changes: LargeChanges,
 }
 
 impl State {

@@ -144,6 +144,11 @@ pub(crate) enum HistoryEvent {
         epoch: Epoch,
         to: Legitimacy,
     },
+    /// A person banned the source on which it spoke last. Zero is without end.
+    SourceBanned {
+        until: Timestamp,
+    },
+    SourceUnbanned,
 }
 
 /// Heartbeat bodies from a spool. The times are the terminal's claim.

@@ -14,7 +14,9 @@ mod from_stored;
 mod harmful_rules;
 pub(crate) mod held;
 pub(crate) mod hits;
+mod impact;
 pub(crate) mod ladder;
+mod large_change;
 pub(crate) mod preview;
 pub(crate) mod reactions;
 mod read;
@@ -23,6 +25,7 @@ mod scenario;
 pub(crate) mod scenario_test;
 mod shapes;
 mod story;
+mod undo;
 mod unknown_names;
 pub(crate) mod updates;
 pub(crate) mod whole_story;
@@ -31,11 +34,14 @@ pub use crate::apply::changes::LicenseMoveView;
 pub use crate::state::checkpoints::CheckpointView;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
-    BreakerPeriod, LicenseMove, LicenseState, RolloutEnding, RolloutStanding, SessionStart,
+    BreakerPeriod, LargeChangeStanding, LicenseMove, LicenseState, RolloutEnding, RolloutStanding,
+    SessionStart,
 };
 pub use breaker::{BreakerCount, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar};
 pub use explanation::{Explanation, HolderView, RefusedView};
+pub use impact::{Impact, ImpactEffect};
+pub use large_change::{LargeChangeStep, LargeChangeView};
 pub use scenario::{AdoptionView, AllowanceView, Member, ScenarioFinding};
 pub use shapes::*;
 pub use story::StoryLine;

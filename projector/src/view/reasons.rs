@@ -90,7 +90,11 @@ sentences!(FlagView);
 impl Projector {
     pub(crate) fn add_reasons(&self, device: &DeviceId, lines: &mut [StoryLine]) {
         for line in lines {
+            let change = line.reason.and_then(|_| self.large_change_at(line.index));
             let reason = line.reason.take().and_then(|reason| match reason {
+                ReasonIn::LargeChange => {
+                    change.map(|it| format!(": {}, by {}: {}", it.what, it.asked.by, it.asked.reason))
+                }
                 ReasonIn::Flag(flag) => {
                     self.flag(&flag).map(|flag| format!(", {}", evidence(&flag.evidence)))
                 }
@@ -98,6 +102,10 @@ impl Projector {
                 ReasonIn::License(license) => self.who_changed(license, line.index),
             });
             line.what.push_str(&reason.unwrap_or_default());
+            if let Some(change) = change {
+                line.what.push_str(&format!(" (large change {})", change.id));
+                line.large_change = Some(change.id);
+            }
         }
     }
 

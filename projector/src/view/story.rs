@@ -21,6 +21,9 @@ pub struct StoryLine {
     /// It belongs to the life of every device, such as a renewed session key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub routine: bool,
+    /// The large change that caused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub large_change: Option<LogIndex>,
     /// Where its reason stands. `what` gets the reason when the line is read, since a flag's evidence grows.
     #[serde(skip)]
     pub(crate) reason: Option<ReasonIn>,
@@ -34,6 +37,8 @@ pub(crate) enum ReasonIn {
     Order(OperationKind),
     /// What the line's entry did to this license.
     License(LicenseId),
+    /// The large change that the line's entry applied.
+    LargeChange,
 }
 
 impl HistoryEvent {
@@ -48,6 +53,7 @@ impl HistoryEvent {
         match *self {
             HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
             HistoryEvent::Ordered { kind, .. } => Some(ReasonIn::Order(kind)),
+            HistoryEvent::SourceBanned { .. } => Some(ReasonIn::LargeChange),
             HistoryEvent::LicenseSuspended { license }
             | HistoryEvent::LicenseResumed { license }
             | HistoryEvent::LicenseGone { license, .. }
@@ -109,6 +115,9 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::OtherStands { epoch, to } => {
                 write!(f, "the other terminal with its identity, of epoch {epoch} → {to}")
             }
+            HistoryEvent::SourceBanned { until: Timestamp::ZERO } => write!(f, "a person banned its source"),
+            HistoryEvent::SourceBanned { until } => write!(f, "a person banned its source until {until}"),
+            HistoryEvent::SourceUnbanned => write!(f, "a person let its source in again"),
             HistoryEvent::Brought(SpoolSummary { bodies, from, until, conditions }) => {
                 let noun = if bodies == 1 { "heartbeat" } else { "heartbeats" };
                 write!(f, "brought {bodies} {noun} of an outage, by its own clock of {from} to {until}")?;
@@ -132,6 +141,7 @@ impl From<Line> for StoryLine {
             what: what.to_string(),
             left_out: None,
             routine: what.is_routine(),
+            large_change: None,
             reason: what.reason(),
         }
     }
@@ -146,6 +156,7 @@ impl Story {
             what: format!("({} lines left out; the log has them)", self.dropped()),
             left_out: Some(self.dropped()),
             routine: false,
+            large_change: None,
             reason: None,
         });
         let last = self.last().into_iter().flat_map(PackedList::iter);

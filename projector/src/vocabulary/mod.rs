@@ -125,3 +125,19 @@ pub struct DirectiveView {
     /// Void after this; zero is without end.
     pub expires: Timestamp,
 }
+
+/// What became of a large change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum LargeChangeStanding {
+    /// For a second person.
+    Waiting,
+    Done,
+    Undone,
+    Rejected,
+    /// Nobody confirmed it in time.
+    Expired,
+    /// It was confirmed, but the state no longer allowed any of it.
+    Failed,
+}

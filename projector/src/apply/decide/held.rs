@@ -35,7 +35,7 @@ impl WorkingState {
     }
 
     /// The position whose step a breaker holds because of this finding, if this policy wants it; none is any policy.
-    fn held_for(&self, flag: u32, policy: Option<&str>) -> Option<(&ClimbKey, &Climb)> {
+    pub(crate) fn held_for(&self, flag: u32, policy: Option<&str>) -> Option<(&ClimbKey, &Climb)> {
         let subject = &self.flags.get(flag)?.subject;
         self.climbs_of(subject).find(|(key, climb)| {
             climb.flag == flag && policy.is_none_or(|policy| key.1 == policy) && self.is_held(key, climb)

@@ -1,0 +1,202 @@
+//! Whom a write hits, before it is applied. An event that takes something away has an arm here; nothing else is needed to
+//! make it a large change. What gives service back is not counted, so that nobody waits for it.
+
+use super::working_state::WorkingState;
+use crate::rules::policy::takes;
+use crate::state::large_change::{Harm, Hits, NAMED_MAX};
+use crate::state::license::CodeStatus;
+use crate::state::row::Row;
+use crate::state::update::Rollout;
+use crate::vocabulary::LicenseState;
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::{CodeDigest, DeviceId, LicenseId, Slot, SourceId, StationId};
+use events::time::Timestamp;
+use events::update::SignedOffer;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::{Event, OperationOrdered, SourceBanned, UpdatePushed};
+use std::collections::BTreeSet;
+
+/// What the events of one write name. Each is counted once, however often it is named.
+#[derive(Default)]
+struct Targets<'a> {
+    terminals: Vec<(Slot, Harm)>,
+    sources: BTreeSet<&'a SourceId>,
+    codes: BTreeSet<&'a CodeDigest>,
+    stations: BTreeSet<&'a StationId>,
+    findings: BTreeSet<u32>,
+}
+
+impl WorkingState {
+    /// For a ban or a rollout it reads every device.
+    pub(crate) fn hits_of(&self, events: &[Event], hit_by_rules: u32) -> Hits {
+        let mut targets = Targets::default();
+        events.iter().for_each(|event| self.add_targets(event, &mut targets));
+        let Targets { mut terminals, sources, codes, stations, findings } = targets;
+        let cut_off = self.on_sources(sources.into_iter()).into_values().flatten();
+        terminals.extend(cut_off.map(|slot| (slot, Harm::LosesService)));
+        terminals.sort_unstable();
+        terminals.dedup_by_key(|(slot, _)| *slot);
+
+        let in_service = self.index.legitimacy.iter().filter(|(legitimacy, _)| is_in_service(**legitimacy));
+        let mut hits = Hits {
+            fleet: in_service.map(|(_, count)| count).sum(),
+            named: terminals.iter().take(NAMED_MAX).map(|(slot, _)| *slot).collect(),
+            findings: findings.into_iter().collect(),
+            ..Hits::default()
+        };
+        for (slot, harm) in terminals {
+            hits.add(harm, 1);
+            hits.licensed += u32::from(self.rows.get(slot).is_some_and(Row::is_licensed));
+        }
+        for code in codes.into_iter().filter_map(|digest| self.code(digest)) {
+            hits.add(Harm::CodeVoided, u32::from(code.status == CodeStatus::Unused));
+        }
+        for station in stations.into_iter().filter_map(|id| self.stations.get(id)).filter(|it| !it.revoked) {
+            hits.add(Harm::UnitRefused, station.quota.saturating_sub(station.used));
+        }
+        hits.add(Harm::HitByRules, hit_by_rules);
+        hits
+    }
+
+    fn add_targets<'a>(&'a self, event: &'a Event, targets: &mut Targets<'a>) {
+        match event {
+            Event::SourceBanned(ban) if !self.is_banned_as_long(ban) => {
+                targets.sources.insert(&ban.source);
+            }
+            Event::OperationOrdered(order) => targets.terminals.extend(self.hit_by_order(order)),
+            Event::ChallengeOrdered(order) => {
+                targets.terminals.extend(self.hit(&order.device, Harm::Challenged))
+            }
+            Event::LicenseSuspended(event) => {
+                targets.terminals.extend(self.hit_by_license(&event.license, Harm::LosesService));
+            }
+            Event::LicenseTransferred(event) => {
+                let hit = self.hit_by_license(&event.license, Harm::LosesService);
+                targets.terminals.extend(hit.filter(|(slot, _)| self.device_at(*slot) == Some(event.from)));
+            }
+            Event::CodeVoided(event) => _ = targets.codes.insert(&event.code),
+            Event::StationRevoked(event) => _ = targets.stations.insert(&event.station),
+            Event::HeldStepAllowed(event) => {
+                let flag = self.index.flags.get(&event.flag);
+                let held = flag.and_then(|flag| self.held_for(*flag, event.policy.as_deref()));
+                if let Some((rung, (_, climb))) = held.and_then(|held| Some((self.rung_of(held.0)?, held))) {
+                    self.add_step(climb.flag, rung.kind, targets);
+                }
+            }
+            Event::BreakerReset(_) => {
+                for (rung, climb) in self.held().filter_map(|(key, climb)| Some((self.rung_of(key)?, climb)))
+                {
+                    self.add_step(climb.flag, rung.kind, targets);
+                }
+            }
+            // Where the policy asks several people, the step has its second person already.
+            Event::StepApproved(event) => {
+                if let Some(case) = self.cases.get(event.case)
+                    && let Some(ask) = case.ask.as_ref().filter(|ask| !ask.settled && ask.needed == 1)
+                {
+                    self.add_step(case.flag, ask.kind, targets);
+                }
+            }
+            Event::UpdateCreated(event) => self.add_rollout(&event.offer, |_| true, targets),
+            Event::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
+            Event::UpdatePushed(event) => self.add_phase(event, targets),
+            _ => {}
+        }
+    }
+
+    fn is_banned_as_long(&self, ban: &SourceBanned) -> bool {
+        self.bans.get(&ban.source).is_some_and(|known| lasts_as_long(known.until, ban.until))
+    }
+
+    fn hit(&self, device: &DeviceId, harm: Harm) -> Option<(Slot, Harm)> {
+        let slot = self.slot_of(device)?;
+        is_in_service(self.legitimacy_at(slot)?).then_some((slot, harm))
+    }
+
+    fn hit_by_order(&self, order: &OperationOrdered) -> Option<(Slot, Harm)> {
+        let slot = self.slot_of(&order.device)?;
+        let record = self.records.get(slot)?;
+        let changes_nothing = match order.kind {
+            OperationKind::Reinstate => {
+                return (self.legitimacy_at(slot)? == Legitimacy::Revoked)
+                    .then_some((slot, Harm::Readmitted));
+            }
+            OperationKind::Restrict => {
+                let bound_by = record.incidents.bound_by.and_then(|at| self.operations.get(at));
+                bound_by.is_some_and(|known| lasts_as_long(known.directive.expires, order.expires))
+            }
+            OperationKind::SuspendLicense => !self.serves_or_will(slot),
+            _ => false,
+        };
+        self.hit(&order.device, harm_of(order.kind).filter(|_| !changes_nothing)?)
+    }
+
+    fn hit_by_license(&self, license: &LicenseId, harm: Harm) -> Option<(Slot, Harm)> {
+        let at = self.license_by_id(license)?;
+        let slot = self.licenses.get(at)?.slot;
+        (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot)).then_some((slot, harm))
+    }
+
+    /// Whether the device's license is active, or only automation suspended it for a while.
+    fn serves_or_will(&self, slot: Slot) -> bool {
+        self.license_at(slot).is_some_and(|license| license.state == LicenseState::Active)
+            || self.records.get(slot).is_some_and(|record| record.incidents.license_held_by.is_some())
+    }
+
+    /// A step of automation for this finding.
+    fn add_step<'a>(&'a self, flag: u32, kind: OperationKind, targets: &mut Targets<'a>) {
+        let Some(found) = self.flags.get(flag).filter(|_| takes(kind)) else { return };
+        targets.findings.insert(flag);
+        match &found.subject {
+            FlagSubject::Source(source) => _ = targets.sources.insert(source),
+            subject => targets.terminals.extend(self.slot_of_subject(subject).zip(harm_of(kind))),
+        }
+    }
+
+    /// A new rollout goes through its phases by itself, so it hits all terminals that it is for.
+    fn add_rollout(&self, signed: &[u8], is_due: impl Fn(&DeviceId) -> bool, targets: &mut Targets<'_>) {
+        let Ok(signed) = SignedOffer::parse(signed) else { return };
+        let offer = signed.unverified();
+        let lots = self.lots.iter().filter(|(id, lot)| offer.scope.covers(id, &lot.sku));
+        let lots: BTreeSet<_> = lots.map(|(id, _)| id).collect();
+        for ((slot, record), row) in self.records.numbered().zip(self.rows.iter()) {
+            let is_behind = is_in_service(row.legitimacy) && row.firmware < offer.firmware;
+            if is_behind && lots.contains(&record.factory.lot) && is_due(&record.factory.device) {
+                targets.terminals.push((slot, Harm::Updated));
+            }
+        }
+    }
+
+    fn add_phase(&self, event: &UpdatePushed, targets: &mut Targets<'_>) {
+        let is_next = |now: &&Rollout| now.has_next_phase() && event.phase == now.shown_phase() + 1;
+        let rollout = self.index.rollouts.get(&event.rollout).and_then(|at| self.rollouts.get(*at));
+        let Some(now) = rollout.filter(is_next) else { return };
+        let mut next = now.clone();
+        next.begin_next_phase(self.stamp);
+        let is_added =
+            |device: &DeviceId| next.includes(device.as_bytes()) && !now.includes(device.as_bytes());
+        self.add_rollout(&now.signed, is_added, targets);
+    }
+}
+
+const fn harm_of(kind: OperationKind) -> Option<Harm> {
+    match kind {
+        OperationKind::Restrict
+        | OperationKind::Revoke
+        | OperationKind::SuspendLicense
+        | OperationKind::BanSource => Some(Harm::LosesService),
+        OperationKind::Throttle => Some(Harm::Throttled),
+        OperationKind::Challenge => Some(Harm::Challenged),
+        OperationKind::Rekey => Some(Harm::Rekeyed),
+        OperationKind::Reinstate | OperationKind::Notify | OperationKind::OfferUpdate => None,
+    }
+}
+
+const fn is_in_service(legitimacy: Legitimacy) -> bool {
+    !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired)
+}
+
+/// Zero is without end.
+fn lasts_as_long(end: Timestamp, other_end: Timestamp) -> bool {
+    end == Timestamp::ZERO || other_end != Timestamp::ZERO && end >= other_end
+}

@@ -1,0 +1,192 @@
+//! Writes that hit many terminals: those that wait for a second person, and the latest ones that were made.
+//!
+//! Invariants:
+//! - Only a change that waits holds events.
+//! - A change that counts toward its author's limit stays for as long as it counts, however small it is.
+
+use super::pages::Pages;
+use crate::vocabulary::LargeChangeStanding;
+use events::ids::{LogIndex, Slot};
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A write is large if it hits more terminals, codes or units than this.
+pub const FEW: u32 = 5;
+/// A change waits this long for a second person, and counts this long toward its author's limit.
+const HOUR_MILLIS: u64 = 3_600_000;
+/// Large changes that are kept when they neither wait nor count.
+pub const KEPT: usize = 256;
+/// Changes that wait at one time, and those of one author.
+pub const WAITING_MAX: usize = 32;
+pub const WAITING_OF_AUTHOR_MAX: usize = 8;
+/// What one waiting change holds. All of it must fit into the entry that confirms it.
+pub const HELD_EVENTS_MAX: usize = 4_000;
+pub(crate) const HELD_BYTES_MAX: usize = 1024 * 1024;
+/// Devices of a change that are named; all are counted.
+pub(crate) const NAMED_MAX: usize = 20;
+
+/// What a write does to a terminal, a code or a unit. If it does several things to one terminal, the first one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Harm {
+    LosesService,
+    LosesServiceLater,
+    Throttled,
+    Challenged,
+    Rekeyed,
+    /// A revoked terminal is reinstated.
+    Readmitted,
+    Updated,
+    HitByRules,
+    CodeVoided,
+    /// A unit of a station's quota can no longer be imported.
+    UnitRefused,
+}
+
+/// How many a write hits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hits {
+    pub harms: BTreeMap<Harm, u32>,
+    /// Terminals among them that have an active license.
+    pub licensed: u32,
+    /// Terminals of the fleet that were not written off.
+    pub fleet: u32,
+    /// The first of the devices.
+    pub named: Vec<Slot>,
+    /// Indices of the findings whose steps the write lets automation take.
+    pub findings: Vec<u32>,
+}
+
+impl Hits {
+    pub(crate) fn count(&self) -> u32 {
+        self.harms.values().fold(0, |sum, count| sum.saturating_add(*count))
+    }
+
+    pub(crate) fn add(&mut self, harm: Harm, count: u32) {
+        if count > 0 {
+            let sum = self.harms.entry(harm).or_default();
+            *sum = sum.saturating_add(count);
+        }
+    }
+
+    /// Adds those of a later part of the same change.
+    pub(crate) fn extend(&mut self, later: Hits) {
+        later.harms.into_iter().for_each(|(harm, count)| self.add(harm, count));
+        self.licensed = self.licensed.saturating_add(later.licensed);
+        self.named.extend(later.named);
+        self.named.truncate(NAMED_MAX);
+        self.findings.extend(later.findings);
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LargeChange {
+    pub id: LogIndex,
+    pub standing: LargeChangeStanding,
+    /// The authenticated name, in lower case.
+    pub author: String,
+    pub is_person: bool,
+    /// Its author has a limit, and nobody confirmed it.
+    pub is_counted: bool,
+    pub right: String,
+    pub what: String,
+    pub asked: Signature,
+    /// When its last part was applied or held.
+    pub changed_at: Timestamp,
+    pub hits: Hits,
+    /// Kind and bytes of each event.
+    pub held: Pages<(u16, Vec<u8>)>,
+    /// The entries that applied it.
+    pub entries: Vec<LogIndex>,
+    pub confirmed: Option<Signature>,
+    /// Who rejected or undid it.
+    pub ended: Option<Signature>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Signature {
+    pub by: String,
+    pub reason: String,
+    pub at: Timestamp,
+}
+
+impl LargeChange {
+    pub(crate) fn waits(&self) -> bool {
+        self.standing == LargeChangeStanding::Waiting
+    }
+
+    pub(crate) fn waits_until(&self) -> Timestamp {
+        self.asked.at.plus_millis(HOUR_MILLIS)
+    }
+
+    /// Small writes are kept only to be counted. One that was held is shown, whatever its size.
+    pub(crate) fn is_large(&self) -> bool {
+        self.hits.count() > FEW || self.entries.is_empty() || self.confirmed.is_some()
+    }
+
+    pub(crate) fn stop_waiting(&mut self, standing: LargeChangeStanding) {
+        (self.standing, self.held) = (standing, Pages::default());
+    }
+
+    /// When time alone changes it next.
+    fn due(&self) -> Option<Timestamp> {
+        match self.waits() {
+            true => Some(self.waits_until()),
+            false => self.is_counted.then(|| self.changed_at.plus_millis(HOUR_MILLIS)),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LargeChanges {
+    /// Ascending by id.
+    pub all: Vec<LargeChange>,
+    /// No change is due before this time.
+    next_due: Option<Timestamp>,
+}
+
+impl LargeChanges {
+    pub(crate) fn position(&self, id: LogIndex) -> Option<usize> {
+        self.all.binary_search_by_key(&id, |change| change.id).ok()
+    }
+
+    pub(crate) fn get(&self, id: LogIndex) -> Option<&LargeChange> {
+        self.all.get(self.position(id)?)
+    }
+
+    pub(crate) fn get_mut(&mut self, id: LogIndex) -> Option<&mut LargeChange> {
+        let at = self.position(id)?;
+        self.all.get_mut(at)
+    }
+
+    /// How many this author hit without a second person within the last hour.
+    pub(crate) fn hit_alone(&self, author: &str) -> u32 {
+        let own = self.all.iter().filter(|change| change.is_counted && change.author == author);
+        own.fold(0, |sum, change| sum.saturating_add(change.hits.count()))
+    }
+
+    pub(crate) fn pass_time(&mut self, now: Timestamp) {
+        if self.next_due.is_some_and(|due| due <= now) {
+            self.tidy(now);
+        }
+    }
+
+    /// Ends what is due, and forgets what is no longer needed. To be called after each change.
+    pub(crate) fn tidy(&mut self, now: Timestamp) {
+        for change in self.all.iter_mut().filter(|change| change.due().is_some_and(|due| due <= now)) {
+            change.is_counted = false;
+            if change.waits() {
+                change.stop_waiting(LargeChangeStanding::Expired);
+            }
+        }
+        self.all.retain(|change| change.due().is_some() || change.is_large());
+        let mut surplus =
+            self.all.iter().filter(|change| change.due().is_none()).count().saturating_sub(KEPT);
+        self.all.retain(|change| {
+            let is_dropped = surplus > 0 && change.due().is_none();
+            surplus -= usize::from(is_dropped);
+            !is_dropped
+        });
+        self.next_due = self.all.iter().filter_map(LargeChange::due).min();
+    }
+}

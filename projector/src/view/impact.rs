@@ -1,0 +1,175 @@
+//! Whom a write hits, in numbers and in words.
+
+use crate::apply::projector::Projector;
+use crate::apply::working_state::WorkingState;
+use crate::state::large_change::{Harm, Hits};
+use events::ids::DeviceId;
+use events::vocabulary::{Event, WriteGuarded};
+use serde::{Deserialize, Serialize};
+
+/// Whom a write hits. A write that takes nothing away has the count 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Impact {
+    /// Terminals, codes and units that it hits: the number to confirm.
+    pub count: u32,
+    /// Terminals among them that have an active license.
+    pub licensed: u32,
+    /// Terminals of the fleet that are neither revoked nor retired.
+    pub fleet: u32,
+    pub effects: Vec<ImpactEffect>,
+    /// The first of the devices.
+    pub devices: Vec<DeviceId>,
+    /// It waits for a second person.
+    pub needs_second_person: bool,
+    /// Such as `297 of 304 terminals lose their service now`.
+    pub says: String,
+}
+
+/// One thing that a write does, and to how many.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ImpactEffect {
+    /// `loses_service`, `loses_service_later`, `throttled`, `challenged`, `rekeyed`, `readmitted`, `updated`,
+    /// `hit_by_rules`, `code_voided` or `unit_refused`. Later versions may add more.
+    pub effect: String,
+    pub count: u32,
+    /// What an undo cannot give back, in words; none if it gives back everything.
+    pub irreversible: Option<String>,
+}
+
+/// An effect in words.
+struct Words {
+    harm: Harm,
+    effect: &'static str,
+    /// What follows the number; `{}` is `of 304 terminals`.
+    will: &'static str,
+    did: &'static str,
+    irreversible: Option<&'static str>,
+}
+
+const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'static str) -> Words {
+    Words { harm, effect, will, did, irreversible: None }
+}
+
+const WORDS: [Words; 10] = [
+    words(Harm::LosesService, "loses_service", "{} lose their service now", "{} lost their service"),
+    words(
+        Harm::LosesServiceLater,
+        "loses_service_later",
+        "{} lose their service earlier than agreed",
+        "{} got an earlier end of their service",
+    ),
+    words(Harm::Throttled, "throttled", "{} are throttled", "{} were throttled"),
+    Words {
+        irreversible: Some("a challenge cannot be taken back"),
+        ..words(Harm::Challenged, "challenged", "{} must prove who they are", "{} were challenged")
+    },
+    Words {
+        irreversible: Some("an order to re-key cannot be taken back"),
+        ..words(Harm::Rekeyed, "rekeyed", "{} must renew their keys", "{} were told to renew their keys")
+    },
+    Words {
+        irreversible: Some("reinstating cannot be undone: it closes their findings"),
+        ..words(
+            Harm::Readmitted,
+            "readmitted",
+            "revoked terminals may work again",
+            "revoked terminals were reinstated",
+        )
+    },
+    Words {
+        irreversible: Some("an installed update cannot be undone; an undo aborts the rollout"),
+        ..words(Harm::Updated, "updated", "{} get the update", "{} get the update")
+    },
+    Words {
+        irreversible: Some("an adoption cannot be undone: adopt the former rules, and reverse the cases"),
+        ..words(
+            Harm::HitByRules,
+            "hit_by_rules",
+            "devices and sources get a step of automation, unless the breaker holds it",
+            "devices and sources were due for a step of automation",
+        )
+    },
+    Words {
+        irreversible: Some("voiding cannot be undone: a void code stays void"),
+        ..words(Harm::CodeVoided, "code_voided", "codes become void", "codes became void")
+    },
+    Words {
+        irreversible: Some("revoking a station cannot be undone"),
+        ..words(
+            Harm::UnitRefused,
+            "unit_refused",
+            "units of the station's quota can no longer be imported",
+            "units of the station's quota can no longer be imported",
+        )
+    },
+];
+
+impl Impact {
+    /// Adds the impact of another part of the same list.
+    pub fn add(&mut self, part: Impact) {
+        for effect in part.effects {
+            match self.effects.iter_mut().find(|known| known.effect == effect.effect) {
+                Some(known) => known.count = known.count.saturating_add(effect.count),
+                None => self.effects.push(effect),
+            }
+        }
+        self.count = self.count.saturating_add(part.count);
+        self.licensed = self.licensed.saturating_add(part.licensed);
+        self.fleet = part.fleet;
+        self.needs_second_person |= part.needs_second_person;
+        self.says = self.sentence(false);
+    }
+
+    /// What an undo cannot give back.
+    pub fn irreversible(&self) -> impl Iterator<Item = &str> {
+        self.effects.iter().filter_map(|effect| effect.irreversible.as_deref())
+    }
+
+    #[must_use]
+    pub fn takes_service(&self) -> bool {
+        self.effects.iter().any(|effect| effect.effect == WORDS[0].effect)
+    }
+
+    fn sentence(&self, is_past: bool) -> String {
+        let of_fleet = format!("of {} terminals", self.fleet);
+        let clause = |ImpactEffect { effect, count, .. }: &ImpactEffect| {
+            let known = WORDS.iter().find(|words| words.effect == effect);
+            let words = known.map_or(effect.as_str(), |words| if is_past { words.did } else { words.will });
+            format!("{count} {}", words.replace("{}", &of_fleet))
+        };
+        match self.effects.is_empty() {
+            true => "it takes nothing from anybody".to_owned(),
+            false => self.effects.iter().map(clause).collect::<Vec<_>>().join(", and "),
+        }
+    }
+}
+
+impl WorkingState {
+    pub(crate) fn impact(&self, hits: &Hits, is_past: bool) -> Impact {
+        let effect = |words: &Words| {
+            let (effect, irreversible) = (words.effect.to_owned(), words.irreversible.map(ToOwned::to_owned));
+            Some(ImpactEffect { effect, count: *hits.harms.get(&words.harm)?, irreversible })
+        };
+        let impact = Impact {
+            count: hits.count(),
+            licensed: hits.licensed,
+            fleet: hits.fleet,
+            effects: WORDS.iter().filter_map(effect).collect(),
+            devices: hits.named.iter().filter_map(|slot| self.device_at(*slot)).collect(),
+            ..Impact::default()
+        };
+        Impact { says: impact.sentence(is_past), ..impact }
+    }
+}
+
+impl Projector {
+    /// Whom the events of this write would hit now. For a ban or a rollout it reads every device.
+    #[must_use]
+    pub fn impact_of(&self, write: &WriteGuarded, events: &[Event]) -> Impact {
+        let hits = self.state.hits_of(events, write.hit_by_rules);
+        let needs_second_person = self.state.needs_second_person(write, hits.count());
+        Impact { needs_second_person, ..self.state.impact(&hits, false) }
+    }
+}

@@ -1,0 +1,127 @@
+//! Large changes, as people see them.
+
+use super::impact::Impact;
+use crate::apply::projector::Projector;
+use crate::state::large_change::{LargeChange, Signature};
+use crate::vocabulary::LargeChangeStanding;
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use events::vocabulary::{Event, WriteGuarded};
+use serde::{Deserialize, Serialize};
+
+/// Of a change that hit more, nobody checks for a list whether anything is left to undo.
+const CHECKED_MAX: u32 = 2_000;
+
+/// A write that hits more than a few terminals, or one that had to wait for a second person.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LargeChangeView {
+    /// The log index of its first entry.
+    pub id: LogIndex,
+    pub standing: LargeChangeStanding,
+    /// Such as `ban eu.shop-7 without end`.
+    pub what: String,
+    /// Whom it hit; if it was not made, whom it would have hit when it was asked for.
+    pub impact: Impact,
+    pub asked: LargeChangeStep,
+    pub confirmed: Option<LargeChangeStep>,
+    /// Who rejected or undid it.
+    pub ended: Option<LargeChangeStep>,
+    /// While it waits: when it expires.
+    pub waits_until: Option<Timestamp>,
+    /// Something that it took can be given back.
+    pub can_be_undone: bool,
+    /// The right that is needed to confirm, reject or undo it.
+    pub right: String,
+    /// While an adoption waits: the text of the rules.
+    pub rules: Option<String>,
+}
+
+/// Who did something with a large change, why and when.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LargeChangeStep {
+    pub by: String,
+    pub reason: String,
+    pub at: Timestamp,
+}
+
+impl From<&Signature> for LargeChangeStep {
+    fn from(Signature { by, reason, at }: &Signature) -> Self {
+        LargeChangeStep { by: by.clone(), reason: reason.clone(), at: *at }
+    }
+}
+
+impl Projector {
+    /// Ids and standings of the large changes that are kept, the latest first, with the time of their last part.
+    pub fn large_changes(&self) -> impl Iterator<Item = (LogIndex, LargeChangeStanding, Timestamp)> + '_ {
+        let all = self.state.additions.large_changes.all.iter().rev().filter(|change| change.is_large());
+        all.map(|change| (change.id, change.standing, change.changed_at))
+    }
+
+    #[must_use]
+    pub fn large_change(&self, id: LogIndex) -> Option<LargeChangeView> {
+        let change = self.state.additions.large_changes.get(id).filter(|change| change.is_large())?;
+        let was_made = matches!(change.standing, LargeChangeStanding::Done | LargeChangeStanding::Undone);
+        let impact = self.state.impact(&change.hits, was_made);
+        let is_unchecked = impact.count > CHECKED_MAX && impact.takes_service() && !self.is_ban(change);
+        let rules = |event| match event {
+            Event::PoliciesAdopted(event) => Some(event.text),
+            Event::ScenariosAdopted(event) => Some(event.text),
+            _ => None,
+        };
+        Some(LargeChangeView {
+            id,
+            standing: change.standing,
+            what: change.what.clone(),
+            asked: (&change.asked).into(),
+            confirmed: change.confirmed.as_ref().map(Into::into),
+            ended: change.ended.as_ref().map(Into::into),
+            waits_until: change.waits().then(|| change.waits_until()),
+            can_be_undone: change.standing == LargeChangeStanding::Done
+                && (is_unchecked || self.undo_of(id, "", "").next().is_some()),
+            right: change.right.clone(),
+            rules: (change.hit_by_rules() > 0)
+                .then(|| change.held_events().into_iter().find_map(rules))
+                .flatten(),
+            impact: Impact { needs_second_person: change.waits(), ..impact },
+        })
+    }
+
+    /// A ban is one event, however many it hits.
+    fn is_ban(&self, change: &LargeChange) -> bool {
+        change.hits.findings.is_empty() && self.orders_of_change(change).next().is_none()
+    }
+
+    /// The latest change that waits, of which this write is a part.
+    #[must_use]
+    pub fn waiting_change_of(&self, write: &WriteGuarded) -> Option<LargeChangeView> {
+        let mut all = self.state.additions.large_changes.all.iter().rev();
+        self.large_change(all.find(|change| change.waits() && change.has_part(write))?.id)
+    }
+
+    /// The events of a change that waits, and whom they hit now.
+    #[must_use]
+    pub fn held_events(&self, id: LogIndex) -> Option<(Vec<Event>, Impact)> {
+        let change = self.state.additions.large_changes.get(id).filter(|change| change.waits())?;
+        let events = change.held_events();
+        let impact = self.state.impact(&self.state.hits_of(&events, change.hit_by_rules()), false);
+        Some((events, impact))
+    }
+
+    /// Whether this caller counts as a second person for the change.
+    #[must_use]
+    pub fn is_second_person(&self, id: LogIndex, name: &str, is_person: bool) -> bool {
+        self.state
+            .additions
+            .large_changes
+            .get(id)
+            .is_some_and(|change| change.may_be_confirmed_by(name, is_person))
+    }
+
+    /// The large change that this entry applied.
+    pub(crate) fn large_change_at(&self, index: LogIndex) -> Option<&LargeChange> {
+        let earlier = self.state.additions.large_changes.all.iter().take_while(|change| change.id <= index);
+        earlier.filter(|change| change.entries.binary_search(&index).is_ok()).find(|change| change.is_large())
+    }
+}

@@ -1,0 +1,205 @@
+//! The events that give back what a large change took. What has ended since, or what somebody changed again, stays as it is.
+
+use crate::apply::projector::Projector;
+use crate::state::large_change::LargeChange;
+use crate::state::license::LicenseChange;
+use crate::state::order::Order;
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::ids::{DeviceId, LicenseId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
+use events::vocabulary::policy::Decision;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::{
+    CaseDecided, Event, FlagCleared, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
+    LicenseTransferred, OperationOrdered, SourceUnbanned, UpdateAborted,
+};
+
+/// Makes the events in the name of one person.
+#[derive(Clone, Copy)]
+struct Undo<'a> {
+    fold: &'a Projector,
+    by: &'a str,
+    reason: &'a str,
+}
+
+impl Projector {
+    /// The events of each item belong into one entry.
+    pub fn undo_of<'a>(
+        &'a self,
+        id: LogIndex,
+        by: &'a str,
+        reason: &'a str,
+    ) -> impl Iterator<Item = Vec<Event>> + 'a {
+        let undo = Undo { fold: self, by, reason };
+        self.state.additions.large_changes.get(id).into_iter().flat_map(move |change| {
+            let orders = self.orders_of_change(change).filter_map(move |(at, order)| undo.order(at, order));
+            let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
+            let moves = moves.filter_map(move |done| undo.license_move(done));
+            let findings = change.hits.findings.iter().filter_map(move |flag| undo.step(*flag));
+            undo.bans_and_rollouts(change).chain(findings).map(|event| vec![event]).chain(orders).chain(moves)
+        })
+    }
+
+    pub(crate) fn orders_of_change<'a>(
+        &'a self,
+        change: &'a LargeChange,
+    ) -> impl Iterator<Item = (u32, &'a Order)> {
+        let of_entry = |index: &LogIndex| self.state.index.operations.range((*index, 0)..=(*index, u16::MAX));
+        change
+            .entries
+            .iter()
+            .flat_map(of_entry)
+            .filter_map(|(_, at)| Some((*at, self.state.operations.get(*at)?)))
+    }
+
+    /// What this entry did to licenses.
+    fn moves_at(&self, index: LogIndex) -> impl Iterator<Item = &LicenseChange> {
+        let moves = &self.state.moves;
+        let (mut first, mut end) = (0, u32::try_from(moves.len()).unwrap_or(u32::MAX));
+        while first < end {
+            let middle = first.midpoint(end);
+            match moves.get(middle).is_some_and(|done| done.index < index) {
+                true => first = middle + 1,
+                false => end = middle,
+            }
+        }
+        (first..).map_while(move |at| moves.get(at).filter(|done| done.index == index))
+    }
+}
+
+impl<'a> Undo<'a> {
+    fn bans_and_rollouts(self, change: &'a LargeChange) -> impl Iterator<Item = Event> + 'a {
+        let state = &self.fold.state;
+        let is_own = |index: LogIndex| change.entries.binary_search(&index).is_ok();
+        let bans = state.bans.iter().filter(move |ban| is_own(ban.index)).map(move |ban| {
+            let (by, reason) = self.signature();
+            SourceUnbanned { source: ban.source.clone(), by, reason }.into()
+        });
+        let active = state.index.active_rollouts.keys().filter_map(|at| state.rollouts.get(*at));
+        // A change that pushed a rollout names it.
+        let is_hit = move |id: String, created| is_own(created) || change.what.contains(&id);
+        let rollouts = active.filter(move |it| is_hit(it.id().to_string(), it.created)).map(move |rollout| {
+            let (by, reason) = self.signature();
+            UpdateAborted { rollout: rollout.id(), by, reason }.into()
+        });
+        bans.chain(rollouts)
+    }
+
+    /// A step that the change let automation take.
+    fn step(self, flag: u32) -> Option<Event> {
+        let (state, (by, reason)) = (&self.fold.state, self.signature());
+        match state.case_of_flag(flag).filter(|(_, case)| case.is_open()) {
+            Some((_, case)) if case.decided.is_some() => None,
+            Some((case, _)) => Some(CaseDecided { case, decision: Decision::Reversed, by, reason }.into()),
+            // The step is still to come.
+            None => {
+                let found = state.flags.get(flag).filter(|found| found.cleared.is_none())?;
+                state.is_on_ladder(flag).then(|| FlagCleared { flag: found.id, by, reason }.into())
+            }
+        }
+    }
+
+    fn order(self, at: u32, order: &Order) -> Option<Vec<Event>> {
+        let (state, device) = (&self.fold.state, order.device);
+        let slot = state.slot_of(&device)?;
+        match order.directive.kind {
+            OperationKind::Restrict | OperationKind::Revoke => {
+                let mut orders = self.orders(&device, &[OperationKind::Restrict, OperationKind::Revoke]);
+                orders.next().filter(|last| last.directive.id == order.directive.id && self.lasts(last))?;
+                let earlier = orders.next().filter(|it| it.directive.kind == OperationKind::Restrict);
+                Some(self.reinstate(device, earlier.filter(|earlier| self.lasts(earlier))))
+            }
+            OperationKind::Throttle => {
+                let is_bound =
+                    matches!(state.legitimacy_at(slot)?, Legitimacy::Restricted | Legitimacy::Revoked);
+                let throttle = state.records.get(slot)?.incidents.throttle?;
+                (throttle.by == at && !is_bound).then(|| self.reinstate(device, None))
+            }
+            // Beside a change of a license, such an order only recalls the token.
+            OperationKind::SuspendLicense
+                if self.fold.moves_at(order.directive.id.index).next().is_none() =>
+            {
+                let last = self.orders(&device, &[OperationKind::SuspendLicense]).next()?;
+                let license =
+                    self.suspended_license(&device).filter(|_| last.directive.id == order.directive.id)?;
+                let (by, reason) = self.signature();
+                Some(vec![LicenseResumed { license, by, reason }.into()])
+            }
+            _ => None,
+        }
+    }
+
+    /// Reinstating also ends a suspension and an earlier restriction, which the change did not cause. So both are ordered again.
+    fn reinstate(self, device: DeviceId, earlier: Option<&Order>) -> Vec<Event> {
+        let order = |kind, expires| {
+            let (name, reason) = self.signature();
+            OperationOrdered { kind, device, cause: Cause::Operator { name, reason }, expires }.into()
+        };
+        let mut events = vec![order(OperationKind::Reinstate, Timestamp::ZERO)];
+        events.extend(earlier.map(|earlier| order(OperationKind::Restrict, earlier.directive.expires)));
+        if let Some(license) = self.suspended_license(&device) {
+            let (by, reason) = self.signature();
+            events.extend([LicenseSuspended { license, by, reason }.into(), self.recall(license, device)]);
+        }
+        events
+    }
+
+    fn license_move(self, done: &LicenseChange) -> Option<Vec<Event>> {
+        let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
+        let now = state.licenses.get(state.license_by_id(&license)?)?;
+        let moves = state.index.moves_of.get(&license)?.iter().rev().filter_map(|at| state.moves.get(*at));
+        let mut later = moves.take_while(|later| later.index > done.index);
+        if later.any(|later| std::mem::discriminant(&later.what) == std::mem::discriminant(&done.what)) {
+            return None;
+        }
+        match done.what {
+            LicenseMove::Suspended if now.state == LicenseState::Suspended => {
+                Some(vec![LicenseResumed { license, by, reason }.into()])
+            }
+            LicenseMove::Transferred { from, to } if !now.has_ended() => Some(vec![
+                LicenseTransferred { license, from: to, to: from, by, reason }.into(),
+                self.recall(license, to),
+            ]),
+            _ => None,
+        }
+    }
+
+    /// The orders of these kinds since the device was last reinstated, the latest first.
+    fn orders(
+        self,
+        device: &DeviceId,
+        kinds: &'a [OperationKind],
+    ) -> impl Iterator<Item = &'a Order> + use<'a> {
+        let state = &self.fold.state;
+        let all = state.index.operations_of.get(device).into_iter().flatten().rev();
+        let all = all.filter_map(|at| state.operations.get(*at));
+        let since = all.take_while(|order| order.directive.kind != OperationKind::Reinstate);
+        since.filter(|order| kinds.contains(&order.directive.kind))
+    }
+
+    fn lasts(self, order: &Order) -> bool {
+        let (state, end) = (&self.fold.state, order.directive.expires);
+        let has_cause = match &order.cause {
+            Cause::Flag(flag) => state.index.flags.get(flag).is_some_and(|at| state.is_open(*at)),
+            Cause::Operator { .. } => true,
+        };
+        has_cause && (end == Timestamp::ZERO || end > state.stamp)
+    }
+
+    fn suspended_license(self, device: &DeviceId) -> Option<LicenseId> {
+        let state = &self.fold.state;
+        let at = state.records.get(state.slot_of(device)?)?.license?;
+        state.licenses.get(at).filter(|license| license.state == LicenseState::Suspended)?;
+        state.id_of_license(at)
+    }
+
+    fn recall(self, license: LicenseId, device: DeviceId) -> Event {
+        let (by, reason) = self.signature();
+        LicenseTokenRecalled { license, device, by, reason }.into()
+    }
+
+    fn signature(self) -> (String, String) {
+        (self.by.to_owned(), self.reason.to_owned())
+    }
+}
