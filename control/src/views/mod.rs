@@ -9,6 +9,7 @@
 pub mod cases;
 pub mod holders;
 pub mod leader;
+pub mod month_report;
 pub mod overview;
 pub mod regions;
 pub mod report;

@@ -46,6 +46,7 @@ mod past_events;
 mod policies;
 mod reads;
 mod refusal;
+mod report;
 mod routes;
 mod scenarios;
 mod search;

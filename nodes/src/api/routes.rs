@@ -6,8 +6,8 @@ use super::shapes::RefusalCode;
 use super::{
     ApiState, access, bans, breaker, cases, clock_times, cluster, codes, connections, evidence, factory,
     findings, freshness, health, held_steps, import, licenses, live, members, metrics, naming, openapi,
-    orders, own_writes, past_events, policies, reads, scenarios, search, status, steering, unread_body,
-    updates, whole_story,
+    orders, own_writes, past_events, policies, reads, report, scenarios, search, status, steering,
+    unread_body, updates, whole_story,
 };
 use crate::config::Right;
 use axum::Router;
@@ -68,6 +68,7 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 reads::devices,
                 reads::flags,
                 findings::show,
+                report::month,
                 scenarios::in_force,
                 scenarios::check,
                 reads::operations,

@@ -78,6 +78,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/devices/{id}/story/whole"
             | "/v1/flags"
             | "/v1/flags/{id}"
+            | "/v1/report"
             | "/v1/operations"
             | "/v1/operations/held"
             | "/v1/licenses"

@@ -2,6 +2,7 @@
 
 use super::device::when;
 use control::output::Table;
+use control::views::month_report::lasted;
 use events::time::Timestamp;
 use projector::policy::takes;
 use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
@@ -114,17 +115,6 @@ pub(super) fn fullest(hits: &ScenarioHits) -> String {
     format!("{most} of {}{whose}{known}", hits.capacity)
 }
 
-/// `3h 21m`, or `30.3 days`.
-fn lasted(millis: u64) -> String {
-    const MINUTE: u64 = 60_000;
-    let days = millis as f64 / 86_400_000.0;
-    match millis / MINUTE {
-        minutes @ 0..60 => format!("{minutes}m"),
-        minutes @ 60..2880 => format!("{}h {}m", minutes / 60, minutes % 60),
-        _ => format!("{days:.1} days"),
-    }
-}
-
 fn human_lists(report: &BackTestReport) -> String {
     let gained = |flag: &FlagView| {
         let says = flag.says().map_or_else(String::new, |says| format!(": {says}"));
@@ -218,12 +208,5 @@ mod tests {
         }
         assert_eq!(human_quiet(&[hits("deaf", 0, 0)]), "\nno signals for deaf\n");
         assert_eq!(human_quiet(&[]), "");
-    }
-
-    #[test]
-    fn a_short_history_is_told_in_hours_and_minutes() {
-        const MINUTE: u64 = 60_000;
-        let told = [0, 59 * MINUTE, 201 * MINUTE, 2_880 * MINUTE].map(lasted);
-        assert_eq!(told, ["0m", "59m", "3h 21m", "2.0 days"]);
     }
 }

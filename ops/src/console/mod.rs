@@ -82,6 +82,7 @@ impl Console {
             .route("/device", get(pages::devices::show))
             .route("/device/{id}", get(pages::device::show))
             .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
+            .route("/report", get(pages::report::show))
             .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))
             .route("/rollouts/{id}", get(pages::rollout::show))
             .route("/find", post(pages::find::show))

@@ -7,6 +7,7 @@ use crate::state::case::{Approval, Ask, Case, CaseDecision};
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
+use events::ids::Slot;
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, OperationOrdered};
 use events::vocabulary::policy::Decision;
@@ -24,9 +25,13 @@ impl Step<'_> {
     ) {
         let known = self.state.index.reactions.cases.get(&flag).copied();
         let reach = known.and_then(|_| self.state.reach(flag, step));
+        let taken_at = self.time_since_level_11();
         if let Some((at, case)) = known.and_then(|at| Some((at, self.state.cases.get_mut(at)?))) {
             let had_ended = !case.is_open();
             case.reach = reach;
+            if case.step.is_none() {
+                case.taken_at = taken_at;
+            }
             (case.step, case.until, case.ended_at) = (Some(step), until, Timestamp::ZERO);
             if had_ended && self.state.has_level(11) {
                 self.report_opened(at);
@@ -49,10 +54,43 @@ impl Step<'_> {
         }
         let (opened, opened_at, ended_at) = (self.index, self.now, Timestamp::ZERO);
         let reach = step.and_then(|step| self.state.reach(flag, step));
-        let case = Case { flag, policy, step, opened, opened_at, until, ended_at, reach, ask, decided: None };
+        let taken_at = if step.is_some() { self.time_since_level_11() } else { Timestamp::ZERO };
+        let case = Case {
+            flag,
+            policy,
+            step,
+            opened,
+            opened_at,
+            until,
+            ended_at,
+            reach,
+            taken_at,
+            owner_freed_at: Timestamp::ZERO,
+            ask,
+            decided: None,
+        };
         let at = self.state.cases.push(case);
         self.state.index.reactions.cases.insert(flag, at);
         self.report_opened(at);
+    }
+
+    fn time_since_level_11(&self) -> Timestamp {
+        if self.state.has_level(11) { self.now } else { Timestamp::ZERO }
+    }
+
+    /// The owner of a copied device proved himself. If a step hit him too, its case keeps when that ended.
+    pub(crate) fn free_owner_in_case(&mut self, slot: Slot) {
+        let is_free = self.state.records.get(slot).is_some_and(|record| record.incidents.bound_by.is_none());
+        let Some(flag) = self.state.open_clone(slot).filter(|_| is_free) else { return };
+        let hits_owner = |case: &Case| {
+            case.is_open()
+                && case.owner_freed_at == Timestamp::ZERO
+                && case.reach.is_some_and(|reach| reach.licensed > 0)
+        };
+        let at = self.state.case_of_flag(flag).filter(|(_, case)| hits_owner(case)).map(|(at, _)| at);
+        if let Some(case) = at.and_then(|at| self.state.cases.get_mut(at)) {
+            case.owner_freed_at = self.now;
+        }
     }
 
     fn report_opened(&mut self, at: u32) {

@@ -183,6 +183,7 @@ impl Step<'_> {
         self.end_challenge(slot, Settlement::Obeyed);
         self.judge(slot, if has_rival { ChallengeResult::ForOne } else { ChallengeResult::Undecided });
         self.clear_name(slot);
+        self.free_owner_in_case(slot);
         let Some(device) = self.state.device_at(slot) else { return };
         self.challenge_settled(&FlagSubject::Device(device), !has_rival);
         if has_rival {

@@ -77,8 +77,10 @@ impl Step<'_> {
             cleared: None,
             confirmed: None,
             found,
+            origin: None,
         };
         add_evidence(&mut flag, evidence);
+        flag.origin = self.state.origin_to_keep(&flag);
         if let Some(slot) = self.state.slot_of_subject(&flag.subject) {
             self.add_history(slot, HistoryEvent::Flagged { kind, flag: flag.id });
         }

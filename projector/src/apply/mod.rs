@@ -34,6 +34,7 @@ mod members;
 mod naming;
 pub(crate) mod notes;
 mod operation;
+mod origin;
 pub mod outcome;
 pub(crate) mod projector;
 mod reaction;
@@ -110,6 +111,9 @@ pub(crate) fn entry(
     step.close_guarded_write(&events);
     step.close_request(&events);
     step.judge_signals();
+    if step.state.has_level(11) {
+        step.state.additions.log_times.note(index, step.now);
+    }
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };
     let noted = step.take_notes();
     Ok(AppliedEntry { outcomes, effects: step.effects, changes: step.changes, noted })

@@ -35,6 +35,12 @@ pub enum ApplyError {
     Entry { index: LogIndex, source: BatchError },
 }
 
+impl WorkingState {
+    pub(crate) fn restored_at(&self) -> Option<Timestamp> {
+        self.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS).map(Timestamp::from_millis)
+    }
+}
+
 impl Projector {
     #[must_use]
     pub fn new() -> Self {
@@ -83,8 +89,7 @@ impl Projector {
     /// When the log was told of its last restore from a backup.
     #[must_use]
     pub fn restored_at(&self) -> Option<Timestamp> {
-        let millis = self.state.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS);
-        millis.map(Timestamp::from_millis)
+        self.state.restored_at()
     }
 
     /// Heartbeats committed.

@@ -25,6 +25,12 @@ pub(crate) struct Case {
     /// Whom the step hit when it was taken.
     #[serde(with = "Since::<11>")]
     pub reach: Option<Reach>,
+    /// When its first step was taken; zero while it only asks.
+    #[serde(with = "Since::<11>")]
+    pub taken_at: Timestamp,
+    /// When the owner of a copied terminal, whom a step hit together with the copy, proved himself; else zero.
+    #[serde(with = "Since::<11>")]
+    pub owner_freed_at: Timestamp,
     pub ask: Option<Ask>,
     pub decided: Option<CaseDecision>,
 }

@@ -2,7 +2,7 @@
 
 use super::level::Since;
 use crate::vocabulary::subject::FlagSubject;
-use events::ids::{DeviceId, FlagId, LogIndex};
+use events::ids::{DeviceId, FlagId, LogIndex, LotId};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,19 @@ pub struct Flag {
     pub confirmed: Option<Box<Review>>,
     /// None if the protocol proved it.
     pub found: Option<Box<ScenarioMatch>>,
+    /// None if it was raised before level 11.
+    #[serde(with = "Since::<11>")]
+    pub origin: Option<Box<Origin>>,
+}
+
+/// When and where a finding began, as it was known when its flag was raised.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The time of its oldest evidence; none if that is older than level 11.
+    pub began: Option<Timestamp>,
+    pub lot: Option<LotId>,
+    pub reseller: Option<String>,
+    pub region: Option<String>,
 }
 
 /// Somebody closed a flag, or found it right.
@@ -71,6 +84,12 @@ impl Flag {
     pub fn last_changed(&self) -> (LogIndex, Timestamp) {
         let judged = self.confirmed.as_deref().into_iter().chain(&self.cleared);
         judged.map(|judged| (judged.index, judged.stamp)).fold((self.raised, self.raised_at), Ord::max)
+    }
+
+    /// The scenario that raised it, or its kind if the protocol proved it.
+    #[must_use]
+    pub fn rule(&self) -> &str {
+        self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
     }
 
     /// The devices that it names: its subject, or those that took part.

@@ -30,6 +30,7 @@ mod keyed_writes;
 pub(crate) mod large_change;
 pub(crate) mod level;
 pub(crate) mod license;
+mod log_times;
 pub(crate) mod members;
 pub(crate) mod moves;
 pub(crate) mod names;
@@ -74,6 +75,7 @@ use keyed_writes::KeyedWrites;
 use large_change::LargeChanges;
 use level::Since;
 use license::{Code, CodeBatch, License, LicenseChange};
+use log_times::LogTimes;
 use members::Members;
 use moves::Moves;
 use names::Names;
@@ -151,6 +153,8 @@ pub(crate) struct Additions {
     pub raised_level: u16,
     #[serde(with = "Since::<11>")]
     pub large_changes: LargeChanges,
+    #[serde(with = "Since::<11>")]
+    pub log_times: LogTimes,
 }
 
 impl State {

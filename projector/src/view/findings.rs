@@ -6,7 +6,7 @@ use super::scenario::Member;
 use crate::apply::decide::POLICY;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
-use crate::state::flag::Flag;
+use crate::state::flag::{Flag, Review};
 use crate::state::session::{Session, Standing};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, Epoch, LogIndex, SourceId};
@@ -30,17 +30,26 @@ impl Projector {
     /// automation closed was judged by nobody.
     #[must_use]
     pub fn is_right(&self, flag: &Flag) -> Option<bool> {
-        let decided = self.state.index.flags.get(&flag.id).and_then(|&at| self.state.decided(at));
-        let by_person = flag.cleared.as_ref().is_some_and(|cleared| cleared.by != POLICY);
-        match decided {
-            Some(decision) => Some(decision == Decision::Upheld),
-            None if flag.confirmed.is_some() => Some(true),
-            None => by_person.then_some(false),
-        }
+        self.state.is_right(*self.state.index.flags.get(&flag.id)?)
+    }
+}
+
+impl Flag {
+    pub(super) fn closed_by_person(&self) -> Option<&Review> {
+        self.cleared.as_ref().filter(|cleared| cleared.by != POLICY)
     }
 }
 
 impl WorkingState {
+    pub(super) fn is_right(&self, at: u32) -> Option<bool> {
+        let flag = self.flags.get(at)?;
+        match self.decided(at) {
+            Some(decision) => Some(decision == Decision::Upheld),
+            None if flag.confirmed.is_some() => Some(true),
+            None => flag.closed_by_person().map(|_| false),
+        }
+    }
+
     fn members_of_device(&self, flag: &Flag, device: &DeviceId) -> Vec<Member> {
         let index = flag.evidence.last().copied().unwrap_or(flag.raised);
         let own = Member { who: device.to_string(), index };

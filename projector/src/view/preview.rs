@@ -67,9 +67,9 @@ pub enum StepStart {
     LeftToPeople,
 }
 
-/// A copy of the state to adopt rules in. It shares nearly all memory with the fold.
+/// A copy of the state to adopt rules in, or to make a report from. It shares nearly all memory with the fold.
 pub struct TrialCopy {
-    state: WorkingState,
+    pub(super) state: WorkingState,
 }
 
 impl Projector {

@@ -20,7 +20,7 @@ const TIMES_OF_A_PAGE_WITHOUT_DATA: f64 = 20.0;
 const ATTEMPTS: u32 = 10;
 /// The time after which a request to one node fails.
 const A_NODE_HAS_TO_ANSWER: Duration = Duration::from_secs(10);
-const SCREENS: [&str; 6] = ["/", "/cases", "/orders", "/device", "/scenarios", "/rollouts"];
+const SCREENS: [&str; 7] = ["/", "/cases", "/orders", "/device", "/scenarios", "/rollouts", "/report"];
 /// Text that would do harm if it were anything but text.
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\"'&";
 

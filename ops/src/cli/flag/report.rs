@@ -1,4 +1,4 @@
-//! `muster flag report`: an attack in a few lines.
+//! `muster flag report`: an attack in a few lines, or the numbers of a month.
 
 use crate::cli::Global;
 use crate::cli::replay::moment;
@@ -6,25 +6,70 @@ use anyhow::Result;
 use clap::Args;
 use control::api::Api;
 use control::offline::Moment;
-use control::output::{counted, thousands};
+use control::output::{Table, counted, thousands};
+use control::times::now;
+use control::views::month_report::{COLUMNS, FIGURES, name_of, shown, tables};
 use control::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
 use control::views::shared_properties::SharedProperty;
 use events::vocabulary::shared::OperationKind;
+use nodes::api::shapes::Month;
+use projector::view::MonthReport;
 
 /// Sum up what was found, what followed, and what people ordered
 ///
 /// For whoever takes over, or was not there: each kind of attack with its devices, what most of them have in common, what
 /// muster did, and what still waits for people.
+///
+/// With --month, the numbers of a month against the month before: confirmed and wrong findings, honest terminals that were
+/// hit, and the time to a decision, by rule, reseller, lot and region.
 #[derive(Args)]
 pub(crate) struct ReportArguments {
     /// From this moment on: a time, a day, a span before now (2h), or a log index (4711)
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true, default_value = "24h")]
     since: Moment,
+    /// Report on this month, in UTC: 2026-11, november, last or this
+    #[arg(long, value_name = "MONTH", value_parser = month, conflicts_with = "since")]
+    month: Option<String>,
+}
+
+/// The text stays as it is, since the cluster's clock says which month is `this`.
+fn month(text: &str) -> Result<String, String> {
+    Month::read(text, now()).map(|_| text.to_owned())
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: &ReportArguments) -> Result<()> {
+    if let Some(month) = &arguments.month {
+        let report = api.get_where("/v1/report", &[("month", month.clone())]).await?;
+        return global.show(&report, month_in_words);
+    }
     let report = read(api, arguments.since).await?;
     global.print(&report, in_words)
+}
+
+fn month_in_words(report: &MonthReport) -> String {
+    let month = Month::of(report.starts_at);
+    let mut figures = Table::with_head(&["", &month.in_words(), &month.before().in_words()]);
+    for (name, value) in FIGURES {
+        figures.row([name.to_owned(), value(&report.total), value(&report.before)]);
+    }
+    let mut text = figures.to_string();
+    for (noun, rows) in tables(report).into_iter().filter(|(_, rows)| !rows.is_empty()) {
+        let mut table = Table::with_head(
+            &[&[noun, "found", month.before().name()][..], &COLUMNS.map(|(name, _)| name)].concat(),
+        );
+        for row in shown(rows) {
+            let first = [name_of(row), thousands(row.total.found), thousands(row.before.found)];
+            table.row(first.into_iter().chain(COLUMNS.map(|(_, value)| value(&row.total))));
+        }
+        text.push_str(&format!("\n{table}"));
+        let more = rows.len() - shown(rows).count();
+        if more > 0 {
+            text.push_str(&format!("… and {more} more; --json has all\n"));
+        }
+    }
+    text.push_str(&format!("\ntimes are medians; decisions count until {}\n", report.made_at));
+    report.missing.iter().for_each(|missing| text.push_str(&format!("{missing}\n")));
+    text
 }
 
 fn in_words(report: &Report) -> String {

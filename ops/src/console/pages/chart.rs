@@ -26,24 +26,34 @@ pub(super) fn chart(series: &Series) -> Markup {
         DAY_MILLIS => DAYS.into_iter().find(|&days| days >= length).unwrap_or(length),
         _ => HOURS.max(length),
     };
+    let last = thousands(series.values.last().copied().unwrap_or_default());
+    draw(series, bars, true, (&last, series.latest))
+}
+
+/// A chart of exactly the days of a series, with their sum and a remark in its caption.
+pub(super) fn whole_chart(series: &Series, remark: &str) -> Markup {
+    let sum = thousands(series.values.iter().sum::<u64>());
+    draw(series, series.values.len(), false, (&sum, &format!("in all, {remark}")))
+}
+
+fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) -> Markup {
+    let length = series.values.len();
     let before = bars - length;
     let highest = series.values.iter().copied().max().unwrap_or_default();
-    let last = series.values.last().copied().unwrap_or_default();
     let (top, width) = (ceiling(highest), bars as u64 * BAR);
     let began = series.began.as_millis().saturating_sub(before as u64 * series.step);
     let when = |bar: usize| moment(Timestamp::from_millis(began + bar as u64 * series.step), series.step);
-    let now = series.latest;
-    let summary = format!("{}: {} {now}, {} at most", series.title, thousands(last), thousands(highest));
+    let summary = format!("{}: {last} {now}, {} at most", series.title, thousands(highest));
     html! {
         figure.chart {
-            figcaption { span { (series.title) } output { strong { (thousands(last)) } " " (now) } }
+            figcaption { span { (series.title) } output { strong { (last) } " " (now) } }
             div.plot {
                 svg viewBox=(format!("0 0 {width} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label=(summary) {
                     path.grid d=(format!("M0 0H{width}M0 {}H{width}M0 {HEIGHT}H{width}", HEIGHT / 2)) {}
                     @for (part, shape) in series.parts.iter().zip(shapes(series, before, top)) {
                         path class=(class_of(part)) d=(shape) {}
                     }
-                    @if length > 0 { rect.unfinished x=(width - BAR) y="0" width=(BAR) height=(HEIGHT) {} }
+                    @if goes_on && length > 0 { rect.unfinished x=(width - BAR) y="0" width=(BAR) height=(HEIGHT) {} }
                     @for (at, &value) in series.values.iter().enumerate() {
                         rect.slot x=((before + at) as u64 * BAR) y="0" width=(BAR) height=(HEIGHT) {
                             title { (when(before + at)) ": " (thousands(value)) " " (series.unit) (told_apart(series, at)) }

@@ -18,6 +18,7 @@ pub(super) mod now;
 pub(super) mod orders;
 pub(super) mod parts;
 mod policies;
+pub(super) mod report;
 pub(super) mod rollout;
 pub(super) mod rollouts;
 pub(super) mod scenarios;
@@ -52,12 +53,13 @@ impl IntoResponse for PageError {
 }
 
 /// Path, name and icon. The number of each is its access key.
-const SCREENS: [(&str, &str, &str); 5] = [
+const SCREENS: [(&str, &str, &str); 6] = [
     ("/", "Now", "now"),
     ("/cases", "Cases", "cases"),
     ("/device", "Devices", "devices"),
     ("/scenarios", "Scenarios", "scenarios"),
     ("/rollouts", "Rollouts", "rollouts"),
+    ("/report", "Report", "report"),
 ];
 
 /// A whole page of the screen at `path`.

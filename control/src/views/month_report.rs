@@ -1,0 +1,138 @@
+//! The report of a month in words, the same for the terminal and the console.
+
+use crate::output::thousands;
+use projector::view::{Delays, FindingCounts, MonthReport, ReportRow};
+
+/// The rows of one table that people are shown.
+pub const ROWS_SHOWN: usize = 12;
+
+/// A name, and how to write that number.
+pub type Figure = (&'static str, fn(&FindingCounts) -> String);
+
+/// The numbers of a whole month.
+pub const FIGURES: [Figure; 13] = [
+    ("found", |counts| thousands(counts.found)),
+    ("confirmed", |counts| thousands(counts.confirmed)),
+    ("wrong", |counts| thousands(counts.wrong)),
+    ("judged by nobody", |counts| thousands(counts.undecided)),
+    ("terminals hit", |counts| thousands(counts.hit)),
+    ("paying ones hit, judged by nobody", |counts| thousands(counts.hit_undecided)),
+    ("honest ones hit", |counts| thousands(counts.honest_hit)),
+    ("honest ones still hit", |counts| thousands(counts.honest_hit_now)),
+    ("honest ones hit for, together", honest_time),
+    ("honest ones hit for, at most", |counts| if_hit(counts, counts.honest_hit_longest_ms)),
+    ("from attack to finding", |counts| delays(counts.to_finding)),
+    ("from attack to automation's step", |counts| delays(counts.to_step)),
+    ("from attack to a person's decision", |counts| delays(counts.to_decision)),
+];
+
+/// The columns of a row, after its findings in this month and in the one before.
+pub const COLUMNS: [Figure; 5] = [
+    ("confirmed", |counts| thousands(counts.confirmed)),
+    ("wrong", |counts| thousands(counts.wrong)),
+    ("honest hit", |counts| thousands(counts.honest_hit)),
+    ("hit for", honest_time),
+    ("to decision", median_to_decision),
+];
+
+/// Each table, with what its rows are.
+#[must_use]
+pub fn tables(report: &MonthReport) -> [(&'static str, &[ReportRow]); 4] {
+    [
+        ("rule", &report.by_rule),
+        ("reseller", &report.by_reseller),
+        ("lot", &report.by_lot),
+        ("region", &report.by_region),
+    ]
+}
+
+/// The rows that people are shown: the first ones, and each with a wrong finding or an honest terminal that was hit.
+pub fn shown(rows: &[ReportRow]) -> impl Iterator<Item = &ReportRow> {
+    let harmed = rows.iter().skip(ROWS_SHOWN).filter(|row| row.total.wrong + row.total.honest_hit > 0);
+    rows.iter().take(ROWS_SHOWN).chain(harmed.take(ROWS_SHOWN))
+}
+
+#[must_use]
+pub fn name_of(row: &ReportRow) -> String {
+    let name = row.name.as_deref().unwrap_or("(none or several)");
+    if row.experimental { format!("{name} (experimental)") } else { name.to_owned() }
+}
+
+#[must_use]
+pub fn honest_time(counts: &FindingCounts) -> String {
+    if_hit(counts, counts.honest_hit_ms)
+}
+
+#[must_use]
+pub fn median_to_decision(counts: &FindingCounts) -> String {
+    counts.to_decision.map_or_else(|| "-".to_owned(), |delays| lasted(delays.median_ms))
+}
+
+fn if_hit(counts: &FindingCounts, millis: u64) -> String {
+    if counts.honest_hit == 0 { "-".to_owned() } else { lasted(millis) }
+}
+
+fn delays(delays: Option<Delays>) -> String {
+    let words = |delays: Delays| format!("{} (9 in 10: {})", lasted(delays.median_ms), lasted(delays.p90_ms));
+    delays.map_or_else(|| "-".to_owned(), words)
+}
+
+/// `40s`, `3h 21m`, or `30.3 days`.
+#[must_use]
+pub fn lasted(millis: u64) -> String {
+    match millis / 60_000 {
+        0 => format!("{}s", millis / 1_000),
+        minutes @ 1..60 => format!("{minutes}m"),
+        minutes @ 60..2880 => format!("{}h {}m", minutes / 60, minutes % 60),
+        _ => format!("{:.1} days", millis as f64 / 86_400_000.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use events::time::Timestamp;
+    use nodes::api::shapes::Month;
+
+    #[test]
+    fn a_span_is_told_in_the_units_that_fit() {
+        const MINUTE: u64 = 60_000;
+        let told = [40_000, 59 * MINUTE, 201 * MINUTE, 2_880 * MINUTE].map(lasted);
+        assert_eq!(told, ["40s", "59m", "3h 21m", "2.0 days"]);
+    }
+
+    #[test]
+    fn a_month_is_read_as_people_write_it() {
+        let january_2027 = Timestamp::from_millis(1_800_000_000_000);
+        let read = |text| Month::read(text, january_2027).map(|month| month.to_string());
+        for text in [
+            "2026-12",
+            " 2026\u{2013}12\u{a0}",
+            "12/2026",
+            "2026.12",
+            "Dec. 2026",
+            "DECEMBER",
+            "last",
+            "last month",
+        ] {
+            assert_eq!(read(text), Ok("2026-12".to_owned()), "{text}");
+        }
+        assert_eq!((read("this"), read("jan")), (Ok("2027-01".to_owned()), Ok("2027-01".to_owned())));
+        assert_eq!(read("2027-2"), Err("2027-02 has not begun".to_owned()));
+        for text in ["", "12", "11/12", "2026-13", "2026-0", "2026-12-01", "ju", "0001-01", "4294967295-1"] {
+            assert!(read(text).unwrap_err().contains("is no month; write 2027-01"), "{text}");
+        }
+        let leap = Month::read("2024-02", january_2027).unwrap();
+        assert_eq!(leap.after().starts_at().millis_since(leap.starts_at()), 29 * 86_400_000);
+    }
+
+    #[test]
+    fn a_row_with_a_wrong_finding_is_shown_however_many_others_found_more() {
+        let row = |wrong| {
+            let total = FindingCounts { wrong, ..FindingCounts::default() };
+            ReportRow { name: None, experimental: false, total, before: total }
+        };
+        let rows: Vec<_> = (0..40).map(|at| row(u32::from(at == 30))).collect();
+        assert_eq!(shown(&rows).map(|row| row.total.wrong).skip(ROWS_SHOWN).collect::<Vec<_>>(), [1]);
+    }
+}

@@ -1,0 +1,38 @@
+//! The report of a month.
+
+use super::ApiState;
+use super::extract::QueryParams;
+use super::refusal::{Answer, Refused};
+use super::shapes::{Month, RefusalCode};
+use axum::Json;
+use projector::Projector;
+use projector::view::MonthReport;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ReportQuery {
+    /// `2026-11`, `this` or `last`, in UTC; `this` if left out.
+    month: Option<String>,
+}
+
+/// The findings of a month against the month before: confirmed and wrong ones, honest terminals that were hit, and the time
+/// to a decision, by rule, reseller, lot and region.
+#[utoipa::path(get, path = "/v1/report", tag = "flags", params(ReportQuery), operation_id = "month_report",
+    responses((status = 200, body = MonthReport)))]
+pub(super) async fn month(
+    state: ApiState,
+    QueryParams(query): QueryParams<ReportQuery>,
+) -> Answer<MonthReport> {
+    let month = Month::read(query.month.as_deref().unwrap_or("this"), state.read(Projector::stamp))
+        .map_err(|why| Refused::malformed(format!("`month`: {why}")))?;
+    // A month may have very many findings, and apply must not wait for them.
+    let copy = state.read(Projector::trial_copy);
+    let report =
+        move || copy.month_report(month.before().starts_at(), month.starts_at(), month.after().starts_at());
+    let given_up =
+        |_| Refused::new(RefusalCode::Unavailable, "the work was given up", "ask again, or another node");
+    tokio::task::spawn_blocking(report).await.map(Json).map_err(given_up)
+}

@@ -1,0 +1,285 @@
+//! The findings of a month, and what became of them. The state keeps every flag and case, so this needs no log.
+//!
+//! A finding belongs to the month in which it was raised, with all that people and automation did about it until now.
+
+use super::preview::TrialCopy;
+use crate::apply::working_state::WorkingState;
+use crate::state::case::{Case, Reach};
+use crate::state::flag::{Flag, Origin};
+use crate::vocabulary::subject::FlagSubject;
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const DAY_MILLIS: u64 = 86_400_000;
+
+/// What was found in a month, against the month before. Only `by_rule` counts experimental scenarios.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct MonthReport {
+    /// Such as `2026-11`, in UTC.
+    pub month: String,
+    pub starts_at: Timestamp,
+    /// Decisions count up to this time.
+    pub made_at: Timestamp,
+    pub total: FindingCounts,
+    pub before: FindingCounts,
+    /// Each day of the month.
+    pub days: Vec<FindingCounts>,
+    /// A scenario by its name, and a proof of the protocol by the kind of its flag. Most findings first.
+    pub by_rule: Vec<ReportRow>,
+    pub by_reseller: Vec<ReportRow>,
+    pub by_lot: Vec<ReportRow>,
+    pub by_region: Vec<ReportRow>,
+    /// What the numbers lack, in words.
+    pub missing: Vec<String>,
+}
+
+/// The findings of one rule, reseller, lot or region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ReportRow {
+    /// None for findings that belong to none, or to several.
+    pub name: Option<String>,
+    /// An experimental scenario, whose findings are in no other number.
+    pub experimental: bool,
+    pub total: FindingCounts,
+    pub before: FindingCounts,
+}
+
+/// What became of some findings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct FindingCounts {
+    pub found: u32,
+    pub confirmed: u32,
+    pub wrong: u32,
+    /// No person judged them.
+    pub undecided: u32,
+    /// Terminals that automation restricted, revoked or banned, or whose license it suspended.
+    pub hit: u32,
+    /// Those of them with a license that are not known to be honest, and whose finding no person judged.
+    pub hit_undecided: u32,
+    /// Those of them that were honest: the finding was wrong, or the owner of a copied terminal proved himself later.
+    pub honest_hit: u32,
+    /// Honest ones that are still hit.
+    pub honest_hit_now: u32,
+    /// For how long the honest ones were hit, all together.
+    pub honest_hit_ms: u64,
+    pub honest_hit_longest_ms: u64,
+    /// From the oldest evidence to the finding.
+    pub to_finding: Option<Delays>,
+    /// From the oldest evidence to the first step of automation that took something.
+    pub to_step: Option<Delays>,
+    /// From the oldest evidence to the first decision of a person.
+    pub to_decision: Option<Delays>,
+}
+
+/// How long something took for several findings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Delays {
+    pub findings: u32,
+    pub median_ms: u64,
+    /// Nine in ten took at most this time.
+    pub p90_ms: u64,
+}
+
+/// All that the report needs of one finding.
+struct Finding<'a> {
+    flag: &'a Flag,
+    origin: Origin,
+    is_right: Option<bool>,
+    decided_at: Option<Timestamp>,
+    hit: Option<Hit>,
+}
+
+/// What automation took for a finding.
+struct Hit {
+    since: Timestamp,
+    reach: Reach,
+    /// None while it lasts.
+    ended_at: Option<Timestamp>,
+    owner_freed_at: Option<Timestamp>,
+}
+
+impl TrialCopy {
+    /// The report for the month from `starts_at` to `ends_at`. It reads only the findings since `before_starts_at`.
+    #[must_use]
+    pub fn month_report(
+        &self,
+        before_starts_at: Timestamp,
+        starts_at: Timestamp,
+        ends_at: Timestamp,
+    ) -> MonthReport {
+        let (state, now) = (&self.state, self.state.stamp);
+        let numbers = state.first_flag_since(before_starts_at)..state.first_flag_since(ends_at);
+        let all: Vec<_> = numbers.filter_map(|at| state.finding_in_report(at)).collect();
+        let stable: Vec<_> = all.iter().filter(|one| !one.flag.reports_only()).collect();
+        let between = |findings: &[&Finding<'_>], from: Timestamp, until: Timestamp| {
+            let first = |time| findings.partition_point(|one| one.flag.raised_at < time);
+            FindingCounts::of(&findings[first(from)..first(until)], now)
+        };
+        let rows = |findings: &[&Finding<'_>], name: fn(&Finding<'_>) -> Option<String>| {
+            let mut named = BTreeMap::<_, Vec<_>>::new();
+            findings
+                .iter()
+                .for_each(|one| named.entry((one.flag.reports_only(), name(one))).or_default().push(*one));
+            let row = |((experimental, name), findings): (_, Vec<_>)| ReportRow {
+                name,
+                experimental,
+                total: between(&findings, starts_at, ends_at),
+                before: between(&findings, before_starts_at, starts_at),
+            };
+            let mut rows: Vec<_> = named.into_iter().map(row).collect();
+            rows.sort_by_key(|row| (row.experimental, Reverse((row.total.found, row.before.found))));
+            rows
+        };
+        let day = |number: u64| starts_at.plus_millis(number * DAY_MILLIS);
+        let days = 0..ends_at.millis_since(starts_at) / DAY_MILLIS;
+        MonthReport {
+            month: starts_at.to_string().chars().take("2026-11".len()).collect(),
+            starts_at,
+            made_at: now,
+            total: between(&stable, starts_at, ends_at),
+            before: between(&stable, before_starts_at, starts_at),
+            days: days.map(|number| between(&stable, day(number), day(number + 1))).collect(),
+            by_rule: rows(&all.iter().collect::<Vec<_>>(), |one| Some(one.flag.rule().to_owned())),
+            by_reseller: rows(&stable, |one| one.origin.reseller.clone()),
+            by_lot: rows(&stable, |one| one.origin.lot.map(|lot| lot.to_string())),
+            by_region: rows(&stable, |one| one.origin.region.clone()),
+            missing: state.missing(&all, before_starts_at, ends_at),
+        }
+    }
+}
+
+impl WorkingState {
+    /// The number of the first flag that was raised at this time or later.
+    fn first_flag_since(&self, time: Timestamp) -> u32 {
+        let (mut low, mut high) = (0, self.flags.len() as u32);
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.flags.get(middle).is_some_and(|flag| flag.raised_at < time) {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        low
+    }
+
+    fn finding_in_report(&self, at: u32) -> Option<Finding<'_>> {
+        let (flag, case) = (self.flags.get(at)?, self.case_of_flag(at).map(|(_, case)| case));
+        let reviews = flag.confirmed.as_deref().into_iter().chain(flag.closed_by_person());
+        let decided = case.and_then(|case| case.decided.as_ref()).map(|decided| decided.at);
+        Some(Finding {
+            flag,
+            origin: flag.origin.as_deref().cloned().unwrap_or_else(|| self.origin_now(flag)),
+            is_right: self.is_right(at),
+            decided_at: reviews.map(|review| review.stamp).chain(decided).min(),
+            hit: case.filter(|case| case.step.is_some()).map(|case| self.hit_in(case, flag)),
+        })
+    }
+
+    fn hit_in(&self, case: &Case, flag: &Flag) -> Hit {
+        let given = |time: Timestamp| Some(time).filter(|time| *time > Timestamp::ZERO);
+        // A case of before level 11 does not say whom it hit.
+        let one_terminal = || {
+            let slot = flag.subject.device().and_then(|device| self.slot_of(&device));
+            Reach { terminals: 1, licensed: slot.is_some_and(|slot| self.has_customer(slot)).into() }
+        };
+        let ends = [case.ended_at, case.until].into_iter().filter_map(given);
+        Hit {
+            since: given(case.taken_at).unwrap_or(case.opened_at),
+            reach: case.reach.unwrap_or_else(one_terminal),
+            ended_at: ends.filter(|end| *end <= self.stamp).min(),
+            owner_freed_at: given(case.owner_freed_at),
+        }
+    }
+
+    fn missing(&self, findings: &[Finding<'_>], since: Timestamp, ends_at: Timestamp) -> Vec<String> {
+        let mut missing = Vec::new();
+        if self.stamp < ends_at {
+            missing.push("the month is not over, and is compared with a whole one".to_owned());
+        }
+        let old = findings.iter().filter(|one| one.flag.origin.is_none()).count();
+        if old > 0 {
+            missing.push(format!(
+                "an earlier version raised {old} of the findings in both months. Their reseller and region are today's or unknown, \
+                 each of their cases counts as one terminal, and most have no time of the attack"
+            ));
+        }
+        if let Some(restored) = self.restored_at().filter(|restored| *restored >= since) {
+            missing.push(format!(
+                "the cluster was restored from a backup at {restored}. What was found and decided after that backup is lost"
+            ));
+        }
+        missing
+    }
+}
+
+impl FindingCounts {
+    fn of(findings: &[&Finding<'_>], now: Timestamp) -> Self {
+        let judged = |as_right| count(findings.iter().filter(|one| one.is_right == as_right).count());
+        let delays = |end: fn(&Finding<'_>) -> Option<Timestamp>| {
+            Delays::of(
+                findings.iter().filter_map(|one| Some(end(one)?.millis_since(one.origin.began?))).collect(),
+            )
+        };
+        let mut counts = FindingCounts {
+            found: count(findings.len()),
+            confirmed: judged(Some(true)),
+            wrong: judged(Some(false)),
+            undecided: judged(None),
+            to_finding: delays(|one| Some(one.flag.raised_at)),
+            to_step: delays(|one| Some(one.hit.as_ref()?.since)),
+            to_decision: delays(|one| one.decided_at),
+            ..FindingCounts::default()
+        };
+        let mut by_subject = BTreeMap::<&FlagSubject, Vec<_>>::new();
+        for (one, hit) in findings.iter().filter_map(|one| Some((one, one.hit.as_ref()?))) {
+            by_subject.entry(&one.flag.subject).or_default().push((one.is_right, hit));
+        }
+        by_subject.values().for_each(|hits| counts.add_hits(hits, now));
+        counts
+    }
+
+    /// Adds the hits of one device or source. Its terminals count once, however often they were hit.
+    fn add_hits(&mut self, hits: &[(Option<bool>, &Hit)], now: Timestamp) {
+        let (mut terminals, mut undecided, mut honest, mut honest_now) = (0, 0, 0, 0);
+        for (is_right, hit) in hits {
+            let owner = u32::from(hit.owner_freed_at.is_some());
+            let others = match is_right {
+                Some(false) => hit.reach.terminals.saturating_sub(owner),
+                Some(true) | None => 0,
+            };
+            for (terminals, end) in [(owner, hit.owner_freed_at), (others, hit.ended_at)] {
+                let lasted = if terminals == 0 { 0 } else { end.unwrap_or(now).millis_since(hit.since) };
+                self.honest_hit_ms =
+                    self.honest_hit_ms.saturating_add(lasted.saturating_mul(terminals.into()));
+                self.honest_hit_longest_ms = self.honest_hit_longest_ms.max(lasted);
+            }
+            terminals = hit.reach.terminals.max(terminals);
+            undecided = undecided.max(if is_right.is_none() && owner == 0 { hit.reach.licensed } else { 0 });
+            honest = honest.max(owner + others);
+            honest_now = honest_now.max(if hit.ended_at.is_none() { others } else { 0 });
+        }
+        self.hit += terminals;
+        self.hit_undecided += undecided;
+        self.honest_hit += honest;
+        self.honest_hit_now += honest_now;
+    }
+}
+
+impl Delays {
+    fn of(mut millis: Vec<u64>) -> Option<Self> {
+        millis.sort_unstable();
+        let percentile =
+            |percent: usize| millis.get((millis.len() * percent).div_ceil(100).checked_sub(1)?).copied();
+        Some(Delays { findings: count(millis.len()), median_ms: percentile(50)?, p90_ms: percentile(90)? })
+    }
+}
+
+fn count(len: usize) -> u32 {
+    u32::try_from(len).unwrap_or(u32::MAX)
+}
