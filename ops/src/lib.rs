@@ -18,6 +18,7 @@ pub mod console;
 pub mod device_list;
 #[cfg(test)]
 mod fixtures;
+mod honest_fleet;
 pub mod ocsf;
 mod rollouts;
 pub mod scenarios;

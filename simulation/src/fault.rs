@@ -36,17 +36,21 @@ faults! {
     WrongClock => "wrong_clock",
     /// It connects from another network, perhaps in another region.
     Roaming => "roaming",
+    /// A provider gives a place another address.
+    NewAddress => "new_address",
     /// No terminal of a region reaches its node for minutes to an hour; then all return at once.
     RegionOutage => "region_outage",
     /// The leader fails, perhaps after it committed a batch and before it answered.
     FailOver => "fail_over",
     /// A node applies the log seconds late.
     LaggingNode => "lagging_node",
+    /// The flash loses writes that it had confirmed, so the terminal resumes an old session.
+    LostWrite => "lost_write",
     /// Both copies of the state are gone.
     LostState => "lost_state",
     /// A repair exchanged a part and the flash.
     HardwareExchanged => "hardware_exchanged",
-    /// The customer types the code of another terminal.
+    /// The customer types the code of another terminal, a voided one, or one that is not issued yet.
     WrongCode => "wrong_code",
     /// An update failed, and the boot loader started the other slot.
     UpdateFellBack => "update_fell_back",

@@ -4,18 +4,17 @@
 use crate::chance::Chance;
 use crate::clock::{DAY, MINUTE, at};
 use crate::factory::{Factory, Unit};
-use crate::terminal::{Place, StoredTerminal, Terminal};
+use crate::life::{Life, SOLD_IN_SHOP_MAX};
+use crate::terminal::{StoredTerminal, Terminal};
 use crate::world::World;
 use ::nodes::shared_projector::SharedProjector;
 use events::batch::{Batch, BatchId, stamped};
-use events::ids::{ClusterId, CodeBatchId, GATE, LogIndex};
+use events::ids::{ClusterId, CodeBatchId, LogIndex};
 use events::keyring::Keyring;
 use events::license::ActivationCode;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{
-    ClusterCreated, CodesIssued, Event, LevelRaised, PoliciesAdopted, ScenariosAdopted,
-};
-use projector::{Outcome, Projector, policy, scenario};
+use events::vocabulary::{ClusterCreated, CodeVoided, CodesIssued, Event, LevelRaised};
+use projector::{Outcome, Projector};
 use std::sync::Arc;
 
 /// The firmware version of the terminals.
@@ -26,6 +25,8 @@ const HEARTBEAT_MILLIS: u32 = 15 * MINUTE as u32;
 const LEASE_DAYS: [u64; 2] = [3, 30];
 /// One terminal in this many has the short lease.
 const SHORT_LEASES: usize = 4;
+/// One terminal in this many is new.
+const NEW_ONE_IN: usize = 20;
 /// The random sequence for everything that all worlds share.
 const STREAM: u64 = 1 << 33;
 
@@ -37,11 +38,24 @@ pub(crate) struct Size {
     pub new: usize,
 }
 
+impl Size {
+    pub fn of(terminals: usize) -> Self {
+        Size { terminals, new: terminals / NEW_ONE_IN }
+    }
+
+    pub fn is_new(self, terminal: usize) -> bool {
+        terminal + self.new >= self.terminals
+    }
+}
+
 /// What is the same in all worlds.
 pub(crate) struct SharedSetup {
     pub keyring: Arc<Keyring>,
     /// The activation code of each terminal's customer.
     pub codes: Vec<ActivationCode>,
+    /// Cards that were misprinted, and are sold all the same.
+    pub voided: Vec<ActivationCode>,
+    pub lives: Vec<Life>,
     pub size: Size,
     factory: Factory,
     units: Vec<Unit>,
@@ -78,21 +92,18 @@ impl SharedSetup {
         let factory = Factory::new();
         let units = factory.burn(size.terminals as u32);
         let keyring = Arc::new(Keyring::generate(&mut chance, ClusterId::from_bytes([5; 16])));
-        let codes = (0..size.terminals).map(|_| ActivationCode::generate(&mut chance)).collect();
-        SharedSetup { keyring, codes, size, factory, units }
+        let mut generate = |count| (0..count).map(|_| ActivationCode::generate(&mut chance)).collect();
+        let (codes, voided) = (generate(size.terminals), generate(SOLD_IN_SHOP_MAX));
+        SharedSetup { keyring, codes, voided, lives: Life::of_all(size), size, factory, units }
     }
 
-    /// The state before the first message of a terminal: a new cluster with the shipped scenarios and policies.
+    /// The state before the first message of a terminal: a new cluster that has adopted no rules yet.
     fn found(&self) -> Projector {
         let mut chance = Chance::of_stream(1, STREAM);
-        let (by, reason) = ("muster".to_owned(), "shipped with this version".to_owned());
         let cluster = self.keyring.cluster;
         let mut events: Vec<Event> = vec![
             ClusterCreated { cluster, generation: 1, heartbeat_millis: HEARTBEAT_MILLIS }.into(),
             LevelRaised { level: projector::SNAPSHOT_VERSION }.into(),
-            PoliciesAdopted { text: policy::SHIPPED.to_owned(), by: by.clone(), reason: reason.clone() }
-                .into(),
-            ScenariosAdopted { text: scenario::shipped().text(), by, reason }.into(),
         ];
         events.extend(self.factory.founded(&self.keyring, &mut chance));
         let provisioned = |unit: &Unit| self.factory.provisioned(unit, &self.keyring, at(0), &mut chance);
@@ -109,6 +120,7 @@ impl SharedSetup {
         let batch = |(number, days): (usize, u64)| {
             let is_of_batch = |terminal: &usize| terminal.is_multiple_of(SHORT_LEASES) == (number == 0);
             let codes = (0..self.codes.len()).filter(is_of_batch).map(|at| &self.codes[at]);
+            let codes = codes.chain(self.voided.iter().filter(|_| number == 0));
             CodesIssued {
                 batch: CodeBatchId::from_bytes([number as u8 + 1; 8]),
                 plan: Plan {
@@ -122,7 +134,9 @@ impl SharedSetup {
             }
             .into()
         };
-        LEASE_DAYS.into_iter().enumerate().map(batch).collect()
+        let void =
+            |code| CodeVoided { code: self.keyring.code_digest(code), reason: "misprinted".into() }.into();
+        LEASE_DAYS.into_iter().enumerate().map(batch).chain(self.voided.iter().map(void)).collect()
     }
 
     /// The boot check of a terminal whose flash chip was exchanged.
@@ -132,40 +146,18 @@ impl SharedSetup {
 }
 
 impl InitialState {
-    /// All terminals at their usual places. With `gate` each logs in to NATS as itself, otherwise as its shop.
+    /// All terminals at their usual places. With `gate` each logs in to NATS as itself, otherwise as its place.
     pub fn terminals(&self, base: &SharedSetup, gate: bool, chance: &mut Chance) -> Vec<Terminal> {
         let terminal = |(at, switched_off): (usize, &StoredTerminal)| {
             let unit = &base.units[at];
-            let mut terminal =
-                Terminal::new(unit.device, unit.check.clone(), home(at, base.size, gate), switched_off);
+            let home = base.lives[at].home(at, base.size.is_new(at), gate);
+            let mut terminal = Terminal::new(unit.device, unit.check.clone(), home, switched_off);
             terminal.codes.push(base.codes[at].clone());
             terminal.clock_fails = chance.happens(80);
             terminal
         };
         self.switched_off.iter().enumerate().map(terminal).collect()
     }
-}
-
-/// The usual place of a terminal. Most share the address of one mobile network; some are in shops, some in the other
-/// region.
-fn home(terminal: usize, size: Size, gate: bool) -> Place {
-    let (region, shop) = match terminal * 100 / size.terminals.max(1) {
-        0..70 => (0, 0),
-        70..85 => (0, 1 + terminal % 20),
-        85..95 => (1, 100),
-        _ => (1, 101 + terminal % 10),
-    };
-    place(region, shop, gate)
-}
-
-/// Another place, for a terminal that was moved.
-pub(crate) fn place_of_a_guest(region: usize, terminal: usize, home: &Place) -> Place {
-    place(region, 200 + terminal % 50, &*home.source == GATE)
-}
-
-fn place(region: usize, shop: usize, gate: bool) -> Place {
-    let source = if gate { GATE.into() } else { format!("shop-{shop}").into() };
-    Place { region, source, network: (shop as u64 + 1).to_le_bytes() }
 }
 
 #[allow(clippy::expect_used, reason = "the events are the simulation's own")]

@@ -17,35 +17,63 @@ mod factory;
 mod fault;
 mod flash;
 mod fleet;
+mod life;
 pub mod parallel;
 mod report;
+mod rules;
 mod terminal;
 mod world;
 
 pub use chance::Chance;
 pub use fault::{Fault, FaultCounts};
-pub use report::{Harm, Report, Story};
+pub use life::Life;
+pub use report::{Harm, Report, RuleHits, Story};
+pub use rules::Rules;
 
 use fleet::{Fleet, Size};
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
 use world::World;
 
 /// The default number of terminals in a world.
 pub const TERMINALS: usize = 2_000;
-/// One terminal in this many is new.
-const NEW_ONE_IN: usize = 20;
+/// The terminals of the world that judges rules before their adoption, which must take only seconds.
+const TERMINALS_BEFORE_ADOPTION: usize = 300;
 
 /// Simulates worlds with the seeds from `seed` on, until they had `faults` faults together. `progress` gets the sum after
 /// each world.
 #[must_use]
-pub fn simulate(terminals: usize, faults: u64, seed: u64, progress: impl FnMut(u64)) -> Report {
-    let size = Size { terminals, new: terminals / NEW_ONE_IN };
-    simulate_worlds(&Fleet::new(size), faults, seed, progress)
+pub fn simulate(
+    terminals: usize,
+    rules: &Rules,
+    faults: u64,
+    seed: u64,
+    progress: impl FnMut(u64),
+) -> Report {
+    simulate_worlds(&Fleet::new(Size::of(terminals)), rules, faults, seed, progress)
 }
 
-fn simulate_worlds(fleet: &Fleet, faults: u64, seed: u64, mut progress: impl FnMut(u64)) -> Report {
-    let mut report = Report { seed, ..Report::default() };
+/// Simulates one small world with rules that somebody is about to adopt. It is the same world each time.
+#[must_use]
+pub fn judge(rules: &Rules) -> Report {
+    static FLEET: OnceLock<Fleet> = OnceLock::new();
+    let fleet = FLEET.get_or_init(|| Fleet::new(Size::of(TERMINALS_BEFORE_ADOPTION)));
+    let mut report = Report::new(fleet, rules, 1);
+    let world = World::new(&fleet.base, &fleet.start, report.seed);
+    world.live(rules, &AtomicBool::new(false)).into_iter().for_each(|outcome| report.add(outcome));
+    report
+}
+
+fn simulate_worlds(
+    fleet: &Fleet,
+    rules: &Rules,
+    faults: u64,
+    seed: u64,
+    mut progress: impl FnMut(u64),
+) -> Report {
+    let mut report = Report::new(fleet, rules, seed);
     parallel::in_order(
-        |number, stop| World::new(&fleet.base, &fleet.start, seed.wrapping_add(number)).live(stop),
+        |number, stop| World::new(&fleet.base, &fleet.start, seed.wrapping_add(number)).live(rules, stop),
         |outcome| {
             report.add(outcome);
             progress(report.faults_total);
@@ -58,12 +86,14 @@ fn simulate_worlds(fleet: &Fleet, faults: u64, seed: u64, mut progress: impl FnM
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::atomic::AtomicBool;
+    use events::vocabulary::shared::OperationKind;
+    use projector::scenario::ScenarioSet;
 
     #[test]
     fn a_seed_repeats_every_byte_of_the_log_and_another_one_does_not() {
-        let fleet = Fleet::new(Size { terminals: 60, new: 6 });
-        let live = |seed| World::new(&fleet.base, &fleet.start, seed).live(&AtomicBool::new(false)).unwrap();
+        let (fleet, rules) = (Fleet::new(Size { terminals: 60, new: 6 }), Rules::shipped());
+        let live =
+            |seed| World::new(&fleet.base, &fleet.start, seed).live(&rules, &AtomicBool::new(false)).unwrap();
         let (first, again, other) = (live(7), live(7), live(8));
         assert_eq!(first, again);
         assert_ne!(first.digest, other.digest);
@@ -73,9 +103,74 @@ mod tests {
     #[test]
     fn a_report_is_the_same_however_many_threads_made_it() {
         let fleet = Fleet::new(Size { terminals: 20, new: 2 });
-        let report = || simulate_worlds(&fleet, 1_000, 3, |_| ());
+        let report = || simulate_worlds(&fleet, &Rules::shipped(), 1_000, 3, |_| ());
         let first = report();
         assert_eq!(first, report());
         assert!(first.faults_total >= 1_000 && first.worlds > 1);
+    }
+
+    /// A stable scenario that finds each device with more than `capacity` such signals.
+    fn scenario(name: &str, on: &str, condition: &str, capacity: u32) -> String {
+        let condition =
+            if condition.is_empty() { String::new() } else { format!("where = {{ {condition} }}") };
+        format!(
+            "[scenario.{name}]\nstatus = \"stable\"\non = \"{on}\"\n{condition}\ngroup_by = \"device\"\n\
+             capacity = {capacity}\nleak_every = \"30d\"\nraises = \"simulator\"\n"
+        )
+    }
+
+    fn judged(scenarios: &str, policies: Option<&str>) -> Report {
+        let scenarios = ScenarioSet::read_adopted(scenarios).unwrap();
+        let rules = Rules { scenarios, policies: policies.map(str::to_owned) };
+        let fleet = Fleet::new(Size { terminals: 100, new: 20 });
+        let mut report = Report::new(&fleet, &rules, 1);
+        report.add(World::new(&fleet.base, &fleet.start, 1).live(&rules, &AtomicBool::new(false)).unwrap());
+        report
+    }
+
+    #[test]
+    fn each_life_gives_the_signals_by_which_a_careless_rule_finds_it() {
+        let careless = [
+            ("forks", "fork", "new_address = true", 0, &[Life::Carrier, Life::Hotel][..]),
+            ("moves", "moved", "", 4, &[Life::Ferry]),
+            ("parts", "activated", "mismatched = true", 0, &[Life::Repair]),
+            ("void", "code_reused", "reason = \"void\"", 0, &[Life::ShopSale]),
+            ("used", "code_reused", "reason = \"used\"", 0, &[Life::Family, Life::SecondHand]),
+            ("guesses", "code_refused", "known = false", 5, &[Life::EarlyCard]),
+        ];
+        let text: String = careless
+            .iter()
+            .map(|(name, on, condition, capacity, _)| scenario(name, on, condition, *capacity))
+            .collect();
+        let report = judged(&text, None);
+        for (name, .., lives) in careless {
+            let found = report.rules.get(name).map(|hits| &hits.lives);
+            assert!(
+                lives.iter().all(|life| found.is_some_and(|found| found.contains_key(life))),
+                "{name}: {found:?}"
+            );
+        }
+        assert_eq!((report.hit, report.without_service), (0, 0));
+    }
+
+    #[test]
+    fn a_rule_that_finds_each_new_customer_counts_all_of_them_also_those_that_the_breaker_spares() {
+        let rules = scenario("new", "activated", "first = true", 0)
+            + &scenario("pallet", "activated", "lot = \"lot_g40r40g\"", 0);
+        let policy = |ladder| format!("[policy.new]\nwhen = {{ scenario = \"new\" }}\nladder = [{ladder}]\n");
+        let report = judged(&rules, Some(&policy("{ restrict = \"30d\" }")));
+        let hits = &report.rules["new"];
+        assert_eq!((hits.findings, report.hit), (20, 20));
+        assert_eq!(hits.steps[&OperationKind::Restrict] + hits.held, 20);
+        assert_eq!(report.not_judged, ["scenario pallet"]);
+
+        let asks_first = policy("{ challenge = [\"otp\"], within = \"1d\" }, { restrict = \"30d\" }");
+        let report = judged(&rules, Some(&asks_first));
+        assert_eq!(
+            report.rules["new"].steps,
+            [(OperationKind::Challenge, 20)].into(),
+            "honest terminals answer"
+        );
+        assert_eq!(report.hit, 0);
     }
 }

@@ -2,8 +2,13 @@
 
 use crate::clock::HOUR;
 use crate::fault::FaultCounts;
+use crate::fleet::Fleet;
+use crate::life::Life;
+use crate::rules::Rules;
 use crate::world::Outcome;
+use events::vocabulary::shared::OperationKind;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// What must not happen to an honest terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -38,6 +43,39 @@ pub struct Report {
     pub without_service: u64,
     /// One for each of these terminals and findings.
     pub stories: Vec<Story>,
+    /// Terminals that lost something, or that only the breaker spared.
+    pub hit: u64,
+    /// The rules that found somebody, experimental ones too: a scenario by its name, a proof by the kind of its flag.
+    pub rules: BTreeMap<String, RuleHits>,
+    /// Rules that name a lot, a device or another subject that the honest fleet does not have.
+    pub not_judged: Vec<String>,
+}
+
+/// Whom one rule found, and what followed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RuleHits {
+    /// False for an experimental scenario.
+    pub stable: bool,
+    pub findings: u64,
+    /// The terminals that its findings name, by their life.
+    pub lives: BTreeMap<Life, u64>,
+    /// The terminals that each step hit.
+    pub steps: BTreeMap<OperationKind, u64>,
+    /// Further terminals, for which the breaker held a step.
+    pub held: u64,
+    /// Findings for which people were asked to allow a step.
+    pub asked: u64,
+}
+
+impl RuleHits {
+    fn add(&mut self, more: RuleHits) {
+        self.stable |= more.stable;
+        self.findings += more.findings;
+        self.held += more.held;
+        self.asked += more.asked;
+        more.lives.into_iter().for_each(|(life, count)| *self.lives.entry(life).or_default() += count);
+        more.steps.into_iter().for_each(|(step, count)| *self.steps.entry(step).or_default() += count);
+    }
 }
 
 /// One harmed terminal or wrong finding, with its history.
@@ -53,6 +91,10 @@ pub struct Story {
 }
 
 impl Report {
+    pub(crate) fn new(fleet: &Fleet, rules: &Rules, seed: u64) -> Self {
+        Report { seed, not_judged: rules.naming_others(&fleet.start.fold), ..Report::default() }
+    }
+
     #[must_use]
     pub fn nobody_was_harmed(&self) -> bool {
         self.stories.is_empty()
@@ -65,6 +107,8 @@ impl Report {
         self.terminals += world.terminals;
         self.hours += world.millis / HOUR;
         self.heartbeats += world.heartbeats;
+        self.hit += world.hit;
+        world.rules.into_iter().for_each(|(rule, hits)| self.rules.entry(rule).or_default().add(hits));
         for story in world.harmed {
             *match story.harm {
                 Harm::Restricted => &mut self.wrongly_restricted,

@@ -67,6 +67,8 @@ pub(crate) struct Terminal {
     /// How often a code was typed since the last boot.
     typed: u32,
     flash: SimulatedFlash,
+    /// What the flash held when the terminal booted last.
+    flash_at_boot: Image,
     running: Option<RunningAgent>,
     boots: u32,
     story: VecDeque<(u64, Fault)>,
@@ -103,6 +105,7 @@ impl Terminal {
             name: device.to_string(),
             typed: 0,
             flash: SimulatedFlash::holding(&switched_off.flash),
+            flash_at_boot: switched_off.flash.clone(),
             running: None,
             boots: 0,
             story: VecDeque::new(),
@@ -139,6 +142,7 @@ impl Terminal {
     ) -> Power {
         self.boots += 1;
         self.typed = 0;
+        self.flash_at_boot = self.flash.image();
         if let Some(steps) = fails_in {
             self.flash.fail_in(steps);
         }
@@ -154,11 +158,11 @@ impl Terminal {
         Power::On
     }
 
-    /// The customer types the code before the terminal asks for it.
-    pub fn type_code(&mut self, millis: u64, chance: &mut Chance) {
+    /// The customer types a code, whether the terminal asks for one or not.
+    pub fn type_code(&mut self, code: ActivationCode, millis: u64, chance: &mut Chance) {
         let now = self.now(millis);
-        if let (Some(running), Some(code)) = (&mut self.running, self.codes.last()) {
-            running.machine.handle_command(Command::Activate(code.clone()), now, chance);
+        if let Some(running) = &mut self.running {
+            running.machine.handle_command(Command::Activate(code), now, chance);
         }
     }
 
@@ -235,6 +239,11 @@ impl Terminal {
     /// Replaces the flash by an empty one.
     pub fn forget_state(&mut self) {
         self.flash = SimulatedFlash::default();
+    }
+
+    /// The flash of a terminal that is off loses all writes since the last boot.
+    pub fn lose_writes(&mut self) {
+        self.flash = SimulatedFlash::holding(&self.flash_at_boot);
     }
 
     pub fn stored(&self) -> StoredTerminal {

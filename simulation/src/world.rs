@@ -12,6 +12,8 @@
 mod days;
 mod first_day;
 mod harm;
+mod hits;
+mod lives;
 mod node_work;
 mod packets;
 
@@ -20,15 +22,17 @@ use crate::clock::WorldClock;
 use crate::cluster::{Cluster, NODES};
 use crate::fault::{Fault, FaultCounts};
 use crate::fleet::{InitialState, SharedSetup};
-use crate::report::Story;
+use crate::report::{RuleHits, Story};
 use crate::terminal::{Power, Terminal};
 use ::nodes::bus::Message;
 use ::nodes::ingress::stepped::BatchUnderWay;
 use bytes::Bytes;
 use days::Incident;
 use edge_agent::machine::RequestId;
+use events::ids::FlagId;
+use lives::LifeEvent;
 use packets::PacketFaults;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The result of one world.
@@ -39,6 +43,8 @@ pub(crate) struct Outcome {
     pub millis: u64,
     pub heartbeats: u64,
     pub harmed: Vec<Story>,
+    pub hit: u64,
+    pub rules: BTreeMap<String, RuleHits>,
     /// The digest of the state, which is the same for each run of a seed.
     pub digest: [u8; 32],
 }
@@ -47,6 +53,8 @@ pub(crate) struct World<'a> {
     base: &'a SharedSetup,
     clock: Arc<WorldClock>,
     seed: u64,
+    /// Terminals log in with their burned key, and not with the password of their place.
+    gate: bool,
     chance: Chance,
     cluster: Cluster,
     schedules: [NodeSchedule; NODES],
@@ -62,6 +70,8 @@ pub(crate) struct World<'a> {
     leader_fails: bool,
     faults: FaultCounts,
     harmed: Vec<Story>,
+    /// Findings for which the breaker held a step.
+    held: BTreeSet<FlagId>,
     /// Heartbeats in the log before this world began.
     heartbeats_before: u64,
 }
@@ -81,6 +91,7 @@ enum Event {
     SwitchOff(usize),
     Wake(usize),
     Incident(Incident),
+    Life(LifeEvent),
     /// A message reaches the NATS servers of a region.
     Up {
         region: usize,
@@ -118,13 +129,14 @@ impl<'a> World<'a> {
     /// All terminals are switched off.
     pub fn new(base: &'a SharedSetup, start: &InitialState, seed: u64) -> Self {
         let mut chance = Chance::of_stream(seed, 1);
-        // In most clusters terminals log in with their burned key; in some they use a shop's password.
-        let gate = !chance.happens(250);
+        // Three clusters in four have a gate.
+        let gate = seed % 4 != 3;
         let clock = Arc::new(WorldClock::new(start.millis));
         let cluster = Cluster::new(&base.keyring, &start.fold, &clock, Chance::of_stream(seed, 2), gate);
         let mut world = World {
             base,
             seed,
+            gate,
             clock,
             cluster,
             schedules: [NodeSchedule::default(); NODES],
@@ -137,6 +149,7 @@ impl<'a> World<'a> {
             leader_fails: false,
             faults: FaultCounts::default(),
             harmed: Vec::new(),
+            held: BTreeSet::new(),
             heartbeats_before: start.fold.counts().heartbeats,
         };
         world.plan(0, Event::Lead);
@@ -168,6 +181,7 @@ impl<'a> World<'a> {
             Event::SwitchOff(terminal) => self.switch_off(terminal),
             Event::Wake(terminal) => self.wake(terminal),
             Event::Incident(what) => self.happens(what),
+            Event::Life(what) => self.happens_in_life(what),
             Event::Up { region, message } => self.arrives(region, message),
             Event::Down { terminal, boot, request, answer } => {
                 self.answered(terminal, boot, request, &answer);

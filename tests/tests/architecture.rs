@@ -210,7 +210,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 6] = [
             "top",
         ],
     ),
-    ("ops", &["spent", "device_list", "scenarios", "ocsf", "rollouts", "console", "cli"]),
+    ("ops", &["spent", "device_list", "scenarios", "honest_fleet", "ocsf", "rollouts", "console", "cli"]),
     (
         "testbed",
         &[

@@ -2,9 +2,11 @@
 
 use crate::api::Api;
 use crate::exit::catch_refusal;
+use crate::output::{counted, joined};
 use anyhow::Result;
 use events::ids::LogIndex;
 use nodes::api::shapes::ScenariosInForce;
+use projector::scenario::{BackTestReport, Reactions};
 
 /// None are adopted at a node of an earlier version.
 pub async fn in_force(api: &Api) -> Result<ScenariosInForce> {
@@ -17,4 +19,23 @@ pub async fn in_force(api: &Api) -> Result<ScenariosInForce> {
 #[must_use]
 pub fn adopted_at(known: &ScenariosInForce) -> LogIndex {
     known.adopted.as_ref().map_or(0, |adopted| adopted.index)
+}
+
+/// Whom tested rules would have hit that was not hit in reality, in one sentence.
+#[must_use]
+pub fn steps_in_words(tested: &BackTestReport) -> String {
+    let Reactions { steps, paying, banned, held_most, .. } = &tested.reactions;
+    let steps = steps.iter().filter(|(_, devices)| devices.more > 0);
+    let mut more: Vec<_> =
+        steps.map(|(step, devices)| format!("{step} for {}", counted(devices.more, "more device"))).collect();
+    more.extend((banned.more > 0).then(|| format!("a ban for {}", counted(banned.more, "more source"))));
+    more.extend((*held_most > 0).then(|| format!("the breaker holds up to {}", counted(*held_most, "step"))));
+    match more.is_empty() {
+        true => "on history, nobody more would have been hit".to_owned(),
+        false => format!(
+            "on history: {}; {} more with a license would have lost something",
+            joined(more, ", "),
+            paying.more
+        ),
+    }
 }

@@ -9,6 +9,7 @@ use nodes::api::shapes::{Done, Policies, ScenariosInForce};
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
+use simulation::Rules;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Subjects of one step that are shown; --json has more.
@@ -26,6 +27,11 @@ impl RulesInForce {
             policies: api.get("/v1/policies").await?,
             scenarios: api.get("/v1/scenarios").await?,
         })
+    }
+
+    pub(super) fn rules(&self) -> Result<Rules> {
+        let policies = self.policies.adopted.as_ref().map(|adopted| adopted.text.clone());
+        Ok(Rules { scenarios: super::scenario::set_of(&self.scenarios)?, policies })
     }
 
     pub(super) fn policies_since(&self) -> LogIndex {

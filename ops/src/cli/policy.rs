@@ -9,7 +9,7 @@ use super::answer::fields;
 use super::back_test::human_report;
 use super::replay::Files;
 use super::replay::what_if::{SignalOptions, back_test};
-use adopt::AdoptArguments;
+use adopt::{AdoptArguments, TestArguments};
 use anyhow::Result;
 use clap::Subcommand;
 use control::exit::{CHECK_FAILED, answered, coded, usage};
@@ -36,24 +36,26 @@ pub(crate) enum PolicyCommand {
         #[arg(long)]
         shipped: bool,
     },
-    /// Check a file of policies, and show what it would do at once
+    /// Check a file of policies, and show whom it would hit: on history, in the honest fleet, and at once
     Check {
         /// The file (TOML)
         file: PathBuf,
         /// Only read the file, without a cluster
-        #[arg(long, conflicts_with = "data")]
+        #[arg(long, conflicts_with_all = ["data", "since"])]
         offline: bool,
         /// Show what it would have done in this log: a node's data directory, and again for its archive (`muster replay
         /// what-if` can do more)
-        #[arg(long, value_name = "DIR")]
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["blind", "since"])]
         data: Vec<PathBuf>,
         /// The cluster's keyring, for --data [default: the one that the context names]
         #[arg(long, value_name = "FILE", requires = "data")]
         keyring: Option<PathBuf>,
+        #[command(flatten)]
+        test: TestArguments,
     },
     /// Adopt a file of policies, which replaces the present ones
     ///
-    /// First it shows which policies change, and which devices and sources that would hit at once.
+    /// First it shows which policies change, and whom they would hit: on history, in the honest fleet, and at once.
     Adopt(AdoptArguments),
 }
 
@@ -64,7 +66,7 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<()> {
         PolicyCommand::Check { file, data, keyring, .. } if !data.is_empty() => {
             try_out(global, &file, &Files::of(data, keyring))
         }
-        PolicyCommand::Check { file, offline, .. } => adopt::check(global, &file, offline).await,
+        PolicyCommand::Check { file, offline, test, .. } => adopt::check(global, &file, offline, &test).await,
         PolicyCommand::Adopt(arguments) => adopt::adopt(global, arguments).await,
     }
 }

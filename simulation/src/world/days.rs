@@ -7,15 +7,16 @@ use crate::clock::{DAY, HOUR, MINUTE, SECOND, WallClock};
 use crate::cluster::{LAG_USUAL, NODES};
 use crate::fault::Fault;
 use crate::fleet::{self, Size};
+use crate::life::{EVENINGS, Site};
+use crate::rules::Rules;
 use crate::terminal::{Place, Power};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const EVENINGS: u64 = 3;
 /// People switch their terminals on within this time.
-const SPREAD: u64 = 90 * MINUTE;
+pub(super) const SPREAD: u64 = 90 * MINUTE;
 /// How long a terminal stays on.
 const STAYS_ON: [u64; 2] = [40 * MINUTE, 150 * MINUTE];
-const EVENING: u64 = SPREAD + STAYS_ON[1];
+pub(super) const EVENING: u64 = SPREAD + STAYS_ON[1];
 /// Within this time after the last fault each terminal must have its service.
 const RECOVERY_MAX: u64 = DAY;
 /// Steps of flash and network from the start of a boot to the first heartbeats.
@@ -61,12 +62,14 @@ pub(super) enum Incident {
 
 impl World<'_> {
     /// Simulates all days. None if `stop` was set.
-    pub fn live(mut self, stop: &AtomicBool) -> Option<Outcome> {
+    pub fn live(mut self, rules: &Rules, stop: &AtomicBool) -> Option<Outcome> {
+        self.cluster.commit(&rules.adoptions());
         let began = self.now();
         for evening in 0..EVENINGS {
-            let starts = began + evening * DAY;
+            let starts = began + evening as u64 * DAY;
             self.pass(starts);
             self.plan_evening(evening);
+            self.plan_lives(evening);
             // In steps, so that `stop` ends it soon.
             for step in 1..=EVENING / (10 * MINUTE) {
                 self.pass(starts + step * 10 * MINUTE);
@@ -75,14 +78,14 @@ impl World<'_> {
                 }
             }
         }
-        self.pass(began + EVENINGS * DAY);
+        self.pass(began + EVENINGS as u64 * DAY);
         self.end_faults();
         self.recover();
         self.judge_all();
         Some(self.outcome(began))
     }
 
-    fn plan_evening(&mut self, evening: u64) {
+    fn plan_evening(&mut self, evening: usize) {
         if evening == 0 {
             self.mix_up_codes();
         }
@@ -115,10 +118,8 @@ impl World<'_> {
         let Size { terminals, new } = self.base.size;
         for terminal in terminals - new..terminals {
             if self.chance.happens(WRONG_CODES) {
-                let other = self.chance.index(terminals - new);
-                let code = self.base.codes[other].clone();
-                self.terminals[terminal].codes.push(code);
-                self.fault(terminal, Fault::WrongCode);
+                let (base, other) = (self.base, self.chance.index(terminals - new));
+                self.types_first(terminal, &base.codes[other]);
             }
         }
     }
@@ -182,11 +183,15 @@ impl World<'_> {
             self.fault(terminal, Fault::LostState);
         }
         if self.chance.happens(of_boots::REPAIRED) {
-            let emmc = format!("spare-{}", self.chance.below(1 << 20));
-            self.terminals[terminal].check = self.base.repaired(terminal, &emmc);
-            self.terminals[terminal].forget_state();
-            self.fault(terminal, Fault::HardwareExchanged);
+            self.exchange_flash(terminal);
         }
+    }
+
+    pub(super) fn exchange_flash(&mut self, terminal: usize) {
+        let emmc = format!("spare-{}", self.chance.below(1 << 20));
+        self.terminals[terminal].check = self.base.repaired(terminal, &emmc);
+        self.terminals[terminal].forget_state();
+        self.fault(terminal, Fault::HardwareExchanged);
     }
 
     /// In an orderly way, or by cutting the power.
@@ -230,8 +235,7 @@ impl World<'_> {
             Incident::Roams(terminal) => {
                 self.fault(terminal, Fault::Roaming);
                 let region = self.chance.index(NODES);
-                let elsewhere = fleet::place_of_a_guest(region, terminal, &self.terminals[terminal].home);
-                self.moves(terminal, elsewhere);
+                self.moves(terminal, Site::Guest(terminal % 50).place(region, self.gate));
                 let back = self.chance.between(HOUR, 30 * HOUR);
                 self.plan(back, Event::Incident(Incident::ReturnsHome(terminal)));
             }
@@ -259,7 +263,7 @@ impl World<'_> {
         }
     }
 
-    fn moves(&mut self, terminal: usize, place: Place) {
+    pub(super) fn moves(&mut self, terminal: usize, place: Place) {
         let one = &mut self.terminals[terminal];
         if one.place != place {
             let (device, network) = (one.device, place.network);
@@ -304,7 +308,7 @@ impl World<'_> {
         }
     }
 
-    /// Switches all terminals on, without further faults. Ends once each has its service, or after a day.
+    /// Switches all terminals on, without further faults. Ends once each has its service or is restricted, or after a day.
     fn recover(&mut self) {
         let ends = self.now() + RECOVERY_MAX;
         for terminal in 0..self.terminals.len() {
@@ -313,7 +317,8 @@ impl World<'_> {
             self.terminals[terminal].acknowledged = 0;
             self.plan(on, Event::SwitchOn(terminal));
         }
-        while self.now() < ends && !(0..self.terminals.len()).all(|terminal| self.has_service(terminal)) {
+        while self.now() < ends && (0..self.terminals.len()).any(|terminal| self.waits_for_service(terminal))
+        {
             self.pass(self.now() + 10 * MINUTE);
         }
     }

@@ -4,7 +4,7 @@
 use super::World;
 use super::packets::read_inbox;
 use crate::chance::Chance;
-use crate::clock::{DAY, HOUR, MINUTE};
+use crate::clock::{DAY, MINUTE};
 use crate::fleet::InitialState;
 use crate::terminal::Terminal;
 use bytes::Bytes;
@@ -16,6 +16,9 @@ use std::thread;
 /// The first random sequence of the terminals.
 const STREAM: u64 = 1 << 34;
 
+/// The time until the worlds begin. After a week the fold takes an address for a terminal's home.
+const SETTLING: u64 = 8 * DAY;
+
 /// The answer to a terminal, if there is one.
 type Reply = Option<(RequestId, Bytes)>;
 
@@ -26,9 +29,10 @@ impl World<'_> {
         for one in &self.terminals[..count] {
             self.cluster.note_login(one.device, one.place.network);
         }
-        let hellos = self.on_all_cores(count, 0, |_, one, chance| {
+        let codes = &self.base.codes;
+        let hellos = self.on_all_cores(count, 0, |terminal, one, chance| {
             let _on = one.boot(began, &public, None, chance);
-            one.type_code(began, chance);
+            one.type_code(codes[terminal].clone(), began, chance);
         });
         let mut heard = self.ask_first_node(hellos);
         // A ticket, then the grant.
@@ -53,7 +57,7 @@ impl World<'_> {
         let fold = self.cluster.read(Projector::clone);
         InitialState {
             fold,
-            millis: now + HOUR,
+            millis: now + SETTLING,
             switched_off: self.terminals.iter().map(Terminal::stored).collect(),
         }
     }

@@ -48,6 +48,7 @@ impl World<'_> {
                 Change::SourceBanned { source, .. } => {
                     self.harmed(Harm::Restricted, &FlagSubject::Source(source), "is banned".to_owned());
                 }
+                Change::OperationHeld { flag, .. } => drop(self.held.insert(flag)),
                 _ => {}
             }
         }
@@ -107,13 +108,21 @@ impl World<'_> {
             })
     }
 
+    /// A restricted terminal does not wait: it is reported already.
+    pub(super) fn waits_for_service(&self, terminal: usize) -> bool {
+        let name = || FlagSubject::Device(self.terminals[terminal].device).to_string();
+        let is_restricted = |story: &Story| story.harm == Harm::Restricted && story.whom == name();
+        !self.has_service(terminal) && !self.harmed.iter().any(is_restricted)
+    }
+
     pub(super) fn judge_all(&mut self) {
         let now = self.now();
         for terminal in 0..self.terminals.len() {
             let one = &self.terminals[terminal];
-            let what = if !self.has_service(terminal) {
+            let what = if self.waits_for_service(terminal) {
                 format!("{}, {:?}, {} verdicts in a calm day", one.phase(), one.standing(), one.acknowledged)
-            } else if terminal % ASKED_FOR_LICENSE == 0 && !one.has_license(now) {
+            } else if terminal % ASKED_FOR_LICENSE == 0 && self.has_service(terminal) && !one.has_license(now)
+            {
                 "no license token".to_owned()
             } else {
                 continue;
@@ -126,7 +135,10 @@ impl World<'_> {
     pub(super) fn outcome(self, began: u64) -> Outcome {
         let (heartbeats, digest) =
             self.cluster.read(|fold| (fold.counts().heartbeats, fold.clone().digest()));
+        let (rules, hit) = self.cluster.read(|fold| self.hits(fold));
         Outcome {
+            hit,
+            rules,
             faults: self.faults.clone(),
             terminals: self.terminals.len() as u64,
             millis: self.now() - began,
@@ -141,7 +153,7 @@ fn takes(legitimacy: Legitimacy) -> bool {
     matches!(legitimacy, Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired)
 }
 
-fn takes_by(kind: OperationKind) -> bool {
+pub(super) fn takes_by(kind: OperationKind) -> bool {
     match kind {
         OperationKind::Notify | OperationKind::Challenge | OperationKind::Rekey => false,
         OperationKind::OfferUpdate | OperationKind::Reinstate => false,

@@ -1,24 +1,45 @@
-//! `muster policy check` and `adopt`: shows what other policies would change, and whom they would hit at once.
+//! `muster policy check` and `adopt`: shows what other policies would change, and whom they would hit: on history, in the
+//! honest fleet, and at once.
 
 use super::{human_policies, human_policy, human_when, read};
 use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
+use crate::cli::replay::past_time;
 use crate::cli::{Global, Signature};
 use crate::cli::{lot, scenario};
+use crate::honest_fleet::HonestFleet;
 use crate::scenarios::at;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use control::api::Api;
-use control::exit::{CHECK_FAILED, answered};
+use control::exit::{CHECK_FAILED, answered, in_words};
 use control::output::{Format, joined, line};
+use control::views::scenarios::steps_in_words;
+use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText};
+use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios};
 use projector::AdoptionPreview;
 use projector::policy::{FindingType, Policy, PolicyTargets};
 use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, Status};
 use serde::Serialize;
+use simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// Without `--since`, policies are tested on this much history, and a node gets this much time for it.
+const HISTORY_MILLIS: u64 = 30 * 86_400_000;
+const HISTORY_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Args)]
+pub(crate) struct TestArguments {
+    /// Do not test them on history and on the honest fleet
+    #[arg(long)]
+    blind: bool,
+    /// Test them on history from this time on (7d, 2026-11-22), however long that takes [default: 30d, if a node can do it
+    /// within 10 seconds]
+    #[arg(long, value_name = "TIME", value_parser = past_time, allow_hyphen_values = true, conflicts_with = "blind")]
+    since: Option<Timestamp>,
+}
 
 #[derive(Args)]
 pub(crate) struct AdoptArguments {
@@ -32,6 +53,8 @@ pub(crate) struct AdoptArguments {
     /// Do not ask for a confirmation
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    test: TestArguments,
 }
 
 /// What a file of policies would change, and what it would do at once.
@@ -45,17 +68,26 @@ struct PolicyPlan {
     on_trial: Vec<String>,
     preview: AdoptionPreview,
     #[serde(skip_serializing_if = "Option::is_none")]
+    back_test: Option<BackTestReport>,
+    /// Why no node tested them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_tested: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    honest_fleet: Option<HonestFleet>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     adopted: Option<Done>,
 }
 
-pub(super) async fn check(global: &Global, file: &Path, offline: bool) -> Result<()> {
+pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &TestArguments) -> Result<()> {
     let (text, policies) = read(file)?;
     if offline {
         let planned = PolicyPlan { policies, ..PolicyPlan::default() };
         return global.print(&planned, |planned| human_policies(&planned.policies));
     }
     let api = global.api().context("without a cluster, --offline checks the file alone")?;
-    let planned = plan(&api, &RulesInForce::read(&api).await?, file, text).await?;
+    let in_force = RulesInForce::read(&api).await?;
+    let mut planned = plan(&api, &in_force, file, text.clone()).await?;
+    planned.test(&api, &in_force, text, test).await?;
     let too_much = planned.preview.devices > planned.preview.allowed;
     global.print(&planned, |planned| {
         // The plan shows new ones whole.
@@ -81,6 +113,49 @@ async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> 
     Ok(planned(before, policies, &scenarios, preview))
 }
 
+impl PolicyPlan {
+    /// Tests the policies with the scenarios in force. A history that cannot be tested stops no adoption.
+    async fn test(
+        &mut self,
+        api: &Api,
+        in_force: &RulesInForce,
+        text: String,
+        how: &TestArguments,
+    ) -> Result<()> {
+        if how.blind {
+            return Ok(());
+        }
+        let honest_fleet =
+            HonestFleet::judged_by(Rules { policies: Some(text.clone()), ..in_force.rules()? });
+        let (honest_fleet, history) = tokio::join!(honest_fleet, on_history(api, text, how.since));
+        self.honest_fleet = Some(honest_fleet?);
+        match history {
+            Ok(report) => self.back_test = Some(report),
+            Err(error) => self.not_tested = Some(in_words(&error)),
+        }
+        Ok(())
+    }
+}
+
+async fn on_history(api: &Api, text: String, since: Option<Timestamp>) -> Result<BackTestReport> {
+    let lately = Timestamp::from_millis(control::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
+    let (api, asked) =
+        (api.patient(), TryScenarios { since: since.or(Some(lately)), text: None, policies: Some(text) });
+    let tested = api.post_once("/v1/scenarios/back-test", &asked);
+    let report: BackTestReport = match since {
+        Some(_) => tested.await?,
+        None => tokio::time::timeout(HISTORY_WITHIN, tested).await.map_err(|_| {
+            anyhow!(
+                "the node needs more than {} s for 30 days; with --since the command waits for it",
+                HISTORY_WITHIN.as_secs()
+            )
+        })??,
+    };
+    // A node of an earlier version answers so.
+    ensure!(report.through > 0, "the node lacks the oldest entries of its log");
+    Ok(report)
+}
+
 fn planned(
     before: &[Policy],
     policies: Vec<Policy>,
@@ -101,7 +176,7 @@ fn planned(
         !policy.simulate && policy.scenarios.as_ref().is_some_and(|names| names.iter().all(is_on_trial))
     };
     let on_trial = policies.iter().filter(waits).map(|policy| policy.name.clone()).collect();
-    PolicyPlan { policies, changes, unanswered, on_trial, preview, adopted: None }
+    PolicyPlan { policies, changes, unanswered, on_trial, preview, ..PolicyPlan::default() }
 }
 
 /// Refuses policies for scenarios or lots that do not exist, with file and line. Nodes refuse them, too.
@@ -163,17 +238,30 @@ fn human_plan(planned: &PolicyPlan) -> String {
              count what the policy would do\n"
         ));
     }
+    if let Some(tested @ BackTestReport { from, until, .. }) = &planned.back_test {
+        text.push_str(&format!("tested on history from {from} to {until}\n{}\n", steps_in_words(tested)));
+    }
+    if let Some(why) = &planned.not_tested {
+        text.push_str(&format!("not tested on history: {why}\n"));
+    }
+    if let Some(fleet) = &planned.honest_fleet {
+        text.push_str(&format!("\n{}", fleet.in_words(|_| false)));
+    }
     format!("{text}\n{}", human_preview(preview, "at once")).trim_end().to_owned()
 }
 
 pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<()> {
-    let AdoptArguments { file, signature: Signature { reason, by }, beyond_breaker, yes } = arguments;
+    let AdoptArguments { file, signature: Signature { reason, by }, beyond_breaker, yes, test } = arguments;
     let (api, (text, _)) = (global.api()?, read(&file)?);
     let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;
     let planned = loop {
         let in_force = RulesInForce::read(&api).await?;
-        let planned = plan(&api, &in_force, &file, request.text.clone()).await?;
+        let mut planned = plan(&api, &in_force, &file, request.text.clone()).await?;
+        // Who only removes policies may be in a hurry.
+        if planned.changes.iter().any(|change| change.change != "removed") {
+            planned.test(&api, &in_force, request.text.clone(), &test).await?;
+        }
         if !is_json {
             line(&format!("{}\n", human_plan(&planned)))?;
         }

@@ -109,11 +109,11 @@ fn refuse_nothing(since: Option<Moment>, report: &BackTestReport) -> Result<()> 
     if is_later { Err(coded(USAGE, what)) } else { Ok(()) }
 }
 
-fn scenarios_at(path: &Path) -> Result<ScenarioSet> {
+pub(in crate::cli) fn scenarios_at(path: &Path) -> Result<ScenarioSet> {
     if path == Path::new(SHIPPED) && !path.exists() { Ok(shipped()) } else { scenarios::read(path) }
 }
 
-fn policies_at(path: &Path) -> Result<String> {
+pub(in crate::cli) fn policies_at(path: &Path) -> Result<String> {
     if path == Path::new(SHIPPED) && !path.exists() {
         return Ok(projector::policy::SHIPPED.to_owned());
     }

@@ -1,17 +1,19 @@
-//! `muster scenario adopt`, `add` and `remove`: shows what other scenarios would change, tests them on history where that
-//! tells something new, and adopts them.
+//! `muster scenario adopt`, `add` and `remove`: shows what other scenarios would change, tests them on history and on the
+//! honest fleet where that tells something new, and adopts them.
 
 use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::what_if::{SignalOptions, back_test, back_test_from_state};
 use crate::cli::replay::{Files, past_time};
 use crate::cli::{Global, Signature};
+use crate::honest_fleet::HonestFleet;
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;
 use control::exit::{REFUSED, code_of, in_words, refusal_of, refused};
 use control::offline::{Moment, Span};
 use control::output::{Format, line};
+use control::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use nodes::api::shapes::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
@@ -22,6 +24,7 @@ use projector::scenario::{
 };
 use projector::view::FlagView;
 use serde::Serialize;
+use simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -31,10 +34,10 @@ const FOUND_SHOWN: usize = 3;
 #[derive(Args)]
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("adopted")))]
 pub(crate) struct AdoptionArguments {
-    /// Do not test them on history first
+    /// Do not test them on history and on the honest fleet first
     #[arg(long)]
     blind: bool,
-    /// Test them on history, show what would change, and adopt nothing
+    /// Test them, show what would change, and adopt nothing
     #[arg(long, conflicts_with = "blind")]
     dry_run: bool,
     /// Test them on the log in a node's data directory, not on a running node: for a fleet that is too large for that. The
@@ -62,6 +65,8 @@ struct ScenarioPlan {
     /// Why no node tested them.
     #[serde(skip_serializing_if = "Option::is_none")]
     not_tested: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    honest_fleet: Option<HonestFleet>,
     changes: Vec<RuleChange>,
     #[serde(flatten)]
     report: ScenarioReport,
@@ -103,12 +108,16 @@ async fn show_and_adopt(
     let (before, text) = (super::set_of(known)?, set.text());
     let report: ScenarioReport =
         api.look_up("/v1/scenarios/check", &ScenarioText { text: text.clone() }).await?;
-    let (back_test, not_tested) = match needs_test(&before, set, how) {
-        Some(must) => test(global, api, set, how, must).await?,
-        None => (None, None),
+    let ((back_test, not_tested), honest_fleet) = match needs_test(&before, set, how) {
+        Some(must) => {
+            let honest_fleet = HonestFleet::judged_by(Rules { scenarios: set.clone(), ..in_force.rules()? });
+            let (honest_fleet, history) = tokio::try_join!(honest_fleet, test(global, api, set, how, must))?;
+            (history, Some(honest_fleet))
+        }
+        None => ((None, None), None),
     };
     let changes = changes(&fields(&before), &fields(set));
-    let said = ScenarioPlan { back_test, not_tested, changes, report, adopted: None };
+    let said = ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, adopted: None };
     let is_json = global.format() == Format::Json;
     if !is_json {
         if let Some(report) = said.back_test.as_ref().filter(|_| how.dry_run) {
@@ -189,7 +198,7 @@ fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
 
 /// All that decides whether to adopt the set.
 fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) -> String {
-    let ScenarioPlan { back_test, not_tested, changes, report, .. } = said;
+    let ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, .. } = said;
     let mut text = String::new();
     for change in changes {
         text.push_str(&human_change(change, set.get(&change.name), known, said));
@@ -203,11 +212,16 @@ fn human_plan(said: &ScenarioPlan, known: &ScenariosInForce, set: &ScenarioSet) 
             "policy {policy} names no scenario of this set: it will answer no new finding\n"
         ));
     }
-    if let Some(BackTestReport { from, until, .. }) = back_test {
-        text.push_str(&format!("tested on history from {from} to {until}; --dry-run shows all\n"));
+    if let Some(tested @ BackTestReport { from, until, .. }) = back_test {
+        let steps = steps_in_words(tested);
+        text.push_str(&format!("tested on history from {from} to {until}; --dry-run shows all\n{steps}\n"));
     }
     if let Some(why) = not_tested {
         text.push_str(&format!("not tested on history: {why}\n"));
+    }
+    if let Some(fleet) = honest_fleet {
+        let is_changed = |rule: &str| changes.iter().any(|change| change.name == rule);
+        text.push_str(&format!("\n{}", fleet.in_words(is_changed)));
     }
     if !report.preview.steps.is_empty() {
         text.push_str(&format!("\n{}", human_preview(&report.preview, "with their next signal")));
@@ -349,7 +363,14 @@ mod tests {
             preview: AdoptionPreview::default(),
         };
         let changes = changes(&fields(&before), &fields(&now));
-        let said = ScenarioPlan { back_test: None, not_tested: None, changes, report, adopted: None };
+        let said = ScenarioPlan {
+            back_test: None,
+            not_tested: None,
+            honest_fleet: None,
+            changes,
+            report,
+            adopted: None,
+        };
         let text = human_plan(&said, &known, &now);
         for says in [
             "changed  a: experimental, raises code_bruteforce, nothing follows\n",

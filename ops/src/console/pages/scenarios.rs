@@ -1,24 +1,26 @@
 //! The page of scenarios, which detect attacks: how often each finds something, and how often people called it wrong.
-//! They can be edited here, tested on the log and adopted.
+//! They can be edited here, tested on the log and on the honest fleet, and adopted.
 
 use super::chart::small_chart;
 use super::parts::{prose, reason, sentence, table, time, words};
 use super::policies::policies;
 use super::{Page, page};
-use crate::console::Shared;
 use crate::console::form::Form;
+use crate::console::{Console, Shared};
+use crate::honest_fleet::{HEADS, HonestFleet};
 use axum::body::Bytes;
 use axum::extract::State;
 use control::exit::refusal_of;
 use control::output::thousands;
-use control::views::scenarios::{adopted_at, in_force};
+use control::views::scenarios::{adopted_at, in_force, steps_in_words};
 use control::views::series::flags_of;
 use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::{Policies, RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios};
-use projector::scenario::BackTestReport;
+use projector::scenario::{BackTestReport, ScenarioSet};
 use projector::view::{AllowanceView, Charts, FlagSubject};
+use simulation::Rules;
 
 /// The number of days in the chart. Without adopted scenarios, flags are counted over the same time.
 const DAYS: usize = 30;
@@ -30,6 +32,8 @@ struct Draft<'a> {
     /// The log index of the adoption that was in force when the person last saw this page.
     since: Option<LogIndex>,
     report: Result<BackTestReport, TestFailure>,
+    /// Whom it hits in the honest fleet; none if the set cannot be read.
+    honest_fleet: Option<Markup>,
 }
 
 /// Why there is no result.
@@ -61,7 +65,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/scenarios", "Scenarios", &main))
 }
 
-/// Tests the edited set on the log, and adopts nothing.
+/// Tests the edited set on the log and on the honest fleet, and adopts nothing.
 pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> Page {
     let form = Form::read(&body);
     let text = form.get("text");
@@ -73,13 +77,35 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
         console.api.get::<Charts>("/v1/charts"),
         patient.post("/v1/scenarios/back-test", &asked)
     );
-    let draft = Draft {
-        text,
-        since: form.get("since").parse().ok(),
-        report: report.map_err(|error| TestFailure::of(&error)),
+    let (known, report) = (known?, report.map_err(|error| TestFailure::of(&error)));
+    let is_sound = report.as_ref().err().is_none_or(|failure| failure.may_be_adopted);
+    let honest_fleet = match ScenarioSet::read_adopted(text).ok().filter(|_| is_sound) {
+        Some(set) => Some(on_honest_fleet(&console, &known, set).await?),
+        None => None,
     };
-    let main = screen(&known?, &charts.unwrap_or_default(), Some(&draft));
+    let draft = Draft { text, honest_fleet, since: form.get("since").parse().ok(), report };
+    let main = screen(&known, &charts.unwrap_or_default(), Some(&draft));
     Ok(page(&console, "/scenarios", "Scenarios", &main))
+}
+
+/// Whom a set would hit among honest terminals, with the policies in force.
+async fn on_honest_fleet(
+    console: &Console,
+    known: &ScenariosInForce,
+    scenarios: ScenarioSet,
+) -> anyhow::Result<Markup> {
+    let before = ScenarioSet::read_adopted(known.adopted.as_ref().map_or("", |adopted| &adopted.text))?;
+    let policies = console.api.get::<Policies>("/v1/policies").await?.adopted.map(|adopted| adopted.text);
+    let fleet = HonestFleet::judged_by(Rules { scenarios: scenarios.clone(), policies }).await?;
+    let rows = fleet.rows(|rule| before.get(rule) != scenarios.get(rule));
+    Ok(html! {
+        section.panel #honest-fleet {
+            h2 { "On the honest fleet" }
+            p.said.bad[fleet.hit > 0].warn[fleet.hit == 0 && fleet.findings() > 0] { (sentence(&fleet.verdict())) }
+            @if !rows.is_empty() { (table(&HEADS, rows.iter().map(|row| html! { tr { @for cell in row { td { (cell) } } } }))) }
+            @if let Some(limit) = fleet.limit() { p.quiet { (sentence(&limit)) } }
+        }
+    })
 }
 
 fn screen(known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
@@ -105,6 +131,7 @@ fn screen(known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) 
                 textarea readonly rows="22" aria-label="The scenarios in force now" { (newer.text) }
             }
         }
+        @if let Some(honest_fleet) = draft.and_then(|draft| draft.honest_fleet.as_ref()) { (honest_fleet) }
         @match draft.map(|draft| (draft.text, &draft.report)) {
             Some((text, Ok(report))) => (test_result(report, text, adopted_at(known))),
             Some((text, Err(untested))) => {
@@ -122,7 +149,7 @@ fn screen(known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) 
                     textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (text.unwrap_or_default()) }
                 }
                 button { "Test it on the log" }
-                p.quiet { "A test changes nothing." }
+                p.quiet { "The honest fleet is judged by them, too. A test changes nothing." }
             }
         }
         (left_alone(&known.allowed))
@@ -181,6 +208,7 @@ fn test_result(report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
         section.panel {
             h2 { "Test result" }
             p.lead { (thousands(report.gained_count)) " new flags, " (thousands(report.lost_count)) " missing, " (thousands(report.same_count)) " unchanged." }
+            p { (sentence(&steps_in_words(report))) }
             div.columns {
                 div { (findings("only with the new scenarios", report.gained_count, report.gained.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
                 div { (findings("found before, but not by the new set", report.lost_count, report.lost.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }

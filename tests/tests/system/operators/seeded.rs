@@ -133,7 +133,7 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
                     (format!("scenario add {} --blind", who.scenario_file(&name)), ChangeKind::ScenarioAdded)
                 }
             },
-            _ => (format!("policy adopt {}", who.policy_file(&name)), ChangeKind::Policies),
+            _ => (format!("policy adopt {} --blind", who.policy_file(&name)), ChangeKind::Policies),
         };
         let ran = who.run(&format!("{line} --reason {name} --json"));
         assert!(

@@ -1,0 +1,101 @@
+//! Judges rules on the honest fleet before they are adopted, and words the result for the terminal and the console.
+
+use anyhow::{Context as _, Result};
+use control::output::{Table, counted, joined};
+use serde::Serialize;
+use simulation::{Report, RuleHits, Rules};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// The columns of [`HonestFleet::rows`].
+pub(crate) const HEADS: [&str; 4] = ["finds honest terminals", "findings", "who", "what follows"];
+
+/// Whom some rules hit among honest terminals.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct HonestFleet {
+    pub terminals: u64,
+    /// Those that would lose something, with those that only the breaker spares.
+    pub hit: u64,
+    pub rules: BTreeMap<String, RuleHits>,
+    pub not_judged: Vec<String>,
+}
+
+impl HonestFleet {
+    /// Takes some seconds. Only one simulation runs at a time, however many people ask a console.
+    pub(crate) async fn judged_by(rules: Rules) -> Result<Self> {
+        static TURN: std::sync::LazyLock<Arc<Mutex<()>>> = std::sync::LazyLock::new(Arc::default);
+        let turn = Arc::clone(&TURN).lock_owned().await;
+        let judged = tokio::task::spawn_blocking(move || {
+            let _until_it_ends = turn;
+            HonestFleet::of(&simulation::judge(&rules))
+        });
+        judged.await.context("the simulation of the honest fleet ended without a report")
+    }
+
+    pub(crate) fn of(report: &Report) -> Self {
+        let Report { terminals, hit, rules, not_judged, .. } = report;
+        HonestFleet { terminals: *terminals, hit: *hit, rules: rules.clone(), not_judged: not_judged.clone() }
+    }
+
+    /// The findings that people would be told of.
+    pub(crate) fn findings(&self) -> u64 {
+        self.rules.values().filter(|hits| hits.stable).map(|hits| hits.findings).sum()
+    }
+
+    /// The result in one sentence.
+    pub(crate) fn verdict(&self) -> String {
+        let of = format!("of {} simulated honest terminals", self.terminals);
+        match (self.hit, self.findings()) {
+            (0, 0) => format!("{of}, no stable rule finds any, and none would lose anything"),
+            (0, findings) => format!(
+                "{of}, none would lose anything, but stable rules raise {}",
+                counted(findings, "wrong finding")
+            ),
+            (hit, findings) => format!(
+                "{of}, {hit} would lose something; stable rules raise {}",
+                counted(findings, "wrong finding")
+            ),
+        }
+    }
+
+    /// What the result does not cover.
+    pub(crate) fn limit(&self) -> Option<String> {
+        let names = joined(&self.not_judged, ", ");
+        (!names.is_empty())
+            .then(|| format!("the honest fleet says little about {names}: it lacks the lots, devices or places that are named there"))
+    }
+
+    /// A row for each stable rule that finds somebody, and for those experimental ones that `is_wanted` names.
+    pub(crate) fn rows(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<[String; 4]> {
+        let mut rules: Vec<_> =
+            self.rules.iter().filter(|(rule, hits)| hits.stable || is_wanted(rule)).collect();
+        rules.sort_by_key(|(_, hits)| (hits.steps.is_empty(), !hits.stable));
+        let row = |(rule, hits): (&String, &RuleHits)| {
+            let lives =
+                hits.lives.iter().map(|(life, count)| format!("{count} {}", life.as_str().replace('_', " ")));
+            [rule.clone(), hits.findings.to_string(), joined(lives, ", "), what_follows(hits)]
+        };
+        rules.into_iter().map(row).collect()
+    }
+
+    /// The rows as a table, and the verdict.
+    pub(crate) fn in_words(&self, is_wanted: impl Fn(&str) -> bool) -> String {
+        let (rows, mut table) = (self.rows(is_wanted), Table::with_head(&HEADS));
+        let is_empty = rows.is_empty();
+        rows.into_iter().for_each(|row| table.row(row));
+        let table = if is_empty { String::new() } else { format!("{table}\n") };
+        format!("{table}{}\n", joined(self.limit().into_iter().chain([self.verdict()]), "\n"))
+    }
+}
+
+fn what_follows(hits: &RuleHits) -> String {
+    let mut steps: Vec<_> = hits.steps.iter().map(|(step, count)| format!("{step} for {count}")).collect();
+    steps.extend((hits.held > 0).then(|| format!("the breaker holds {} more", hits.held)));
+    steps.extend((hits.asked > 0).then(|| format!("people are asked in {}", counted(hits.asked, "case"))));
+    match (steps.is_empty(), hits.stable) {
+        (false, _) => steps.join(", "),
+        (true, true) => "nothing is taken".to_owned(),
+        (true, false) => "nothing: it is experimental".to_owned(),
+    }
+}

@@ -1,0 +1,138 @@
+//! Who lives how. `world/lives.rs` has what happens to them.
+
+use crate::fleet::Size;
+use crate::terminal::Place;
+use events::ids::GATE;
+use serde::{Serialize, Serializer};
+
+/// The most boxes that the repair centre gets on one day.
+const REPAIRS_A_DAY_MAX: usize = 10;
+/// The most new boxes that the shop sells. Each comes with a voided card.
+pub(crate) const SOLD_IN_SHOP_MAX: usize = 20;
+pub(crate) const EVENINGS: usize = 3;
+
+/// The everyday life of a terminal. Each looks a little like an attack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Life {
+    /// Half of the fleet shares one address, which the carrier changes at night.
+    Carrier,
+    /// A fifth of the fleet. The hotel changes its provider, and has a power cut that evening.
+    Hotel,
+    /// It changes its region three times a day.
+    Ferry,
+    /// Tills, and new boxes that are activated beside them. Each buyer types a voided card first.
+    ShopSale,
+    /// It gets another flash chip, and is activated at the repair centre.
+    Repair,
+    /// A box is sold, and the buyer tries its card on a new box.
+    SecondHand,
+    /// The card of one box is typed on two new ones.
+    Family,
+    /// A card was sold before its code was issued, and is typed again and again.
+    EarlyCard,
+    /// It has an address of its own.
+    Home,
+}
+
+impl Life {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Life::Carrier => "carrier",
+            Life::Hotel => "hotel",
+            Life::Ferry => "ferry",
+            Life::ShopSale => "shop_sale",
+            Life::Repair => "repair",
+            Life::SecondHand => "second_hand",
+            Life::Family => "family",
+            Life::EarlyCard => "early_card",
+            Life::Home => "home",
+        }
+    }
+
+    /// The life of each terminal. The new ones come last.
+    pub(crate) fn of_all(size: Size) -> Vec<Life> {
+        let fill = |count: usize, lives: &[(Life, usize)], others: Life| {
+            let lives = lives.iter().flat_map(|(life, count)| std::iter::repeat_n(*life, *count));
+            lives.chain(std::iter::repeat(others)).take(count).collect::<Vec<_>>()
+        };
+        let activated = [
+            (Life::Family, 1),
+            (Life::SecondHand, 1),
+            (Life::Ferry, 2),
+            (Life::ShopSale, 3),
+            (Life::Repair, EVENINGS * (size.terminals / 50).min(REPAIRS_A_DAY_MAX)),
+            (Life::Hotel, size.terminals / 5),
+            (Life::Carrier, size.terminals / 2),
+        ];
+        let new = [
+            (Life::Family, 2),
+            (Life::SecondHand, 1),
+            (Life::EarlyCard, 1),
+            (Life::ShopSale, SOLD_IN_SHOP_MAX),
+        ];
+        [fill(size.terminals - size.new, &activated, Life::Home), fill(size.new, &new, Life::Carrier)]
+            .concat()
+    }
+
+    /// Where a terminal is when the fleet begins. With `gate` it logs in to NATS as itself, otherwise as its place.
+    pub(crate) fn home(self, terminal: usize, is_new: bool, gate: bool) -> Place {
+        match self {
+            Life::Carrier => Site::Carrier.place(0, gate),
+            Life::Hotel => Site::Hotel.place(1, gate),
+            Life::Ferry => Site::Port(0).place(0, gate),
+            // A shop has a login of its own in every cluster.
+            Life::ShopSale if !is_new => Site::Shop.place(0, false),
+            Life::Family => Site::Family.place(0, gate),
+            Life::SecondHand if is_new => Site::Buyer.place(0, gate),
+            Life::ShopSale | Life::Repair | Life::SecondHand | Life::EarlyCard | Life::Home => {
+                Site::Home(terminal).place(terminal % 2, gate)
+            }
+        }
+    }
+}
+
+impl Serialize for Life {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+/// A place with an address of its own.
+#[derive(Clone, Copy)]
+pub(crate) enum Site {
+    Carrier,
+    Hotel,
+    Port(usize),
+    Shop,
+    RepairCentre,
+    Family,
+    Buyer,
+    Guest(usize),
+    Home(usize),
+}
+
+impl Site {
+    pub fn place(self, region: usize, gate: bool) -> Place {
+        let (name, kind, number) = match self {
+            Site::Carrier => ("carrier", 1, 0),
+            Site::Hotel => ("hotel", 2, 0),
+            Site::Port(number) => ("port", 3, number),
+            Site::Shop => ("shop", 4, 0),
+            Site::RepairCentre => ("repair", 5, 0),
+            Site::Family => ("family", 6, 0),
+            Site::Buyer => ("buyer", 7, 0),
+            Site::Guest(number) => ("guest", 8, number),
+            Site::Home(number) => ("home", 9, number),
+        };
+        let source = if gate { GATE.into() } else { format!("{name}-{}", number + 1).into() };
+        Place { region, source, network: ((number as u64) << 8 | kind).to_le_bytes() }
+    }
+}
+
+impl Place {
+    /// The same place after its provider gave it another address.
+    pub fn renumbered(&self) -> Place {
+        Place { network: self.network.map(|byte| !byte), ..self.clone() }
+    }
+}
