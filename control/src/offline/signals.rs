@@ -17,7 +17,7 @@ use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use file::{EntryRange, NotedEntry, NotesFile, Origin, Owner};
-use projector::scenario::{Note, ScenarioSet};
+use projector::scenario::{Note, Scenario, ScenarioSet};
 use projector::signal::SignalKind;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -200,7 +200,7 @@ pub struct NeededSignals<'a> {
 
 impl NeededSignals<'_> {
     fn begin(self) -> Vec<SignalKind> {
-        self.tried.into_iter().flat_map(ScenarioSet::iter).map(|scenario| scenario.on).collect()
+        self.tried.into_iter().flat_map(ScenarioSet::iter).flat_map(Scenario::signals).collect()
     }
 
     /// Updates the kinds with the scenarios that were adopted in a part.
@@ -209,7 +209,7 @@ impl NeededSignals<'_> {
             if let Note::ScenariosAdopted { text } = noted
                 && let Ok(set) = ScenarioSet::read_adopted(text)
             {
-                kinds.extend(set.iter().map(|scenario| scenario.on));
+                kinds.extend(set.iter().flat_map(Scenario::signals));
                 kinds.sort_unstable();
                 kinds.dedup();
             }

@@ -151,6 +151,10 @@ impl Activating {
         let origin = if saved.has_code { SessionOrigin::Activation } else { SessionOrigin::Rekey };
         session::take_grant(grant, &secret, origin, core, world);
         core.count_obeyed(saved.directive, OperationKind::Rekey);
+        // An earlier start may have sealed other hardware.
+        if saved.boot == core.boot {
+            core.parts_were_told();
+        }
         if saved.has_code {
             core.code_was_taken();
         }
@@ -234,6 +238,9 @@ fn final_refusal(reason: RejectionReason, has_code: bool, core: &mut Core, world
     core.must_persist();
     core.rekey_due = None;
     core.rekey_owed = false;
+    if !has_code {
+        core.parts_were_told();
+    }
     core.refusals = Refusals::default();
     if has_code {
         core.events.push_back(AgentEvent::ActivationRefused { reason });

@@ -101,11 +101,17 @@ impl Beating {
         if world.now.monotonic_millis < self.next_beat {
             return Phase::Beating(self);
         }
+        core.plan_to_tell_of_parts(world);
         if core.rekey_owed
             && core.may_rekey()
             && core.rekey_due.is_some_and(|due| due <= world.now.monotonic_millis)
         {
-            return self.leave(Purpose::Rekey, "trying again a re-key that was not answered", core, world);
+            return self.leave(
+                Purpose::Rekey,
+                "a re-key is due: one was not answered, or a part was exchanged",
+                core,
+                world,
+            );
         }
         let Some(sequence) = self.sequence.checked_add(1) else {
             return self.leave(Purpose::Resume, "the epoch's sequences are used up", core, world);

@@ -33,6 +33,7 @@ mod core;
 mod directive;
 mod effects;
 mod exchange;
+mod exchanged;
 mod hello;
 mod known_time;
 mod license;
@@ -187,6 +188,17 @@ impl Machine {
         {
             self.phase = beating.prove(&mut self.core, &mut World { now, rng });
         }
+    }
+
+    /// The result of a boot check that the shell repeats now and then, to find parts that were exchanged meanwhile.
+    pub fn handle_routine_check(&mut self, check: BootCheck) {
+        self.core.take_routine_check(check);
+    }
+
+    /// The pause between two re-keys on the agent's own accord.
+    #[must_use]
+    pub fn rekey_interval_millis(&self) -> u64 {
+        self.core.settings.rekey_interval
     }
 
     /// The snapshot of this revision is durable.

@@ -62,10 +62,8 @@ pub(super) fn after_refused_resume(
     if !core.refusals.are_enough(world.now, &core.settings) || !core.may_rekey() {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
-    let due = *core.rekey_due.get_or_insert_with(|| {
-        let rest = rekey_rest(core.settings.rekey_interval, &core.saved, world);
-        world.now.monotonic_millis + rest + below(core.settings.rekey_jitter, world.rng)
-    });
+    let due = core.rekey_due.unwrap_or_else(|| own_rekey_due(core, world));
+    core.rekey_due = Some(due);
     if world.now.monotonic_millis < due {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
@@ -87,6 +85,12 @@ pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
     core.events
         .push_back(AgentEvent::StartedOver { why: "the re-key waits: going on with the session on flash" });
     next(core, 0, world)
+}
+
+/// When the agent may re-key on its own accord, in monotonic milliseconds.
+pub(super) fn own_rekey_due(core: &Core, world: &mut World<'_>) -> u64 {
+    let rest = rekey_rest(core.settings.rekey_interval, &core.saved, world);
+    world.now.monotonic_millis + rest + below(core.settings.rekey_jitter, world.rng)
 }
 
 /// The rest of the pause after the last re-key. If the wall clock went back, its difference means nothing: there is

@@ -24,9 +24,9 @@ use zeroize::Zeroizing;
 
 /// First byte of the payload. A layout that only adds fields at its end gets the next number. If a boot loader falls
 /// back to an older agent, that agent reads the fields that it knows.
-const LAYOUT: u8 = 8;
+const LAYOUT: u8 = 9;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 3] = [(5, 4), (6, 2), (7, 1)];
+const EARLIER_LAYOUTS: [(u8, usize); 4] = [(5, 5), (6, 3), (7, 2), (8, 1)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -101,6 +101,8 @@ pub(super) struct SavedState {
     /// Over how long the terminals of this region spread their logins. It is on flash, since a power cut starts them
     /// all at once.
     pub spread_millis: u32,
+    /// The components that differed from the record when the cluster saw the fingerprint last; bit n is kind n.
+    pub told_differing: u16,
 }
 
 impl SavedState {
@@ -128,6 +130,7 @@ impl SavedState {
             code_asked: false,
             case_words: None,
             spread_millis: 0,
+            told_differing: 0,
         }
     }
 

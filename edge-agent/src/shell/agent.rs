@@ -27,7 +27,7 @@ use events::update::UpdateFailure;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
 /// The machine's requests are numbered from 1, and update requests from here.
@@ -65,6 +65,7 @@ pub struct Agent {
     answered: Option<Instant>,
     /// Needed to read the hardware again.
     config: Config,
+    hardware_read: Instant,
     /// Held until the agent ends.
     _lock: Option<InstanceLock>,
 }
@@ -153,6 +154,7 @@ impl Agent {
             update_requests: UPDATE_REQUESTS,
             answered: None,
             config: config.clone(),
+            hardware_read: Instant::now(),
             _lock: lock,
         })
     }
@@ -205,6 +207,15 @@ impl Agent {
         if self.machine.wants_hardware() {
             let check = boot::check(&self.config)?;
             self.machine.handle_hardware(check, self.clock.now(), &mut Entropy);
+        }
+        // The agent could tell of an exchanged part no more often than it may re-key.
+        if self.hardware_read.elapsed()
+            >= Duration::from_millis(self.machine.rekey_interval_millis().max(1_000))
+        {
+            self.hardware_read = Instant::now();
+            if let Ok(check) = boot::look(&self.config) {
+                self.machine.handle_routine_check(check);
+            }
         }
         // The spread depends on the license token, whose check is too costly for every heartbeat.
         let mut needs_spread = !self.bus.is_connected();

@@ -49,7 +49,8 @@ fn judge(hardware: Hardware, firmware: &LotFirmware) -> Result<BootCheck, BootEr
     Ok(check.with_unread(unread, &firmware.policy))
 }
 
-fn look(config: &Config) -> Result<BootCheck, BootError> {
+/// As [`check`], without a warning for what cannot be read.
+pub fn look(config: &Config) -> Result<BootCheck, BootError> {
     judge(Hardware::read(config)?, &lot_firmware(config)?)
 }
 

@@ -79,7 +79,11 @@ pub(super) async fn adopt(
 ) -> Answer<Done> {
     let set = read(&state, &heads, &adopt.text)?;
     if set.needs_level_11() {
-        super::levels::require(&state, 11, "`tell_customer` or `known` in a scenario")?;
+        super::levels::require(
+            &state,
+            11,
+            "a scenario with `tell_customer`, `known`, `share` or another newer field",
+        )?;
     }
     if set.is_empty() {
         let why = "the set names no scenario: nothing would be found any more";

@@ -137,15 +137,17 @@ impl Step<'_> {
         let (firmware, boot_count) = (Some(event.firmware), Some(event.boot_count));
         let kind = if event.code.is_some() { SignalKind::Activated } else { SignalKind::Rekeyed };
         let record = self.state.records.get(slot);
+        let first = !self.beside && record.is_some_and(|record| record.session.all().next().is_none());
         self.signal(Signal {
             source: Some(event.source.clone()),
             minutes: record.map(|record| minutes_between(record.factory.burned_at, self.now)),
-            first: !self.beside && record.is_some_and(|record| record.session.all().next().is_none()),
+            first,
             firmware,
             boot_count,
             mismatched: !event.mismatched.is_empty(),
             ..Signal::of_device(kind, event.device)
         });
+        self.compare_parts(slot, &event, first);
         let Some(record) = self.state.stored.records.get_mut(slot) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };

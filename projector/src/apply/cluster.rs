@@ -73,6 +73,7 @@ impl Step<'_> {
 impl State {
     /// Level 11 protects customers by where they were heard. Until now only the devices know that.
     fn fill_in_level_11(&mut self) {
+        self.begin_census();
         for (row, record) in self.rows.iter().zip(self.records.iter()) {
             if let Some(source) = self.sources.get_mut(row.source).filter(|_| row.is_licensed()) {
                 source.licensed_heard = source.licensed_heard.max(row.last_heard);

@@ -9,7 +9,7 @@ use super::projector::Projector;
 use super::step::Step;
 use super::trial::{DeviceFacts, Fleet};
 use super::working_state::WorkingState;
-use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::rules::signal::{Detail, GroupSizes, Signal, SignalKind};
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{DeviceId, LogIndex, RecordDigest, Slot, SourceId};
@@ -124,6 +124,8 @@ pub struct ProofNote {
     pub count: u64,
     /// The device that it is about, if it is about one. For a record, the device that it was burned for.
     pub device: Option<DeviceFacts>,
+    /// Those that the signal of its flag has.
+    pub sizes: GroupSizes,
 }
 
 /// An order for a device.
@@ -165,16 +167,22 @@ impl Step<'_> {
     ) {
         if self.state.keeps_signals {
             let (subject, evidence) = (subject.clone(), evidence.to_vec());
+            // The facts that the flag's own signal has.
+            let signal = Signal::new(SignalKind::Flag).with(Detail::Flag(kind));
+            let signal = self.state.fill(Signal { subject: Some(subject.clone()), ..signal });
             let device = match &subject {
                 FlagSubject::Record(record) => self.state.owner_of(record),
-                _ => {
-                    // The facts that the flag's own signal has.
-                    let signal = Signal::new(SignalKind::Flag).with(Detail::Flag(kind));
-                    let signal = Signal { subject: Some(subject.clone()), ..signal };
-                    DeviceFacts::from_signal(&self.state.fill(signal))
-                }
+                _ => DeviceFacts::from_signal(&signal),
             };
-            self.noted.push(Note::Proven(Box::new(ProofNote { kind, subject, evidence, count, device })));
+            let sizes = signal.sizes;
+            self.noted.push(Note::Proven(Box::new(ProofNote {
+                kind,
+                subject,
+                evidence,
+                count,
+                device,
+                sizes,
+            })));
         }
     }
 

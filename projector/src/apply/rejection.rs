@@ -5,7 +5,11 @@ use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use crate::rules::signal::{CodeTrouble, Detail, Signal, SignalKind};
 use crate::state::incidents::RefusalCount;
+use crate::state::index::Index;
 use crate::state::license::CodeStatus;
+use crate::state::places::Network;
+use crate::state::row::{Row, marks};
+use events::ids::{DeviceId, SourceId};
 use events::limits::{REFUSED_CODES_MAX, REJECTION_ENTRIES_MAX};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason};
 use events::vocabulary::{CodesRefused, ConnectionSeen, RejectionSummary, TamperReported};
@@ -101,6 +105,8 @@ impl Step<'_> {
                 code: Some(entry.code),
                 batch: batch.map(|batch| batch.batch),
                 reseller: batch.map(|batch| batch.reseller.clone()),
+                plan: batch.map(|batch| batch.plan.name.clone()),
+                elsewhere: self.owner_runs_elsewhere(code.status, &entry.device, &entry.source),
                 count: entry.count,
                 ..Signal::of_device(SignalKind::CodeReused, entry.device)
             };
@@ -109,13 +115,33 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
+    /// Whether the terminal that owns a code is running at another place than the one that tried it. Places are addresses
+    /// if both are known, else sources.
+    fn owner_runs_elsewhere(&self, code: CodeStatus, device: &DeviceId, source: &SourceId) -> bool {
+        let CodeStatus::Used(license) = code else { return false };
+        let owner = self.state.licenses.get(license).map(|license| license.slot);
+        let other = self.state.slot_of(device).filter(|slot| Some(*slot) != owner);
+        let [Some(owner), Some(other)] = [owner, other].map(|slot| self.state.rows.get(slot?)) else {
+            return false;
+        };
+        let address = |row: &Row| Some(*row.places.here()).filter(|here| *here != Network::default());
+        let is_elsewhere = match (address(owner), address(other)) {
+            (Some(home), Some(here)) => home != here,
+            _ => self.state.sources.get(owner.source).is_some_and(|home| home.name != *source),
+        };
+        is_elsewhere && owner.is_licensed() && !owner.has(marks::SILENT)
+    }
+
     /// Where a device connects from, until it is seen elsewhere.
     pub(crate) fn connection_seen(&mut self, event: &ConnectionSeen) -> Outcome {
         let slot = self.state.slot_of(&event.device);
         let Some(row) = slot.and_then(|slot| self.state.rows.get_mut(slot)) else {
             return Outcome::Declined(Decline::UnknownDevice);
         };
+        let [left, reached] = [*row.places.here(), event.network]
+            .map(|network| (network != Network::default()).then_some(network));
         row.places.arrive(event.network, self.now);
+        Index::recount(&mut self.state.index.addresses, left, reached);
         Outcome::Accepted
     }
 

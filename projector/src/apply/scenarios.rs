@@ -10,7 +10,7 @@ use crate::vocabulary::subject::FlagSubject;
 use events::limits::ALLOWANCES_MAX;
 use events::time::Timestamp;
 use events::vocabulary::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Step<'_> {
@@ -40,17 +40,18 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         let known = self.state.index.scenarios.take().unwrap_or_default();
-        for (name, groups) in std::mem::take(&mut self.state.detection.counts) {
-            let Some(old) = known.get(&name) else { continue };
+        let has_level_11 = self.state.has_level(11);
+        let successor = |name: &str| {
+            let old = known.get(name)?;
             let renamed = || set.iter().find(|new| known.get(&new.name).is_none() && new.counts_as(old));
-            let new = match self.state.has_level(11) {
-                true => set.get(&name).or_else(renamed).filter(|new| new.counts_as(old)),
-                false => set.get(&name).filter(|new| *new == old),
+            let new = match has_level_11 {
+                true => set.get(name).or_else(renamed).filter(|new| new.counts_as(old)),
+                false => set.get(name).filter(|new| *new == old),
             };
-            if let Some(new) = new {
-                self.state.detection.counts.insert(new.name.clone(), groups);
-            }
-        }
+            new.map(|new| new.name.clone())
+        };
+        hand_over(&mut self.state.detection.counts, successor);
+        hand_over(&mut self.state.detection.awaited, successor);
         // From now on counting detectors are scenarios.
         self.state.buckets.empty_all();
         self.state.detection.adopted = Some(Adoption {
@@ -126,5 +127,12 @@ impl Step<'_> {
         self.end_allowances(|allowed, _| *allowed == subject);
         self.note(|| Note::AllowanceEnded { subject });
         Outcome::Accepted
+    }
+}
+
+/// Gives what each scenario kept to its successor, and drops it if there is none.
+fn hand_over<T>(kept: &mut BTreeMap<String, T>, successor: impl Fn(&str) -> Option<String>) {
+    for (name, value) in std::mem::take(kept) {
+        kept.extend(successor(&name).map(|name| (name, value)));
     }
 }

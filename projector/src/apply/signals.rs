@@ -2,12 +2,11 @@
 
 use super::step::Step;
 use super::working_state::WorkingState;
-use crate::rules::signal::{Detail, Signal, SignalKind};
+use crate::rules::signal::{Detail, Field, GroupSizes, Signal, SignalKind};
 use crate::state::places::Network;
 use crate::state::row::NO_SOURCE;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, Slot};
-use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 
 impl Step<'_> {
@@ -21,10 +20,6 @@ impl Step<'_> {
     }
 }
 
-fn hour_of_day(now: Timestamp) -> u32 {
-    (now.as_millis() / 3_600_000 % 24) as u32
-}
-
 impl WorkingState {
     /// Whether signals of this kind are needed, which may not be the case before scenarios are adopted.
     pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
@@ -33,7 +28,12 @@ impl WorkingState {
 
     /// Adds known facts about the device and the flag's subject. Fields that the signal has are kept.
     pub(crate) fn fill(&self, mut signal: Signal) -> Signal {
-        signal.hour = signal.hour.or(Some(hour_of_day(self.stamp)));
+        let minutes = self.stamp.as_millis() / 60_000;
+        // The first day of 1970 was a Thursday.
+        signal.weekday = signal.weekday.or(Some(((minutes / (24 * 60) + 3) % 7) as u32));
+        if signal.hour.is_none() {
+            (signal.hour, signal.minute) = (Some((minutes / 60 % 24) as u32), (minutes % 60) as u32);
+        }
         if let Some(subject) = &signal.subject {
             match subject.clone() {
                 FlagSubject::Device(device) => signal.device = signal.device.or(Some(device)),
@@ -58,7 +58,28 @@ impl WorkingState {
         if self.keeps_signals {
             signal.source_is_licensed = signal.source.as_ref().is_some_and(|source| self.is_licensed(source));
         }
+        signal.sizes = match &self.trial {
+            None => GroupSizes::from_fn(|field| self.active_in(field, &signal).copied().unwrap_or(0)),
+            // Notes bring their sizes, but flags are raised again.
+            Some(trial) if signal.kind == SignalKind::Flag && signal.sizes == GroupSizes::default() => {
+                trial.sizes
+            }
+            Some(_) => signal.sizes,
+        };
         signal
+    }
+
+    /// How many active devices a group of the signal has.
+    fn active_in(&self, group: Field, signal: &Signal) -> Option<&u32> {
+        let census = &self.additions.census;
+        match group {
+            Field::Address => self.index.addresses.get(signal.address.as_ref()?.as_bytes()),
+            Field::Source => census.sources.get(*self.index.sources.get(signal.source.as_ref()?)? as usize),
+            Field::Region => census.regions.get(signal.source.as_ref()?.region()?),
+            Field::Lot => census.lots.get(signal.lot.as_ref()?),
+            Field::Reseller => census.resellers.get(signal.reseller.as_ref()?),
+            _ => None,
+        }
     }
 
     fn fill_from_device(&self, slot: Slot, signal: &mut Signal) {
@@ -77,7 +98,10 @@ impl WorkingState {
             | (SignalKind::Flag, Some(Detail::Flag(FlagKind::Clone))) => row.places.newer(self.stamp),
             _ => row.places.here(),
         };
-        signal.new_address = row.places.has_just_moved(self.stamp);
+        // A back-test does not follow the moves of devices. Its notes say who has just moved.
+        if self.trial.is_none() {
+            signal.new_address = row.places.has_just_moved(self.stamp);
+        }
         let known = *place != Network::default();
         signal.address = signal.address.or(known.then(|| AddressDigest::from_bytes(*place)));
         if signal.batch.is_none() && signal.code.is_none() {
@@ -85,6 +109,7 @@ impl WorkingState {
             if let Some(batch) = batch.and_then(|at| self.code_batches.get(at)) {
                 signal.batch = Some(batch.batch);
                 signal.reseller = Some(batch.reseller.clone());
+                signal.plan = Some(batch.plan.name.clone());
             }
         }
     }

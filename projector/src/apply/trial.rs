@@ -3,7 +3,7 @@
 use super::step::Step;
 use super::working_state::WorkingState;
 use crate::rules::scenario::ScenarioSet;
-use crate::rules::signal::Signal;
+use crate::rules::signal::{GroupSizes, Signal};
 use crate::state::device::{FactoryData, Record};
 use crate::state::index::Index;
 use crate::state::license::{Code, CodeBatch, CodeStatus, License};
@@ -89,6 +89,8 @@ pub(crate) struct Trial {
     pub challenged: BTreeMap<DeviceId, FlagKind>,
     /// The lots of records that notes name.
     pub lots: BTreeMap<RecordDigest, LotId>,
+    /// The sizes of the groups of the last proof or counted signal, for the flag that it raises.
+    pub sizes: GroupSizes,
     /// What each scenario counted.
     pub tallies: BTreeMap<String, Tally>,
     /// The most steps that waited at once because automation was stopped.

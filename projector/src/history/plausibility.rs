@@ -7,7 +7,7 @@ use crate::apply::projector::Projector;
 use crate::rules::file::{Read, RuleError};
 use crate::rules::scenario::set::Doubt;
 use crate::rules::scenario::{Conditions, Scenario, ScenarioSet};
-use crate::rules::signal::{Field, Signal, SignalKind, Value};
+use crate::rules::signal::{Field, GroupSizes, Signal, SignalKind, Value};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, CodeBatchId, DeviceId, LotId, SourceId, StationId};
 use events::time::Timestamp;
@@ -34,8 +34,9 @@ impl ScenarioSet {
     }
 }
 
-/// What an honest terminal causes each time somebody switches it off and on.
-const EVERYDAY: [SignalKind; 3] = [SignalKind::Resumed, SignalKind::Silent, SignalKind::HeardAgain];
+/// What an honest terminal causes, by the hours since somebody switched it on.
+const EVERYDAY: [(u64, SignalKind); 3] =
+    [(0, SignalKind::Resumed), (0, SignalKind::HeardAgain), (4, SignalKind::Silent)];
 
 /// It is switched on again twelve hours after the last time.
 const HALF_DAY_MILLIS: u64 = 12 * 3_600_000;
@@ -53,22 +54,33 @@ const NUMBERS: [u32; 2] = [1, 1_000_000_000];
 
 /// What is wrong with a scenario, if it makes no sense.
 pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
-    let doubts = [names_a_pattern, counts_nothing, leaves_out_no_number, never_flows_over, finds_everybody];
+    let doubts = [
+        names_a_pattern,
+        shifts_no_time,
+        counts_nothing,
+        leaves_out_no_number,
+        never_flows_over,
+        finds_everybody,
+    ];
     doubts.into_iter().find_map(|doubt| doubt(scenario))
 }
 
 /// Only names that are free text can hold the sign; every other one is refused before.
 fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
-    let is_pattern =
-        |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name)) if name.contains('*'));
-    let places = [("where", &scenario.conditions), ("except", &scenario.except)];
-    let mut values = places.into_iter().flat_map(|(place, conditions)| {
+    let is_pattern = |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name)) | Value::Word(name) if name.contains('*'));
+    let mut values = scenario.all_conditions().flat_map(|(place, conditions)| {
         conditions
             .iter()
             .flat_map(move |(field, values)| values.iter().map(move |value| (place, field, value)))
     });
     let (place, field, value) = values.find(|(_, _, value)| is_pattern(value))?;
     Some((place, format!("`{field}`: there are no patterns, so name each value; got \"{value}\"")))
+}
+
+fn shifts_no_time(scenario: &Scenario) -> Option<Doubt> {
+    let names_time = scenario.fields_named().any(|field| matches!(field, Field::Hour | Field::Weekday));
+    let what = "`utc_offset` shifts `hour` and `weekday`, and this scenario names neither; name one, or leave it out";
+    (scenario.utc_offset_minutes.is_some() && !names_time).then(|| ("utc_offset", what.to_owned()))
 }
 
 fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {
@@ -121,12 +133,12 @@ fn never_flows_over(scenario: &Scenario) -> Option<Doubt> {
 }
 
 fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
-    if !EVERYDAY.contains(&scenario.on) {
+    if !scenario.on.comes_with_each_start() {
         return None;
     }
     let set = ScenarioSet { scenarios: BTreeMap::from([(scenario.name.clone(), scenario.clone())]) };
     let found = |honest: (u8, u64)| {
-        let days = NUMBERS.iter().map(|number| day_of_flag(&set, scenario.on, honest, *number));
+        let days = NUMBERS.iter().map(|number| day_of_flag(&set, honest, *number));
         let days: Option<Vec<u64>> = days.collect();
         days?.into_iter().max().map(|day| (honest.0, day))
     };
@@ -148,13 +160,18 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
 }
 
 /// On which day honest terminals are flagged; none if they are not.
-fn day_of_flag(set: &ScenarioSet, on: SignalKind, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
+fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
     let mut fold = Projector::judging_by(set);
-    for time in 0..2 * days {
+    let sizes = GroupSizes::from_fn(|field| {
+        if matches!(field, Field::Address | Field::Source) { 1 } else { terminals.into() }
+    });
+    let everyday = EVERYDAY.into_iter().filter(|(_, on)| set.listens_to(*on));
+    for (time, (hours, on)) in (0..2 * days).flat_map(|time| everyday.clone().map(move |what| (time, what))) {
         for terminal in 0..terminals {
-            let now = BEGINNING.plus_millis(time * HALF_DAY_MILLIS + u64::from(terminal) * 60_000);
+            let now =
+                BEGINNING.plus_millis(time * HALF_DAY_MILLIS + (hours * 60 + u64::from(terminal)) * 60_000);
             let boot_count = Some(number + time as u32);
-            let signal = Signal { firmware: Some(number), boot_count, ..honest(on, terminal) };
+            let signal = Signal { firmware: Some(number), boot_count, sizes, ..honest(on, terminal) };
             // New customers and others fall silent.
             let used = (on == SignalKind::Silent).then_some(number);
             let signal = Signal { minutes: signal.minutes.or(used), ..signal };

@@ -118,7 +118,9 @@ impl Projector {
         let mut came = TimedNotes::new();
         while let Some(due) = self.state.next_due().filter(|due| *due < stamp) {
             let index = self.state.applied;
-            came.extend(Step::begin(&mut self.state, index, due).end_trial());
+            let mut step = Step::begin(&mut self.state, index, due);
+            step.judge_signals();
+            came.extend(step.end_trial());
         }
         came
     }
@@ -280,7 +282,10 @@ impl Step<'_> {
     }
 
     fn take_proof(&mut self, proof: ProofNote) {
-        let ProofNote { kind, subject, evidence, count, device } = proof;
+        let ProofNote { kind, subject, evidence, count, device, sizes } = proof;
+        if let Some(trial) = &mut self.state.trial {
+            trial.sizes = sizes;
+        }
         let counts = self.state.index.scenarios.is_some();
         let is_flagged = match kind {
             // Scenarios find these, once there are some.
@@ -414,7 +419,7 @@ impl WorkingState {
         let ladder = self.index.reactions.due.first().map(|(until, _)| *until);
         let cool_downs = [self.timers.earliest(), self.bans.cool_downs.next_end()];
         let look = self.is_stopped().then(|| self.stamp.plus_millis(BREAKER_CHECK_MILLIS));
-        let due = [ladder, look].into_iter().chain(cool_downs).flatten();
+        let due = [ladder, look, self.detection.next_absence()].into_iter().chain(cool_downs).flatten();
         due.filter(|due| *due > self.stamp).min()
     }
 }

@@ -5,8 +5,10 @@
 //! and one more for each further value that it holds, and never above [`PLACES_MAX`]. When all places are taken, the
 //! emptiest group is dropped (ties by name), so that active groups stay, however many appear once.
 
+use super::level::Since;
 use crate::rules::scenario::Scenario;
-use crate::rules::scenario::limits::PLACES_MAX;
+use crate::rules::scenario::compare::BucketSize;
+use crate::rules::scenario::limits::{DISTINCT_MAX, PLACES_MAX};
 use crate::rules::signal::Value;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LogIndex;
@@ -28,13 +30,16 @@ pub(crate) struct Groups {
     places: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
     empty_at: Timestamp,
     /// The counted values, oldest first, with their entries. If all signals count: further subjects that they named.
     members: Vec<(Value, LogIndex)>,
     /// If all signals count: the entries of the last ones.
     evidence: Vec<LogIndex>,
+    /// One leaks out in this time, if the bucket has grown with its group.
+    #[serde(with = "Since::<11>")]
+    grown_leak_millis: Option<u64>,
 }
 
 /// An overflow.
@@ -50,32 +55,35 @@ pub(crate) struct Overflow {
 }
 
 /// The parts of a signal that a bucket uses.
-pub(crate) struct BucketInput {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Counted {
+    pub group: FlagSubject,
+    /// The active devices of the group.
+    pub active: u32,
     pub count: u32,
     pub distinct: Option<Value>,
     /// Who else the signal names.
     pub with: Option<Value>,
     pub index: LogIndex,
-    pub now: Timestamp,
+    /// The entry of the signal that had to come before it.
+    pub earlier: Option<LogIndex>,
 }
 
 impl Groups {
-    /// Counts a signal for a group; returns an overflow.
+    /// Counts a signal for its group; returns an overflow.
     pub(crate) fn pour(
         &mut self,
         scenario: &Scenario,
-        group: &FlagSubject,
-        poured: BucketInput,
+        counted: &Counted,
+        now: Timestamp,
     ) -> Option<Overflow> {
-        let now = poured.now;
-        let mut bucket = self.take(group).unwrap_or_else(|| Group {
-            empty_at: now,
-            members: Vec::new(),
-            evidence: Vec::new(),
-        });
-        let overflow = match poured.distinct {
-            None => bucket.pour_all(scenario, poured.count, poured.with, poured.index, now),
-            Some(value) => bucket.pour_distinct(scenario, value, poured.index, now),
+        let Counted { group, count, distinct, with, index, .. } = counted;
+        let mut bucket = self.take(group).unwrap_or_else(|| Group { empty_at: now, ..Group::default() });
+        let size = scenario.bucket_for(counted.active);
+        bucket.set_leak(scenario, size.leak_every_millis, now);
+        let overflow = match distinct {
+            None => bucket.pour_all(size, *count, with.clone(), *index, now),
+            Some(value) => bucket.pour_distinct(size, value.clone(), *index, now),
         };
         self.put(group, bucket, now);
         overflow.map(|overflow| Overflow { gave_way: self.gave_way, ..overflow })
@@ -83,7 +91,7 @@ impl Groups {
 
     /// What a group's bucket holds.
     pub(crate) fn held(&self, group: &FlagSubject, now: Timestamp, scenario: &Scenario) -> u64 {
-        let held = |group: &Group| group.empty_at.millis_since(now).div_ceil(scenario.leak_every_millis);
+        let held = |group: &Group| group.empty_at.millis_since(now).div_ceil(group.leak(scenario));
         self.groups.get(group).map_or(0, held)
     }
 
@@ -135,15 +143,29 @@ impl Group {
         if counts_all { 1 } else { self.members.len().max(1) }
     }
 
+    fn leak(&self, scenario: &Scenario) -> u64 {
+        self.grown_leak_millis.unwrap_or(scenario.leak_every_millis).max(1)
+    }
+
+    /// The bucket keeps what it holds, and leaks at this rate from now on.
+    fn set_leak(&mut self, scenario: &Scenario, leak: u64, now: Timestamp) {
+        let before = self.leak(scenario);
+        if leak != before {
+            let left =
+                (u128::from(self.empty_at.millis_since(now)) * u128::from(leak)).div_ceil(before.into());
+            self.empty_at = now.plus_millis(u64::try_from(left).unwrap_or(u64::MAX));
+            self.grown_leak_millis = (leak != scenario.leak_every_millis).then_some(leak);
+        }
+    }
+
     fn pour_all(
         &mut self,
-        scenario: &Scenario,
+        BucketSize { capacity, leak_every_millis: leak }: BucketSize,
         count: u32,
         with: Option<Value>,
         index: LogIndex,
         now: Timestamp,
     ) -> Option<Overflow> {
-        let (leak, capacity) = (scenario.leak_every_millis, u64::from(scenario.capacity));
         let full = now.plus_millis(capacity * leak);
         let held = self.empty_at.millis_since(now).div_ceil(leak);
         let poured = self.empty_at.max(now).plus_millis(u64::from(count).saturating_mul(leak));
@@ -172,29 +194,29 @@ impl Group {
         (poured > full).then(overflow)
     }
 
-    /// A value that is in the bucket already is not added again.
+    /// A value that is in the bucket already is not added again. A bucket that has grown knows only its last
+    /// [`DISTINCT_MAX`] values.
     fn pour_distinct(
         &mut self,
-        scenario: &Scenario,
+        BucketSize { capacity, leak_every_millis: leak }: BucketSize,
         value: Value,
         index: LogIndex,
         now: Timestamp,
     ) -> Option<Overflow> {
-        let (leak, capacity) = (scenario.leak_every_millis, scenario.capacity as usize);
-        let held = usize::try_from(self.empty_at.millis_since(now).div_ceil(leak)).unwrap_or(usize::MAX);
-        self.members.drain(..self.members.len().saturating_sub(held));
+        let held = self.empty_at.millis_since(now).div_ceil(leak);
+        let known = usize::try_from(held.min(DISTINCT_MAX.into())).unwrap_or(usize::MAX);
+        self.members.drain(..self.members.len().saturating_sub(known));
         if self.members.iter().any(|(known, _)| *known == value) {
             return None;
         }
-        let was_full = self.members.len() >= capacity;
         self.members.push((value, index));
         self.empty_at = self.empty_at.max(now).plus_millis(leak);
-        if !was_full {
+        if held < capacity {
             return None;
         }
         let members = self.members.clone();
         let overflow = Overflow {
-            count: members.len() as u64,
+            count: held + 1,
             new: 1,
             evidence: members.iter().map(|(_, index)| *index).collect(),
             members,
@@ -202,7 +224,7 @@ impl Group {
         };
         // The oldest value is removed, so that each further one overflows once.
         self.members.remove(0);
-        self.empty_at = now.plus_millis(capacity as u64 * leak);
+        self.empty_at = now.plus_millis(capacity * leak);
         Some(overflow)
     }
 }

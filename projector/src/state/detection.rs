@@ -1,7 +1,9 @@
 //! The adopted scenarios, their buckets, and exceptions.
 
 use super::State;
+use super::awaited::Awaited;
 use super::counts::Groups;
+use super::level::Since;
 use crate::rules::scenario::ScenarioSet;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LogIndex;
@@ -18,6 +20,9 @@ pub(crate) struct Detection {
     /// By scenario.
     pub counts: BTreeMap<String, Groups>,
     pub allowed: BTreeMap<FlagSubject, Allowance>,
+    /// By scenario.
+    #[serde(with = "Since::<11>")]
+    pub awaited: BTreeMap<String, Awaited>,
 }
 
 impl Detection {
@@ -30,10 +35,18 @@ impl Detection {
     /// Empties all buckets after a restore.
     pub(crate) fn empty_all(&mut self) {
         self.counts.clear();
+        self.awaited.clear();
+    }
+
+    /// When the next signal counts because no other one followed it.
+    pub(crate) fn next_absence(&self) -> Option<Timestamp> {
+        self.awaited.values().filter_map(|awaited| awaited.pending.next_due()).min()
     }
 
     pub(crate) fn is_sound(&self) -> bool {
-        self.allowed.len() <= ALLOWANCES_MAX && self.counts.values().all(Groups::is_sound)
+        self.allowed.len() <= ALLOWANCES_MAX
+            && self.counts.values().all(Groups::is_sound)
+            && self.awaited.values().all(Awaited::is_sound)
     }
 }
 

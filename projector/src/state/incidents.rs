@@ -1,6 +1,7 @@
 //! Data that few devices have: re-keys without a code, suspicion, orders, updates. For others it costs one pointer.
 
 use super::holder::Contest;
+use super::level::Since;
 use super::rare_list::RareList;
 use super::update::UpdateAttempt;
 use events::ids::Generation;
@@ -30,6 +31,9 @@ pub(crate) struct Incidents {
     pub license_held_by: Option<u32>,
     pub throttle: Option<Throttle>,
     pub contest: LazyBox<Contest>,
+    /// Bit n is set if the component of kind n differed from what was burned, at the last activation or re-key.
+    #[serde(with = "Since::<11>")]
+    pub differing_parts: u16,
 }
 
 /// A longer heartbeat interval for a while.
@@ -81,6 +85,7 @@ static NONE: Incidents = Incidents {
     license_held_by: None,
     throttle: None,
     contest: LazyBox::EMPTY,
+    differing_parts: 0,
 };
 
 impl EmptyValue for Incidents {

@@ -8,6 +8,7 @@ use super::keyed_writes::KnownWrites;
 use super::license::{Code, CodeStatus, LicenseChange, license_id};
 use super::order::Order;
 use super::pages::Pages;
+use super::places::Network;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
 use crate::rules::scenario::ScenarioSet;
@@ -30,6 +31,8 @@ pub(crate) struct Index {
     pub codes: HashIndex<CodeDigest>,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
     pub sources: BTreeMap<SourceId, u32>,
+    /// How many devices connected from each network last.
+    pub addresses: BTreeMap<Network, u32>,
     pub flags: BTreeMap<FlagId, u32>,
     pub flags_of: BTreeMap<FlagSubject, Vec<u32>>,
     pub open_flags: BTreeMap<(FlagKind, FlagSubject), u32>,
@@ -62,15 +65,16 @@ pub(crate) struct Index {
 impl Index {
     /// Builds the index; equal to the one that is updated with each entry.
     pub(crate) fn of(state: &State, do_all: DoAll<'_>) -> Self {
-        let (mut devices, mut records, mut units, mut codes) = Default::default();
+        let (mut devices, mut records, mut units, mut codes, mut addresses) = Default::default();
         do_all(vec![
             Box::new(|| devices = HashIndex::of(state.records.len(), |slot| state.device_at(slot))),
             Box::new(|| records = HashIndex::of(state.records.len(), |slot| state.record_at(slot))),
             Box::new(|| units = HashIndex::of(state.records.len(), |slot| state.unit_at(slot))),
             Box::new(|| codes = HashIndex::of(state.codes.len(), |at| state.code_digest_at(at))),
+            Box::new(|| addresses = state.count_addresses()),
         ]);
         let reactions = ReactionIndex::of(state);
-        let mut index = Index { devices, records, units, codes, reactions, ..Index::default() };
+        let mut index = Index { devices, records, units, codes, addresses, reactions, ..Index::default() };
         index.keyed_writes = state.keyed_writes.known();
         for row in state.rows.iter() {
             *index.legitimacy.entry(row.legitimacy).or_default() += 1;

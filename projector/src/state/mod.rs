@@ -7,11 +7,13 @@
 //!   Lot ── Station             └── directives ── operations ── flags
 //! ```
 
+pub(crate) mod awaited;
 pub(crate) mod bans;
 mod batches;
 pub(crate) mod breaker;
 mod bucket;
 pub(crate) mod case;
+mod census;
 pub(crate) mod charts;
 pub(crate) mod checkpoints;
 pub(crate) mod climb;
@@ -60,6 +62,7 @@ use batches::Batches;
 use breaker::Breaker;
 use bucket::Buckets;
 use case::Case;
+use census::Census;
 use charts::Charts;
 use checkpoints::Checkpoints;
 use climb::Reactions;
@@ -155,6 +158,8 @@ pub(crate) struct Additions {
     pub large_changes: LargeChanges,
     #[serde(with = "Since::<11>")]
     pub log_times: LogTimes,
+    #[serde(with = "Since::<11>")]
+    pub census: Census,
 }
 
 impl State {

@@ -5,11 +5,22 @@ use crate::apply::notes::Note;
 use crate::apply::projector::Projector;
 use crate::rules::scenario::cases::{Case, NOTHING};
 use crate::rules::scenario::{Scenario, ScenarioSet};
+use crate::rules::signal::{Field, GroupSizes, SIZED, Signal};
+use crate::vocabulary::subject::FlagSubject;
+use events::ids::DeviceId;
 use events::time::Timestamp;
 use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// When the first signal of a case comes.
 const BEGINNING: Timestamp = Timestamp::from_millis(1_800_000_000_000);
+
+/// A case that does not say how large a group is does not show that it is small. The group then has the devices that the
+/// case names, and at least so many.
+const ACTIVE_UNLESS_SAID: u32 = 100;
+
+/// The devices that a case names in each group.
+type NamedDevices = BTreeMap<FlagSubject, BTreeSet<DeviceId>>;
 
 /// The result of a test case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -25,16 +36,44 @@ impl Case {
     /// Runs the case with these scenarios.
     pub fn run(&self, set: &ScenarioSet) -> Result<CaseResult, String> {
         let mut fold = Projector::judging_by(set);
+        let mut named = NamedDevices::new();
+        if self.active.len() < SIZED.len() && set.iter().any(|scenario| scenario.share.is_some()) {
+            self.play(|_, _, signal| add_device(&mut named, &signal))?;
+        }
+        self.play(|index, now, signal| {
+            let sizes = GroupSizes::from_fn(|field| self.size_of(field, &signal, &named));
+            let _ = fold.take_noted(index, now, vec![Note::Signal(Box::new(Signal { sizes, ..signal }))]);
+        })?;
+        // Nothing follows the last signal.
+        while let Some(due) = fold.state.detection.next_absence() {
+            let _ = fold.take_noted(fold.applied() + 1, due, Vec::new());
+        }
+        Ok(self.judged(set, &fold))
+    }
+
+    /// Hands over each signal, with its number and time.
+    fn play(&self, mut take: impl FnMut(u64, Timestamp, Signal)) -> Result<(), String> {
         let (mut now, mut index) = (BEGINNING, 0);
         for series in &self.signals {
             now = now.plus_millis(series.after_millis);
             for time in 0..series.times {
                 index += 1;
                 now = if time == 0 { now } else { now.plus_millis(series.every_millis) };
-                let _ = fold.take_noted(index, now, vec![Note::Signal(Box::new(series.signal(index)?))]);
+                take(index, now, series.signal(index)?);
             }
         }
-        Ok(self.judged(set, &fold))
+        Ok(())
+    }
+
+    fn size_of(&self, group: Field, signal: &Signal, named: &NamedDevices) -> u32 {
+        self.said_size(group).unwrap_or_else(|| {
+            let named = signal.subject(group).and_then(|group| named.get(&group)).map_or(0, BTreeSet::len);
+            u32::try_from(named).unwrap_or(u32::MAX).max(ACTIVE_UNLESS_SAID)
+        })
+    }
+
+    fn said_size(&self, group: Field) -> Option<u32> {
+        self.active.iter().find(|(field, _)| *field == group).map(|(_, size)| *size)
     }
 
     fn judged(&self, set: &ScenarioSet, fold: &Projector) -> CaseResult {
@@ -59,25 +98,47 @@ impl Case {
         let mut why = format!("wanted {raises}{on}{scenario}, raised {came}");
         if !passed && flags.is_empty() {
             let signals = self.signals.iter().map(|series| u64::from(series.times)).sum();
-            set.iter().filter(|one| is_meant(one)).for_each(|one| why.push_str(&nearly(one, fold, signals)));
+            for one in set.iter().filter(|one| is_meant(one)) {
+                why.push_str(&nearly(one, fold, signals, self.said_size(one.group_by)));
+            }
+        }
+        if !passed && raises == NOTHING && flags.iter().all(FlagView::reports_only) {
+            why.push_str("; no stable scenario found it, so nothing would follow");
         }
         CaseResult { name: self.name.clone(), passed, why, flags }
     }
 }
 
-/// How near a scenario came to a finding.
-fn nearly(scenario: &Scenario, fold: &Projector, signals: u64) -> String {
-    let (name, capacity, tally) = (&scenario.name, scenario.capacity, fold.tally(&scenario.name));
+fn add_device(named: &mut NamedDevices, signal: &Signal) {
+    let Some(device) = signal.device else { return };
+    for group in SIZED.into_iter().filter_map(|field| signal.subject(field)) {
+        named.entry(group).or_default().insert(device);
+    }
+}
+
+/// How near a scenario came to a finding. `active` is the size of its group, if the case says it.
+fn nearly(scenario: &Scenario, fold: &Projector, signals: u64, active: Option<u32>) -> String {
+    let (name, tally) = (&scenario.name, fold.tally(&scenario.name));
     if tally.signals > 0 {
+        let capacity = scenario.bucket_for(active.unwrap_or(ACTIVE_UNLESS_SAID)).capacity;
+        let size = match (scenario.share, active) {
+            (None, _) => String::new(),
+            (Some(_), Some(active)) => format!(" among {active} devices"),
+            (Some(_), None) => format!(
+                " among {ACTIVE_UNLESS_SAID} devices, the fewest that a group has unless the case says `active = 8` or so"
+            ),
+        };
         return format!(
-            "; {name} counted {} of {signals} signals, and a bucket held {} at most: more than {capacity} raise the flag",
+            "; {name} counted {} of {signals} signals, and a bucket held {} at most: more than {capacity} raise the flag{size}",
             tally.signals, tally.most
         );
     }
     let fields = [Some(scenario.group_by), scenario.distinct].into_iter().flatten();
     let fields: Vec<_> = fields.map(|field| format!("`{field}`")).collect();
     let text = scenario.text();
-    let conditions = text.lines().filter(|line| line.starts_with("where") || line.starts_with("except"));
+    let conditions = text.lines().filter(|line| {
+        ["where", "except", "after", "without", "utc_offset"].iter().any(|key| line.starts_with(key))
+    });
     let conditions: String = conditions.map(|line| format!(", {line}")).collect();
     format!(
         "; {name} counted none of {signals} signals: it counts `{}` with {}{conditions}",

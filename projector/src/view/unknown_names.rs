@@ -2,7 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::rules::scenario::Scenario;
-use crate::rules::signal::Value;
+use crate::rules::signal::{Field, Value};
 use crate::text::names::{did_you_mean, same};
 use crate::text::{names, near};
 use crate::vocabulary::subject::FlagSubject;
@@ -98,6 +98,14 @@ impl Projector {
         names::unknown("policy", name, in_force.map(|policy| policy.name.as_str()))
     }
 
+    /// Rules compare the name of a plan exactly.
+    fn unknown_plan(&self, name: &str) -> Option<String> {
+        let plans: BTreeSet<_> =
+            self.state.code_batches.iter().map(|batch| batch.plan.name.as_str()).collect();
+        let hint = || did_you_mean(near::near(name, plans.iter().copied()));
+        (!plans.contains(name)).then(|| format!("the cluster knows no plan {name}{}", hint()))
+    }
+
     /// The source of that name, if its region was left out.
     fn in_a_region(&self, subject: &FlagSubject) -> Option<&str> {
         let FlagSubject::Source(asked) = subject else { return None };
@@ -124,9 +132,11 @@ impl Projector {
     /// The first of those whom the conditions of a scenario name, and the cluster does not know.
     #[must_use]
     pub fn unknown_names_in(&self, scenario: &Scenario) -> Vec<String> {
-        let named = scenario.conditions.iter().chain(&scenario.except).flat_map(|(_, values)| values);
-        let unknown = |value: &Value| match value {
-            Value::Subject(subject) => self.unknown_name(subject),
+        let conditions = scenario.all_conditions().flat_map(|(_, conditions)| conditions);
+        let named = conditions.flat_map(|(field, values)| values.iter().map(move |value| (*field, value)));
+        let unknown = |named: (Field, &Value)| match named {
+            (_, Value::Subject(subject)) => self.unknown_name(subject),
+            (Field::Plan, Value::Word(plan)) => self.unknown_plan(plan),
             _ => None,
         };
         named.filter_map(unknown).take(NAMES_SHOWN_MAX).collect()

@@ -68,6 +68,22 @@ fn of_scenario(scenario: &Scenario) -> Value {
     if !scenario.tell_customer.is_empty() {
         meaning["tell_customer"] = json!(scenario.tell_customer);
     }
+    for (key, other) in [("after", &scenario.after), ("without", &scenario.without)] {
+        if let Some(other) = other {
+            meaning[key] = json!({
+                "signal": other.signal.as_str(),
+                "where": of_conditions(&other.conditions),
+                "same": other.same.as_str(),
+                "within_millis": other.within_millis,
+            });
+        }
+    }
+    if let Some(share) = scenario.share {
+        meaning["share_of_10000"] = json!(share);
+    }
+    if let Some(minutes) = scenario.utc_offset_minutes {
+        meaning["utc_offset_minutes"] = json!(minutes);
+    }
     meaning
 }
 

@@ -15,6 +15,7 @@ mod challenges;
 mod charts;
 mod checkpoints;
 mod clones;
+mod comparing;
 mod conditions;
 mod cool_downs;
 mod explain;

@@ -268,7 +268,7 @@ fn cases_say_what_is_wrong_with_them_and_where() {
         "{}",
         nobody.why
     );
-    let many = case("signal = \"replayed\", source = \"eu.a\", times = 99");
+    let many = case("signal = \"replayed\", source = \"eu.a\", times = 999");
     assert!(run(&many).passed);
     assert!(run(&many.replace("raises", "scenario = \"replay\"\nraises")).passed);
     assert!(

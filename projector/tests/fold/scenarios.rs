@@ -60,13 +60,13 @@ fn from_the_first_adoption_on_a_scenario_counts_what_a_bucket_counted_before() {
 #[test]
 fn if_every_signal_counts_a_finding_names_the_other_participants() {
     let mut world = guarded();
-    for unit in 1..13 {
+    for unit in 1..22 {
         let guesser = Terminal::burned(&mut world, unit).id;
         world.refuse("garage-9", RejectionReason::CodeRefused, Some(guesser), 1);
     }
     let flag = world.the_flag(FlagKind::CodeBruteforce, &of_source("garage-9"));
     let members: Vec<_> = flag.found.unwrap().members.into_iter().map(|member| member.who).collect();
-    assert_eq!(members, (5..13).map(|unit| device_id(unit).to_string()).collect::<Vec<_>>());
+    assert_eq!(members, (14..22).map(|unit| device_id(unit).to_string()).collect::<Vec<_>>());
 }
 
 #[test]
@@ -135,12 +135,23 @@ fn what_is_sent_in_a_victims_name_accuses_the_connection_and_never_the_victim() 
 }
 
 #[test]
-fn a_used_code_on_other_terminals_flags_the_code() {
+fn a_used_code_on_other_terminals_flags_the_code_only_while_its_own_runs_at_another_place() {
     let mut world = guarded();
-    let _owner = Terminal::alive(&mut world, 1);
+    let mut owner = Terminal::alive(&mut world, 1);
+    let _exchanged = Terminal::alive(&mut world, 9);
+    (0..60).for_each(|_| world.wait(60_000));
+    assert_eq!(owner.beat(&mut world), COMMITTED);
+    for (unit, tried, place) in [(10, 1, "home-1"), (20, 9, "home-2")] {
+        for unit in unit..unit + 3 {
+            let device = Terminal::burned(&mut world, unit).id;
+            let refused = RefusedCode { code: code(tried), device, source: source(place), count: 1 };
+            world.accept(CodesRefused { node: 1, entries: vec![refused], overflow: 0 });
+        }
+    }
+    assert_eq!(world.flags(), []);
     let others: Vec<_> = (2..5).map(|unit| Terminal::burned(&mut world, unit).id).collect();
     for device in others {
-        let refused = RefusedCode { code: code(1), device, source: source("home-1"), count: 1 };
+        let refused = RefusedCode { code: code(1), device, source: source("home-2"), count: 1 };
         let unknown = RefusedCode { code: code(99_999), ..refused.clone() };
         world.accept(CodesRefused { node: 1, entries: vec![refused, unknown], overflow: 0 });
     }
@@ -220,7 +231,7 @@ fn a_terminal_that_alternates_between_two_regions_is_flagged_and_one_that_leaves
     world.wait(HOUR);
     assert_eq!(world.flags(), []);
     let traveller = fleet[0].id;
-    for _ in 0..3 {
+    for _ in 0..6 {
         for region in ["us.gate", "eu.gate"] {
             world.wait(60_000);
             speaks_from(&mut fleet[0], &mut world, region);

@@ -40,3 +40,18 @@ fn each_shipped_scenario_finds_what_its_cases_say_and_leaves_the_honest_alone() 
     let silent: Vec<_> = set.iter().map(|one| &one.name).filter(|name| !raised.contains(*name)).collect();
     assert!(silent.is_empty(), "no case shows these: {silent:?}");
 }
+
+#[test]
+fn each_documented_rule_finds_its_fraud_and_no_rule_finds_the_honest_case_beside_it() {
+    let documented = ScenarioSet::read(include_str!("../../../docs/frauds/rules.toml")).unwrap();
+    let all = shipped().with(&documented);
+    let (mut raised, mut honest) = (BTreeSet::new(), 0);
+    for case in cases::read(include_str!("../../../docs/frauds/rules.cases.toml")).unwrap() {
+        let tried = case.run(&all).unwrap();
+        assert!(tried.passed, "{}: {}", tried.name, tried.why);
+        honest += usize::from(tried.flags.is_empty());
+        raised.extend(tried.flags.into_iter().filter_map(|flag| Some(flag.found?.scenario)));
+    }
+    assert_eq!(raised, documented.iter().map(|one| one.name.clone()).collect());
+    assert!(honest >= documented.len());
+}

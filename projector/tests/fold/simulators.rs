@@ -52,7 +52,7 @@ fn two_old_copies_name_their_machine_and_a_shop_that_moves_is_left_alone() {
 }
 
 #[test]
-fn three_new_terminals_on_other_boards_name_their_machine_and_repaired_ones_do_not() {
+fn two_new_terminals_on_other_boards_name_their_machine_and_repaired_ones_do_not() {
     let mut world = guarded();
     let activates_on_another_board =
         |world: &mut World, terminal: &mut Terminal, unit: u32, network: [u8; 8]| {
@@ -65,7 +65,7 @@ fn three_new_terminals_on_other_boards_name_their_machine_and_repaired_ones_do_n
         let mut repaired = Terminal::alive(&mut world, unit);
         activates_on_another_board(&mut world, &mut repaired, unit, [1; 8]);
     }
-    for unit in 20..23 {
+    for unit in 20..22 {
         assert_eq!(world.flags(), []);
         let mut new = Terminal::burned(&mut world, unit);
         activates_on_another_board(&mut world, &mut new, unit, FARM);

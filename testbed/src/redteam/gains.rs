@@ -72,6 +72,7 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::FirmwareLowered => "firmware that no update forbids",
         SignalKind::Silent => "time, until their license tokens end",
         SignalKind::ChallengeFailed => "what each license allows to a suspect terminal",
+        SignalKind::PartExchanged => "a part of his own in a terminal that goes on",
         SignalKind::Flag => "what each license allows, until the policy for its own flag acts",
     }
 }

@@ -24,6 +24,8 @@ pub struct Threshold {
     pub counts: String,
     pub at_once: u32,
     pub then_one_every: String,
+    /// In a large group it lets so many pass at once for each active device; none if the size does not matter.
+    pub per_device: Option<f64>,
     /// The most undetected signals on the first day.
     pub a_day: u64,
     /// The most undetected signals on each later day.
@@ -67,6 +69,7 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
         counts: counts(scenario),
         at_once: capacity,
         then_one_every: humantime::format_duration(Duration::from_millis(leak)).to_string(),
+        per_device: scenario.share.map(|share| f64::from(share) / 10_000.0),
         a_day: gains::first_day(scenario),
         later_a_day: gains::later_day(scenario),
         gains: gains::in_words(scenario),
@@ -98,8 +101,11 @@ fn facts(scenario: &Scenario) -> String {
     facts
 }
 
+/// In the smallest group, where a scenario lets least pass.
 fn case(signals: &str) -> Result<Case> {
-    let text = format!("[[case]]\nname = \"a threshold\"\nraises = \"nothing\"\nsignals = [{signals}]\n");
+    let text = format!(
+        "[[case]]\nname = \"a threshold\"\nraises = \"nothing\"\nactive = 1\nsignals = [{signals}]\n"
+    );
     let cases = cases::read(&text).map_err(|error| anyhow!("{error}"))?;
     cases.into_iter().next().ok_or_else(|| anyhow!("a text of one case has none"))
 }
@@ -137,6 +143,6 @@ mod tests {
         let thresholds = shipped();
         let one = thresholds.iter().find(|one| one.scenario == "code-guessing-source").unwrap();
         assert!(one.also_found_by.contains("code-guessing-slow"), "{:?}", one.also_found_by);
-        assert_eq!((one.a_day, one.later_a_day), (1_451, 1_440.0));
+        assert_eq!((one.a_day, one.later_a_day), (2_900, 2_880.0));
     }
 }

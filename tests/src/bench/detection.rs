@@ -3,7 +3,7 @@
 
 use super::goals::{Goal, at_most};
 use super::load::Pace;
-use super::report::median;
+use super::report::{Measurement, median};
 use super::stage::Stage;
 use super::{Plan, activations, heartbeats};
 use anyhow::{Result, ensure};
@@ -26,6 +26,11 @@ pub struct DetectionReport {
     pub without: Vec<f64>,
     /// Of the medians, in percent.
     pub lost: f64,
+    /// CPU time of all nodes for one heartbeat, with rules and without. It shows the cost whoever is the limit.
+    pub node_micros: [f64; 2],
+    /// Cores used, which show who was the limit.
+    pub node_cores: f64,
+    pub generator_cores: f64,
     pub goal: Goal,
 }
 
@@ -46,22 +51,39 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<DetectionReport> {
     let scenarios =
         testbed::wait::answer("the shipped scenarios are adopted", ADOPTED_WITHIN, adopted).await?;
     ensure!(in_force(&stages[1]).await? == 0, "the cluster without rules has some");
-    let mut rates = [Vec::new(), Vec::new()];
+    let mut measured = [Vec::new(), Vec::new()];
     for round in 0..plan.rounds {
         say(&format!("round {} of {}, window {window}", round + 1, plan.rounds));
         for turn in 0..2 {
             let at = (round + turn) % 2;
-            rates[at].push(
-                heartbeats::measure(&mut stages[at], plan, Pace::Window(window, plan.measure_for))
-                    .await?
-                    .per_second,
-            );
+            let pace = Pace::Window(window, plan.measure_for);
+            measured[at].push(heartbeats::measure(&mut stages[at], plan, pace).await?);
         }
     }
-    let [with_rules, without] = rates;
+    let each =
+        |of: fn(&Measurement) -> f64| measured.each_ref().map(|all| all.iter().map(of).collect::<Vec<_>>());
+    let [with_rules, without] = each(|one| one.per_second);
+    let node_micros = each(|one| cores(one, "node ") * 1e6 / one.per_second).map(median);
+    let node_cores = median(each(|one| cores(one, "node ")).concat());
+    let generator_cores = median(each(|one| cores(one, "load generator")).concat());
     let lost = (1.0 - median(with_rules.clone()) / median(without.clone())) * 100.0;
     let goal = at_most("percent of the heartbeats a second that all rules cost:", LOSS_MAX, lost);
-    Ok(DetectionReport { window, scenarios, with_rules, without, lost, goal })
+    Ok(DetectionReport {
+        window,
+        scenarios,
+        with_rules,
+        without,
+        lost,
+        node_micros,
+        node_cores,
+        generator_cores,
+        goal,
+    })
+}
+
+/// The cores that the processes used whose names begin like this.
+fn cores(measured: &Measurement, name: &str) -> f64 {
+    measured.cpu_cores.iter().filter(|(process, _)| process.starts_with(name)).map(|(_, cores)| cores).sum()
 }
 
 async fn in_force(stage: &Stage) -> Result<usize> {
@@ -77,6 +99,16 @@ impl DetectionReport {
             let all: Vec<_> = rates.iter().map(|rate| format!("{rate:.0}")).collect();
             let _ = writeln!(text, "{what:<16}{:>9.0}   ({})", median(rates.clone()), all.join(", "));
         }
+        let [with_rules, without] = self.node_micros;
+        let _ = writeln!(
+            text,
+            "CPU of all nodes for a heartbeat: {with_rules:.1} µs with rules, {without:.1} µs without"
+        );
+        let _ = writeln!(
+            text,
+            "cores used: nodes {:.2}, load generator {:.2}",
+            self.node_cores, self.generator_cores
+        );
         let met = self.goal.verdict();
         let _ = write!(
             text,

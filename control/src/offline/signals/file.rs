@@ -24,7 +24,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 /// The digit is the version of the notes; one that notes more than the last has another.
-const MAGIC: &[u8; 8] = b"MUSTSIG5";
+const MAGIC: &[u8; 8] = b"MUSTSIG6";
 const PURPOSE: &[u8] = b"muster signals v1";
 const TAG_BYTES: usize = 16;
 /// The longest accepted header, and the longest uncompressed part.

@@ -5,6 +5,7 @@ mod challenges;
 mod clock;
 mod clones;
 mod directives;
+mod exchanged;
 mod license;
 mod network;
 mod power_cuts;

@@ -3,6 +3,8 @@
 
 mod clone;
 pub(crate) mod code_bruteforce;
+mod order;
+mod parts;
 pub(crate) mod replay;
 pub(crate) mod rollback;
 mod scenario;

@@ -4,8 +4,8 @@ use crate::apply::step::Step;
 use crate::apply::trial::DeviceFacts;
 use crate::rules::scenario::limits::DISTINCT_MAX;
 use crate::rules::scenario::{Scenario, Status};
-use crate::rules::signal::{Field, Signal, Value};
-use crate::state::counts::BucketInput;
+use crate::rules::signal::{Field, Signal};
+use crate::state::counts::Counted;
 use crate::state::flag::{Participant, ScenarioMatch};
 use crate::vocabulary::subject::FlagSubject;
 use events::vocabulary::shared::FlagKind;
@@ -13,9 +13,9 @@ use events::vocabulary::shared::FlagKind;
 impl Step<'_> {
     /// Flags that are raised here are signals too; scenarios never build on themselves, so this ends.
     pub(crate) fn judge_signals(&mut self) {
-        let Some(set) = self.state.index.scenarios.clone().filter(|_| !self.signals.is_empty()) else {
-            return;
-        };
+        let has_work = !self.signals.is_empty() || !self.state.detection.awaited.is_empty();
+        let Some(set) = self.state.index.scenarios.clone().filter(|_| has_work) else { return };
+        self.pass_awaited(&set);
         let mut judged = Vec::new();
         while !self.signals.is_empty() {
             let mut signals = std::mem::take(&mut self.signals);
@@ -27,8 +27,14 @@ impl Step<'_> {
                     continue;
                 }
                 for scenario in set.iter().filter(|scenario| scenario.is_about(signal)) {
-                    self.count(scenario, signal);
+                    if let Some(counted) = self.counted(scenario, signal) {
+                        self.count_in_order(scenario, signal, counted);
+                    }
                 }
+            }
+            // Only now, so that the order within an entry does not matter.
+            for scenario in set.iter().filter(|one| one.after.is_some() || one.without.is_some()) {
+                signals.iter().for_each(|signal| self.note_other_signal(scenario, signal));
             }
             judged.extend(signals);
         }
@@ -37,33 +43,44 @@ impl Step<'_> {
 
     fn is_allowed(&self, signal: &Signal) -> bool {
         let allowed = &self.state.detection.allowed;
-        let names = |field: &Field| match signal.value(*field) {
-            Some(Value::Subject(subject)) => allowed.contains_key(&subject),
-            Some(_) | None => false,
-        };
+        let names =
+            |field: &Field| signal.subject(*field).is_some_and(|subject| allowed.contains_key(&subject));
         !allowed.is_empty() && signal.kind.fields().iter().any(names)
     }
 
-    fn count(&mut self, scenario: &Scenario, signal: &Signal) {
-        let Some(Value::Subject(group)) = signal.value(scenario.group_by) else { return };
-        if let (true, Some(trial), Some(device)) = (signal.licensed, &mut self.state.trial, signal.device) {
-            trial.licensed.insert(device);
+    /// What the scenario takes from a signal; none if its group, or the value that must differ, is unknown.
+    fn counted(&mut self, scenario: &Scenario, signal: &Signal) -> Option<Counted> {
+        let group = signal.subject(scenario.group_by)?;
+        if let Some(trial) = &mut self.state.trial {
+            trial.licensed.extend(signal.device.filter(|_| signal.licensed));
+            trial.sizes = signal.sizes;
         }
-        let distinct = match scenario.distinct.map(|field| signal.value(field)) {
+        let distinct = match scenario.distinct {
+            Some(field) => Some(scenario.value(signal, field)?),
             None => None,
-            Some(Some(value)) => Some(value),
-            // An unknown value does not count as a value.
-            Some(None) => return,
         };
         let others = [Field::Device, Field::Source].into_iter().filter(|field| *field != scenario.group_by);
         let with = others.filter_map(|field| signal.value(field)).next();
-        let poured = BucketInput { count: signal.count, distinct, with, index: self.index, now: self.now };
+        let (active, count) = (signal.sizes.of(scenario.group_by), signal.count);
+        Some(Counted { group, active, count, distinct, with, index: self.index, earlier: None })
+    }
+
+    /// A back-test knows devices only by their signals.
+    pub(super) fn learn_on_trial(&mut self, signal: &Signal) {
+        if let (true, Some(known)) = (self.state.trial.is_some(), DeviceFacts::from_signal(signal)) {
+            self.learn_device(&known);
+        }
+    }
+
+    /// `signal` is none if it came in an earlier entry.
+    pub(super) fn count(&mut self, scenario: &Scenario, counted: Counted, signal: Option<&Signal>) {
         let groups = self.state.stored.detection.counts.entry(scenario.name.clone()).or_default();
-        let overflow = groups.pour(scenario, &group, poured);
+        let overflow = groups.pour(scenario, &counted, self.now);
+        let Counted { group, active, count, earlier, .. } = counted;
         if let Some(trial) = &mut self.state.trial {
             let held =
                 overflow.as_ref().map_or_else(|| groups.held(&group, self.now, scenario), |over| over.count);
-            trial.tallies.entry(scenario.name.clone()).or_default().count(signal.count, held, &group);
+            trial.tallies.entry(scenario.name.clone()).or_default().count(count, held, &group);
         }
         let Some(overflow) = overflow else { return };
         let is_on_trial = scenario.status == Status::Experimental;
@@ -89,22 +106,31 @@ impl Step<'_> {
             Some(_) => (overflow.new, Vec::new()),
         };
         let keeps_signal = self.state.has_level(11) || self.state.trial.is_some();
+        let says = match scenario.share.is_some() && active > 0 && !scenario.says.is_empty() {
+            true => {
+                format!("{} (active devices of that {} then: {active})", scenario.says, scenario.group_by)
+            }
+            false => scenario.says.clone(),
+        };
+        let forgotten =
+            self.state.detection.awaited.get(&scenario.name).map_or(0, |awaited| awaited.gave_way);
         let found = ScenarioMatch {
             scenario: scenario.name.clone(),
             version: scenario.version,
             reports_only: is_on_trial,
-            says: scenario.says.clone(),
+            says,
             tell_customer: scenario.tell_customer.clone(),
             signal: if keeps_signal { scenario.on.to_string() } else { String::new() },
             members,
             honest: scenario.honest.clone(),
-            gave_way: overflow.gave_way,
+            gave_way: overflow.gave_way + forgotten,
         };
-        if let (true, Some(known)) = (self.state.trial.is_some(), DeviceFacts::from_signal(signal)) {
-            self.learn_device(&known);
+        if let Some(signal) = signal {
+            self.learn_on_trial(signal);
         }
+        let evidence: Vec<_> = earlier.into_iter().chain(overflow.evidence).collect();
         self.add_members(scenario.raises, &group, more);
-        self.raise_found(scenario.raises, group, &overflow.evidence, count, Some(found));
+        self.raise_found(scenario.raises, group, &evidence, count, Some(found));
     }
 
     /// Who takes part later is named by the open flag too, as far as there is room.

@@ -40,6 +40,12 @@ impl Step<'_> {
         for _ in 0..due {
             let slot = self.state.round.next;
             self.state.round.next = if u64::from(slot) + 1 < devices { slot + 1 } else { 0 };
+            if self.state.has_level(11) {
+                self.state.count_if_active(slot);
+                if self.state.round.next == 0 {
+                    self.state.close_census();
+                }
+            }
             if self.state.rows.get(slot).is_some_and(|row| self.fell_silent(slot, row)) {
                 self.signal_silence(slot);
             }

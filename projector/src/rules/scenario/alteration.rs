@@ -49,39 +49,35 @@ impl Alteration {
 }
 
 impl Scenario {
-    /// Whether its buckets hold the same as those of `other` after the same signals. `capacity` only says when one is full.
+    /// Whether its buckets hold the same as those of `other` after the same signals. `capacity` and `share` only say when one is full.
     pub(crate) fn counts_as(&self, other: &Scenario) -> bool {
-        (self.on, &self.conditions, &self.except, self.group_by, self.distinct, self.leak_every_millis)
-            == (
-                other.on,
-                &other.conditions,
-                &other.except,
-                other.group_by,
-                other.distinct,
-                other.leak_every_millis,
-            )
+        self.selects_as(other)
+            && (&self.except, self.leak_every_millis) == (&other.except, other.leak_every_millis)
+    }
+
+    /// Whether it puts the same signals into the same buckets, but for `except`.
+    fn selects_as(&self, other: &Scenario) -> bool {
+        (self.on, &self.conditions, self.group_by, self.distinct)
+            == (other.on, &other.conditions, other.group_by, other.distinct)
+            && (&self.after, &self.without, self.utc_offset_minutes)
+                == (&other.after, &other.without, other.utc_offset_minutes)
     }
 
     /// Whether each finding of it would have been one of `other`, too: it counts the same signals or fewer of them, in a
     /// bucket that is as large or larger and leaks as fast or faster.
     fn finds_no_more_than(&self, other: &Scenario) -> bool {
-        let Scenario {
-            name,
-            on,
-            conditions,
-            except,
-            group_by,
-            distinct,
-            capacity,
-            leak_every_millis,
-            raises,
-            ..
-        } = self;
-        (name, on, conditions, group_by, distinct, raises)
-            == (&other.name, &other.on, &other.conditions, &other.group_by, &other.distinct, &other.raises)
-            && *capacity >= other.capacity
-            && *leak_every_millis <= other.leak_every_millis
-            && other.except.iter().all(|(field, values)| names_all(except, *field, values))
+        // With a larger `capacity`, the bucket of a large group leaks more slowly.
+        let holds_more = if other.share.is_some() {
+            self.capacity == other.capacity
+        } else {
+            self.capacity >= other.capacity
+        };
+        (&self.name, self.raises) == (&other.name, other.raises)
+            && self.selects_as(other)
+            && holds_more
+            && self.share >= other.share
+            && self.leak_every_millis <= other.leak_every_millis
+            && other.except.iter().all(|(field, values)| names_all(&self.except, *field, values))
     }
 }
 
@@ -114,6 +110,7 @@ mod tests {
         for (from, to) in [
             ("\"stable\"", "\"experimental\""),
             ("capacity = 5", "capacity = 50"),
+            ("capacity = 5", "capacity = 5\nshare = \"10%\""),
             ("\"2h\"", "\"10m\""),
             ("\"eu.bench\"", "[\"eu.bench\", \"eu.shop-7\"]"),
             ("\"eu.bench\" }", "\"eu.bench\" }\nsays = \"{count} codes\"\nversion = 2"),

@@ -6,6 +6,7 @@
 //! raises  = "code_bruteforce"               # or "nothing": an honest case
 //! on      = "source eu.shop-7"              # optional
 //! scenario = "code-guessing-source"         # optional: by which rule
+//! active  = 8                               # optional: the devices of each group, or { address = 8, lot = 5000 }
 //! signals = [{ signal = "code_refused", times = 12, every = "1m", source = "eu.shop-7", device = "*" }]
 //! ```
 //!
@@ -14,11 +15,11 @@
 use super::limits::LEAK_MILLIS_MAX;
 use super::read::has_no;
 use crate::rules::file::{Item, Mistakes, Read, Reader, RuleError};
-use crate::rules::signal::{CodeTrouble, Detail, Field, Signal, SignalKind, Value};
+use crate::rules::signal::{CodeTrouble, Detail, Field, SIZED, Signal, SignalKind, Value, WEEKDAYS};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, StationId};
 use events::vocabulary::rejection::TamperReason;
-use events::vocabulary::shared::{Factor, FlagKind, OperationKind};
+use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind};
 use sha2::{Digest, Sha256};
 use toml::de::DeValue;
 
@@ -29,7 +30,7 @@ const SIGNALS_MAX: u32 = 1_000_000;
 pub(crate) const NOTHING: &str = "nothing";
 
 /// The fields of a case, and of its signals beside those that each signal has.
-const CASE_FIELDS: [&str; 5] = ["name", "raises", "on", "scenario", "signals"];
+const CASE_FIELDS: [&str; 6] = ["name", "raises", "on", "scenario", "active", "signals"];
 
 const SIGNALS_EXAMPLE: &str =
     "[{ signal = \"code_refused\", times = 12, every = \"1m\", source = \"eu.shop-7\", device = \"*\" }]";
@@ -43,6 +44,8 @@ pub struct Case {
     pub(crate) on: Option<Subject>,
     /// Which scenario must have raised it.
     pub(crate) scenario: Option<String>,
+    /// How many active devices its groups have, as far as it says that.
+    pub(crate) active: Vec<(Field, u32)>,
     pub(crate) signals: Vec<SignalSeries>,
 }
 
@@ -92,9 +95,29 @@ impl Reader<'_> {
         let kind = |text: &str| kinds.contains(&text).then(|| text.to_owned());
         let raises = raises.and_then(|item| wrong.keep(self.word(item, "raises", kind, &kinds)));
         let signals = signals.and_then(|item| wrong.keep(self.signals(item)));
-        let case =
-            || Some(Case { name: name?, raises: raises?, on: on?, scenario: scenario?, signals: signals? });
+        let active = wrong.keep(table.get("active").map_or(Ok(Vec::new()), |item| self.active(item)));
+        let case = || {
+            Some(Case {
+                name: name?,
+                raises: raises?,
+                on: on?,
+                scenario: scenario?,
+                active: active?,
+                signals: signals?,
+            })
+        };
         wrong.none_in(case())
+    }
+
+    fn active(&self, item: &Item<'_>) -> Read<Vec<(Field, u32)>> {
+        let size =
+            |item| self.number(item, "active", u32::MAX, " or a table such as { address = 8, lot = 5000 }");
+        let Some(table) = item.get_ref().as_table() else {
+            return size(item).map(|size| SIZED.map(|field| (field, size)).to_vec());
+        };
+        self.known(table, "`active`", &SIZED.map(Field::as_str))?;
+        let given = SIZED.into_iter().filter_map(|field| Some((field, table.get(field.as_str())?)));
+        given.map(|(field, item)| Ok((field, size(item)?))).collect()
     }
 
     fn subject(&self, item: &Item<'_>) -> Read<Subject> {
@@ -237,7 +260,13 @@ impl Signal {
             Field::First => self.first = yes()?,
             Field::NewAddress => self.new_address = yes()?,
             Field::Known => self.known = yes()?,
-            Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
+            Field::Elsewhere => self.elsewhere = yes()?,
+            Field::Plan => self.plan = Some(word),
+            Field::Weekday => {
+                self.kind.read(field, text)?;
+                self.weekday = (0..).zip(WEEKDAYS).find(|(_, day)| *day == text).map(|(number, _)| number);
+            }
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part => {
                 self.kind.read(field, text)?;
                 self.detail = detail(field, text);
             }
@@ -254,6 +283,7 @@ fn detail(field: Field, text: &str) -> Option<Detail> {
         Field::Operation => named(OperationKind::ALL, OperationKind::as_str, text).map(Detail::Operation),
         Field::Factor => named(Factor::ALL, Factor::as_str, text).map(Detail::Factor),
         Field::Kind => named(FlagKind::ALL, FlagKind::as_str, text).map(Detail::Flag),
+        Field::Part => named(ComponentKind::ALL, ComponentKind::as_str, text).map(Detail::Part),
         _ => {
             let code = CodeTrouble::named(text).map(Detail::Code);
             code.or_else(|| named(TamperReason::ALL, TamperReason::as_str, text).map(Detail::Tamper))

@@ -1,17 +1,47 @@
 //! Scenarios for readers of state level 10: members and command lines of release `8917827`. They refuse a whole text for
 //! one field that they do not know.
 
-use super::{Scenario, ScenarioSet};
-use crate::rules::signal::Field;
+use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
+use super::{Scenario, ScenarioSet, Status};
+use crate::rules::signal::{Field, SignalKind};
 
 impl Scenario {
     /// This scenario without what level 11 brought.
     fn for_level_10(&self) -> Scenario {
-        let mut older = Scenario { tell_customer: String::new(), ..self.clone() };
+        let mut older = Scenario { tell_customer: String::new(), share: None, ..self.clone() };
         for conditions in [&mut older.conditions, &mut older.except] {
-            conditions.retain(|(field, _)| *field != Field::Known);
+            conditions.retain(|(field, _)| !matches!(field, Field::Known | Field::Elsewhere));
         }
-        older
+        let is_new = |field| {
+            matches!(field, Field::Known | Field::Elsewhere | Field::Plan | Field::Weekday | Field::Part)
+        };
+        // Without its share, a rule about everyday signals may find everybody, and such a reader refuses that.
+        let counts_otherwise = self.share.is_some() && self.on.comes_with_each_start()
+            || self.after.is_some()
+            || self.without.is_some()
+            || self.utc_offset_minutes.is_some()
+            || self.on == SignalKind::PartExchanged
+            || older.fields_named().any(is_new);
+        if counts_otherwise { older.placeholder() } else { older }
+    }
+
+    /// It has the name of this scenario, so that such a reader can keep or remove it, and finds nothing.
+    fn placeholder(self) -> Scenario {
+        Scenario {
+            status: Status::Experimental,
+            says: "a rule that only a newer version of muster can show".to_owned(),
+            on: SignalKind::Malformed,
+            conditions: Vec::new(),
+            except: Vec::new(),
+            after: None,
+            without: None,
+            utc_offset_minutes: None,
+            group_by: Field::Source,
+            distinct: None,
+            capacity: CAPACITY_MAX,
+            leak_every_millis: LEAK_MILLIS_MIN,
+            ..self
+        }
     }
 }
 

@@ -2,19 +2,22 @@
 //!
 //! ```text
 //!   TOML ─read─▶ ScenarioSet ─text─▶ ScenariosAdopted ─▶ every node reads the same text at the same index
-//!   signal ─▶ each scenario: on? where? ─▶ its group's bucket ─▶ flows over ─▶ flag
+//!   signal ─▶ each scenario: on? where? after? without? ─▶ its group's bucket ─▶ flows over ─▶ flag
 //! ```
 //!
 //! Every scenario sees every signal, in any order. Its memory is bounded, see [`limits`].
 
 pub(crate) mod alteration;
 pub mod cases;
+pub(crate) mod compare;
 mod level_10;
 mod loops;
 mod read;
 pub(crate) mod set;
 pub(crate) mod shipped;
 mod text;
+
+pub use compare::OtherSignal;
 
 use super::signal::{Field, Signal, SignalKind, Value};
 use events::vocabulary::shared::FlagKind;
@@ -33,6 +36,8 @@ pub mod limits {
     pub const DISTINCT_MAX: u32 = 256;
     /// Places of one scenario: each group takes one, and one more for each further value that it holds.
     pub const PLACES_MAX: usize = 8_192;
+    /// Signals that a bucket holds for each active device.
+    pub const PER_DEVICE_MAX: u32 = 1_000;
     /// From one second to a year.
     pub const LEAK_MILLIS_MIN: u64 = 1_000;
     pub const LEAK_MILLIS_MAX: u64 = 366 * 86_400_000;
@@ -87,10 +92,23 @@ pub struct Scenario {
     /// A signal that matches any of these does not count.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub except: Conditions,
+    /// A signal counts only if this one came before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<OtherSignal>,
+    /// A signal counts only when this one did not follow it in time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub without: Option<OtherSignal>,
+    /// How far `hour` and `weekday` are ahead of UTC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub utc_offset_minutes: Option<i32>,
     pub group_by: Field,
     pub distinct: Option<Field>,
     /// The bucket's capacity; one more raises the flag.
     pub capacity: u32,
+    /// The bucket holds this part of the group's active devices, if that is more than `capacity`. In hundredths of a
+    /// percent; `per_device = 2` is 200 %.
+    #[serde(rename = "share_of_10000", skip_serializing_if = "Option::is_none")]
+    pub share: Option<u32>,
     pub leak_every_millis: u64,
     pub raises: FlagKind,
     /// Honest causes of the same signals.
@@ -101,11 +119,43 @@ impl Scenario {
     /// Whether the scenario counts a signal.
     #[must_use]
     pub fn is_about(&self, signal: &Signal) -> bool {
-        let holds = |(field, wanted): &(Field, Vec<Value>)| {
-            let value = signal.value(*field);
-            value.is_some_and(|value| wanted.iter().any(|wanted| wanted.takes(&value)))
-        };
+        let holds = |condition| self.holds(condition, signal);
         self.on == signal.kind && self.conditions.iter().all(holds) && !self.except.iter().any(holds)
+    }
+
+    /// The kinds of signals that it needs.
+    pub fn signals(&self) -> impl Iterator<Item = SignalKind> + '_ {
+        std::iter::once(self.on).chain(self.others().map(|other| other.signal))
+    }
+
+    /// Whether a signal is the one that its `after` or `without` names.
+    pub(crate) fn is_other(&self, other: &OtherSignal, signal: &Signal) -> bool {
+        other.signal == signal.kind && other.conditions.iter().all(|condition| self.holds(condition, signal))
+    }
+
+    /// The value of a field, in the scenario's local time.
+    pub(crate) fn value(&self, signal: &Signal, field: Field) -> Option<Value> {
+        signal.local_value(field, self.utc_offset_minutes.unwrap_or(0))
+    }
+
+    /// All its conditions, each list with the key that it stands under.
+    pub(crate) fn all_conditions(&self) -> impl Iterator<Item = (&'static str, &Conditions)> {
+        let after = self.after.as_ref().map(|other| ("after", &other.conditions));
+        let without = self.without.as_ref().map(|other| ("without", &other.conditions));
+        [("where", &self.conditions), ("except", &self.except)].into_iter().chain(after).chain(without)
+    }
+
+    /// The fields of its conditions, and `distinct`.
+    pub(crate) fn fields_named(&self) -> impl Iterator<Item = Field> + '_ {
+        self.all_conditions().flat_map(|(_, all)| all).map(|(field, _)| *field).chain(self.distinct)
+    }
+
+    fn others(&self) -> impl Iterator<Item = &OtherSignal> {
+        self.after.iter().chain(&self.without)
+    }
+
+    fn holds(&self, (field, wanted): &(Field, Vec<Value>), signal: &Signal) -> bool {
+        self.value(signal, *field).is_some_and(|value| wanted.iter().any(|wanted| wanted.takes(&value)))
     }
 }
 
@@ -153,6 +203,6 @@ impl ScenarioSet {
     }
 
     pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
-        self.iter().any(|scenario| scenario.on == kind)
+        self.iter().any(|scenario| scenario.signals().any(|needed| needed == kind))
     }
 }

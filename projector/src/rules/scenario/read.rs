@@ -14,7 +14,7 @@ use std::ops::Range;
 use toml::de::{DeTable, DeValue};
 
 /// The fields of a scenario, in the order in which they are written, with an example of each.
-const FIELDS: [(&str, &str); 13] = [
+const FIELDS: [(&str, &str); 18] = [
     ("version", "2"),
     ("status", "\"stable\""),
     ("says", "\"{source} had {count} codes refused\""),
@@ -22,9 +22,14 @@ const FIELDS: [(&str, &str); 13] = [
     ("on", "\"code_refused\""),
     ("where", "{ lot = \"lot_g40r40g\" }"),
     ("except", "{ source = [\"eu.test-bench\"] }"),
+    ("after", "{ signal = \"license_suspended\", same = \"address\", within = \"7d\" }"),
+    ("without", "{ signal = \"heard_again\", same = \"device\", within = \"14d\" }"),
+    ("utc_offset", "\"+01:00\""),
     ("group_by", "\"source\""),
     ("distinct", "\"device\""),
     ("capacity", "5"),
+    ("share", "\"25%\""),
+    ("per_device", "2"),
     ("leak_every", "\"2h\""),
     ("raises", "\"code_bruteforce\""),
     ("honest", "[\"a batch of misprinted cards\"]"),
@@ -96,6 +101,12 @@ impl Reader<'_> {
         };
         let wanted = on.and_then(|on| conditions("where", on));
         let except = on.and_then(|on| conditions("except", on));
+        let mut other = |key: &str, on| {
+            wrong.keep(fields.get(key).map(|item| self.other_signal(item, key, on)).transpose())
+        };
+        let after = on.and_then(|on| other("after", on));
+        let without = on.and_then(|on| other("without", on));
+        let utc_offset = wrong.keep(fields.get("utc_offset").map(|item| self.utc_offset(item)).transpose());
         let group_by = on.zip(group_by);
         let group_by = group_by
             .and_then(|(on, item)| wrong.keep(self.field(item, "group_by", on, Field::names_somebody)));
@@ -111,7 +122,17 @@ impl Reader<'_> {
             Some(None) | None => (CAPACITY_MAX, ""),
         };
         let holds = capacity.and_then(|item| wrong.keep(self.number(item, "capacity", most, why)));
-        if let (Some(on), Some(0), Some([]), Some(item)) = (on, holds, wanted.as_deref(), capacity) {
+        let mut share = |key: &str| {
+            let (item, by, distinct) = (fields.get(key)?, group_by?, distinct?);
+            wrong.keep(self.share(item, key, by, distinct.is_some()))
+        };
+        let share = [share("share"), share("per_device")].into_iter().flatten().next();
+        // What honest terminals do not cause follows none of their signals.
+        let selects_by_order = fields.get("after").is_some()
+            || without.iter().flatten().any(|without| EVERYDAY.contains(&without.signal));
+        if let (Some(on), Some(0), Some([]), Some(item)) = (on, holds, wanted.as_deref(), capacity)
+            && !selects_by_order
+        {
             wrong.keep(self.counts_less_than_all(fields.name, on, item));
         }
         let scenario = || {
@@ -124,9 +145,13 @@ impl Reader<'_> {
                 on: on?,
                 conditions: wanted?,
                 except: except?,
+                after: after?,
+                without: without?,
+                utc_offset_minutes: utc_offset?,
                 group_by: group_by?,
                 distinct: distinct?,
                 capacity: holds?,
+                share,
                 leak_every_millis: leak_every_millis?,
                 raises: raises?,
                 honest: honest?,
@@ -226,7 +251,13 @@ impl Reader<'_> {
     }
 
     /// A field of the signal.
-    fn field(&self, item: &Item<'_>, key: &str, on: SignalKind, is_good: fn(Field) -> bool) -> Read<Field> {
+    pub(super) fn field(
+        &self,
+        item: &Item<'_>,
+        key: &str,
+        on: SignalKind,
+        is_good: fn(Field) -> bool,
+    ) -> Read<Field> {
         let fields: Vec<_> = on.fields().iter().copied().filter(|field| is_good(*field)).collect();
         let fields = names(&fields, Field::as_str);
         let wanted = format!("one of {}, in quotes", fields.join(", "));
@@ -249,7 +280,7 @@ impl Reader<'_> {
         self.time(item, "leak_every", LEAK_MILLIS_MIN..=LEAK_MILLIS_MAX, wanted)
     }
 
-    fn conditions(&self, item: &Item<'_>, key: &str, on: SignalKind) -> Read<Conditions> {
+    pub(super) fn conditions(&self, item: &Item<'_>, key: &str, on: SignalKind) -> Read<Conditions> {
         let table = self.table(
             item,
             key,

@@ -30,6 +30,7 @@ shipped! {
     "impossible-travel",
     "license-moves",
     "lot-leak",
+    "parts",
     "replay",
     "rollback",
     "silence",

@@ -1,6 +1,7 @@
 //! The canonical text of a set: what the log keeps. Equal sets have equal texts.
 
-use super::{Scenario, ScenarioSet};
+use super::compare::WHOLE;
+use super::{Conditions, OtherSignal, Scenario, ScenarioSet};
 use crate::rules::signal::{Field, Value};
 use std::fmt::Write as _;
 
@@ -29,21 +30,29 @@ impl Scenario {
         }
         line("on", quoted(self.on.as_str()));
         for (key, conditions) in [("where", &self.conditions), ("except", &self.except)] {
-            if conditions.is_empty() {
-                continue;
+            if !conditions.is_empty() {
+                line(key, table(conditions));
             }
-            let condition = |(field, wanted): &(Field, Vec<Value>)| {
-                let values: Vec<_> = wanted.iter().map(|value| literal(*field, value)).collect();
-                format!("{field} = [{}]", values.join(", "))
-            };
-            let fields: Vec<_> = conditions.iter().map(condition).collect();
-            line(key, format!("{{ {} }}", fields.join(", ")));
+        }
+        for (key, other) in [("after", &self.after), ("without", &self.without)] {
+            if let Some(other) = other {
+                line(key, other.text());
+            }
+        }
+        if let Some(minutes) = self.utc_offset_minutes {
+            let (sign, minutes) = (if minutes < 0 { '-' } else { '+' }, minutes.unsigned_abs());
+            line("utc_offset", format!("\"{sign}{:02}:{:02}\"", minutes / 60, minutes % 60));
         }
         line("group_by", quoted(self.group_by.as_str()));
         if let Some(distinct) = self.distinct {
             line("distinct", quoted(distinct.as_str()));
         }
         line("capacity", self.capacity.to_string());
+        match (self.share, self.distinct) {
+            (Some(share), Some(_)) => line("share", quoted(&percent(share))),
+            (Some(share), None) => line("per_device", (share / WHOLE).to_string()),
+            (None, _) => {}
+        }
         line("leak_every", quoted(&duration(self.leak_every_millis)));
         line("raises", quoted(self.raises.as_str()));
         if !self.honest.is_empty() {
@@ -51,6 +60,31 @@ impl Scenario {
             line("honest", format!("[{}]", honest.join(", ")));
         }
         text
+    }
+}
+
+impl OtherSignal {
+    fn text(&self) -> String {
+        let OtherSignal { signal, conditions, same, within_millis } = self;
+        let conditions =
+            if conditions.is_empty() { String::new() } else { format!(" where = {},", table(conditions)) };
+        let within = duration(*within_millis);
+        format!("{{ signal = \"{signal}\",{conditions} same = \"{same}\", within = \"{within}\" }}")
+    }
+}
+
+fn table(conditions: &Conditions) -> String {
+    let condition = |(field, wanted): &(Field, Vec<Value>)| {
+        let values: Vec<_> = wanted.iter().map(|value| literal(*field, value)).collect();
+        format!("{field} = [{}]", values.join(", "))
+    };
+    format!("{{ {} }}", conditions.iter().map(condition).collect::<Vec<_>>().join(", "))
+}
+
+fn percent(hundredths: u32) -> String {
+    match hundredths % 100 {
+        0 => format!("{}%", hundredths / 100),
+        part => format!("{}.{part:02}%", hundredths / 100),
     }
 }
 

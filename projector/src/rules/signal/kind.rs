@@ -71,6 +71,8 @@ words! {
         ChallengePassed => "challenge_passed",
         /// A flag was raised, by the protocol's own proofs or by another scenario.
         Flag => "flag",
+        /// A hardware component of a device in use differs from what was burned, and did not before.
+        PartExchanged => "part_exchanged",
     }
 }
 
@@ -92,7 +94,7 @@ words! {
         From => "from",
         /// Minutes since it spoke from there, since it was heard last, since it was burned, or for which it used its license.
         Minutes => "minutes",
-        /// The hour of the day, in UTC.
+        /// The hour of the day: in UTC, or by the scenario's offset.
         Hour => "hour",
         Firmware => "firmware",
         BootCount => "boot_count",
@@ -116,6 +118,14 @@ words! {
         Subject => "subject",
         /// Whether the refused code exists. It is false before level 11.
         Known => "known",
+        /// Whether the terminal that owns the refused code is running at another place.
+        Elsewhere => "elsewhere",
+        /// The plan that the license, or the refused code, was sold with.
+        Plan => "plan",
+        /// The day of the week: in UTC, or by the scenario's offset.
+        Weekday => "weekday",
+        /// The hardware component that was exchanged.
+        Part => "part",
     }
 }
 
@@ -139,24 +149,25 @@ impl SignalKind {
         match self {
             SignalKind::Activated => &[
                 Device, Source, Region, Address, NewAddress, Lot, Station, Reseller, Batch, Minutes, Hour,
-                Firmware, BootCount, Mismatched, First,
+                Firmware, BootCount, Mismatched, First, Plan, Weekday,
             ],
             SignalKind::Resumed | SignalKind::Rekeyed | SignalKind::Fork => &[
                 Device, Source, Region, Address, NewAddress, Lot, Station, Reseller, Batch, Hour, Firmware,
-                BootCount,
+                BootCount, Plan, Weekday,
             ],
-            SignalKind::CodeReused => {
-                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Code, Reason]
-            }
+            SignalKind::CodeReused => &[
+                Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Code, Reason,
+                Elsewhere, Plan, Weekday,
+            ],
             SignalKind::CodeRefused => {
-                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Known]
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Known, Weekday]
             }
             SignalKind::LicenseMoved | SignalKind::LicenseSuspended => {
-                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour]
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Plan, Weekday]
             }
             SignalKind::RateExceeded => &[Device, Source, Region, Address, Lot, Station, Reseller, Batch],
             SignalKind::HeardAgain => {
-                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Minutes]
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Minutes, Plan]
             }
             // The sender is not authenticated, so only the fields that the NATS server enforces are known.
             SignalKind::Replayed
@@ -174,10 +185,13 @@ impl SignalKind {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Firmware]
             }
             SignalKind::Silent => {
-                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Minutes, Directed]
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Minutes, Directed, Plan]
             }
             SignalKind::ChallengeFailed | SignalKind::ChallengePassed => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Factor]
+            }
+            SignalKind::PartExchanged => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Plan, Weekday, Part]
             }
             SignalKind::Flag => {
                 &[Kind, Subject, Device, Source, Region, Address, Lot, Station, Reseller, Batch, Code, Record]
@@ -188,6 +202,11 @@ impl SignalKind {
     #[must_use]
     pub fn has(self, field: Field) -> bool {
         self.fields().contains(&field)
+    }
+
+    /// Whether an honest terminal causes it each time somebody switches it off and on.
+    pub(crate) const fn comes_with_each_start(self) -> bool {
+        matches!(self, SignalKind::Resumed | SignalKind::Silent | SignalKind::HeardAgain)
     }
 }
 
@@ -219,12 +238,24 @@ impl Field {
             | Field::Operation
             | Field::Factor
             | Field::Known
+            | Field::Elsewhere
+            | Field::Plan
+            | Field::Weekday
+            | Field::Part
             | Field::Kind => false,
         }
     }
 
     /// Whether its values are true and false.
     pub(crate) const fn is_yes_or_no(self) -> bool {
-        matches!(self, Field::Mismatched | Field::Directed | Field::First | Field::NewAddress | Field::Known)
+        matches!(
+            self,
+            Field::Mismatched
+                | Field::Directed
+                | Field::First
+                | Field::NewAddress
+                | Field::Known
+                | Field::Elsewhere
+        )
     }
 }

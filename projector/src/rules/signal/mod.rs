@@ -9,10 +9,14 @@
 //! - Routine heartbeats give none either.
 
 mod kind;
+mod sizes;
 mod value;
 
 pub use kind::{CodeTrouble, Field, SignalKind};
+pub use sizes::GroupSizes;
+pub(crate) use sizes::SIZED;
 pub use value::Value;
+pub(crate) use value::WEEKDAYS;
 
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{
@@ -20,7 +24,7 @@ use events::ids::{
 };
 use events::time::Timestamp;
 use events::vocabulary::rejection::TamperReason;
-use events::vocabulary::shared::{Factor, FlagKind, OperationKind};
+use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
 
 /// One signal. Unknown fields, and those that its kind lacks, are none.
@@ -41,7 +45,11 @@ pub struct Signal {
     pub record: Option<RecordDigest>,
     pub from: Option<RegionName>,
     pub minutes: Option<u32>,
+    /// When it came, in UTC. Monday is 0.
+    pub weekday: Option<u32>,
     pub hour: Option<u32>,
+    pub minute: u32,
+    pub plan: Option<String>,
     pub firmware: Option<u32>,
     pub boot_count: Option<u32>,
     pub mismatched: bool,
@@ -49,6 +57,8 @@ pub struct Signal {
     pub first: bool,
     pub new_address: bool,
     pub known: bool,
+    pub elsewhere: bool,
+    pub sizes: GroupSizes,
     pub detail: Option<Detail>,
     pub subject: Option<FlagSubject>,
     /// Whether the device has a license that has not ended, and answers challenges; for back-tests.
@@ -66,6 +76,7 @@ pub enum Detail {
     Operation(OperationKind),
     Factor(Factor),
     Flag(FlagKind),
+    Part(ComponentKind),
 }
 
 /// How long something lasted, as a signal says it.
@@ -82,6 +93,7 @@ impl Detail {
             Detail::Operation(kind) => kind.as_str(),
             Detail::Factor(factor) => factor.as_str(),
             Detail::Flag(kind) => kind.as_str(),
+            Detail::Part(part) => part.as_str(),
         }
     }
 }
@@ -104,7 +116,10 @@ impl Signal {
             record: None,
             from: None,
             minutes: None,
+            weekday: None,
             hour: None,
+            minute: 0,
+            plan: None,
             firmware: None,
             boot_count: None,
             mismatched: false,
@@ -112,6 +127,8 @@ impl Signal {
             first: false,
             new_address: false,
             known: false,
+            elsewhere: false,
+            sizes: GroupSizes::default(),
             detail: None,
             subject: None,
             licensed: false,

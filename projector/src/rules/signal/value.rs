@@ -4,9 +4,12 @@ use super::{CodeTrouble, Field, Signal, SignalKind};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{IdError, RegionName, SourceId};
 use events::vocabulary::rejection::TamperReason;
-use events::vocabulary::shared::{Factor, FlagKind, OperationKind};
+use events::vocabulary::shared::{ComponentKind, Factor, FlagKind, OperationKind};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
+
+pub(crate) const WEEKDAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+const DAY_MINUTES: u32 = 24 * 60;
 
 /// A field's value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,6 +50,25 @@ impl std::fmt::Display for Value {
 }
 
 impl Signal {
+    /// Whom a field names.
+    pub(crate) fn subject(&self, field: Field) -> Option<FlagSubject> {
+        match self.value(field)? {
+            Value::Subject(subject) => Some(subject),
+            _ => None,
+        }
+    }
+
+    /// As [`Signal::value`], at a place whose clock is so many minutes ahead of UTC.
+    pub(crate) fn local_value(&self, field: Field, offset_minutes: i32) -> Option<Value> {
+        if offset_minutes == 0 || !matches!(field, Field::Hour | Field::Weekday) || !self.kind.has(field) {
+            return self.value(field);
+        }
+        // A week is added, so that an offset below zero stays above it.
+        let utc = (7 + self.weekday?) * DAY_MINUTES + self.hour? % 24 * 60 + self.minute;
+        let local = utc.saturating_add_signed(offset_minutes);
+        Some(if field == Field::Hour { Value::Number(local / 60 % 24) } else { weekday(local / DAY_MINUTES) })
+    }
+
     /// The value of a field; none if it is unknown or the signal's kind lacks it.
     #[must_use]
     pub fn value(&self, field: Field) -> Option<Value> {
@@ -76,7 +98,10 @@ impl Signal {
             Field::First => return Some(Value::YesNo(self.first)),
             Field::NewAddress => return Some(Value::YesNo(self.new_address)),
             Field::Known => return Some(Value::YesNo(self.known)),
-            Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
+            Field::Elsewhere => return Some(Value::YesNo(self.elsewhere)),
+            Field::Plan => return self.plan.clone().map(Value::Word),
+            Field::Weekday => return self.weekday.map(weekday),
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part => {
                 return self.detail.map(|detail| Value::Word(detail.as_str().to_owned()));
             }
         };
@@ -96,6 +121,8 @@ impl SignalKind {
             Field::Operation => OperationKind::ALL.iter().map(|kind| kind.as_str()).collect(),
             Field::Factor => Factor::ALL.iter().map(|factor| factor.as_str()).collect(),
             Field::Kind => FlagKind::ALL.iter().map(|kind| kind.as_str()).collect(),
+            Field::Part => ComponentKind::ALL.iter().map(|part| part.as_str()).collect(),
+            Field::Weekday => WEEKDAYS.to_vec(),
             _ => Vec::new(),
         }
     }
@@ -119,10 +146,16 @@ impl SignalKind {
             Field::Subject => text.parse()?,
             Field::From => return id::<RegionName>(text).map(|region| Value::Word(region.to_string())),
             Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount => return number(text),
-            Field::Mismatched | Field::Directed | Field::First | Field::NewAddress | Field::Known => {
+            Field::Plan => return Ok(Value::Word(text.to_owned())),
+            Field::Mismatched
+            | Field::Directed
+            | Field::First
+            | Field::NewAddress
+            | Field::Known
+            | Field::Elsewhere => {
                 return text.parse().map(Value::YesNo).map_err(|_| "it is true or false".to_owned());
             }
-            Field::Reason | Field::Operation | Field::Factor | Field::Kind => {
+            Field::Reason | Field::Operation | Field::Factor | Field::Kind | Field::Part | Field::Weekday => {
                 let words = self.words(field);
                 let found = words.contains(&text).then(|| Value::Word(text.to_owned()));
                 return found.ok_or_else(|| format!("it is one of {}", words.join(", ")));
@@ -141,6 +174,10 @@ fn number(text: &str) -> Result<Value, String> {
     };
     let wanted = "it is a whole number, or one with `<` or `>` before it in quotes, such as \"<60\"";
     number.trim().parse().map(value).map_err(|_| wanted.to_owned())
+}
+
+fn weekday(days_since_monday: u32) -> Value {
+    Value::Word(WEEKDAYS[days_since_monday as usize % WEEKDAYS.len()].to_owned())
 }
 
 fn region(source: &SourceId) -> Option<RegionName> {

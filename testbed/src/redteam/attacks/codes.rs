@@ -109,11 +109,21 @@ async fn guess(line: &Connection, terminal: &mut ScriptedTerminal) -> Result<()>
 }
 
 pub async fn reused(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("code-passed-around")?;
+    let home = trial.environment.line().await?;
+    reuse(trial, "code-passed-around", Some(home)).await
+}
+
+pub async fn reused_in_one_place(trial: &mut Trial<'_>) -> Result<()> {
+    reuse(trial, "code-used-again", None).await
+}
+
+/// Without a `home` of its own, the owner of the code uses the connection of the others.
+async fn reuse(trial: &mut Trial<'_>, scenario: &str, home: Option<Connection>) -> Result<()> {
+    let scenario = trial.scenario(scenario)?;
     let others = scenario.capacity + 2;
     let lot = trial.environment.lot(1 + others).await?;
     let (mut owner, lines) = (lot.scripted(0)?, trial.environment.lines(1).await?);
-    owner.start(&lines[0]).await?;
+    owner.start(home.as_ref().unwrap_or(&lines[0])).await?;
     trial.watch(owner.device);
     trial.begin()?;
     let mut accepted = 0;
@@ -122,7 +132,7 @@ pub async fn reused(trial: &mut Trial<'_>) -> Result<()> {
         accepted += u32::from(answer == SessionAnswer::Granted);
         if number == scenario.capacity {
             trial
-                .stays_below(&scenario, "nothing: the other terminal gets no license", &lines, CodeRefused)
+                .stays_below(&scenario, "nothing: the other terminals get no license", &lines, CodeRefused)
                 .await?;
         }
     }

@@ -104,6 +104,13 @@ pub(super) const ALL: &[Attack] = &[
         run: |trial| Box::pin(codes::reused(trial)),
     },
     Attack {
+        name: "reused-code-one-place",
+        does: "such a code is typed into many terminals beside the one that owns it",
+        raises: &[FlagKind::CodeReuse],
+        below: &["code-used-again"],
+        run: |trial| Box::pin(codes::reused_in_one_place(trial)),
+    },
+    Attack {
         name: "codes-sold-twice",
         does: "a reseller sells many codes a second time, each to one other customer",
         raises: &[FlagKind::CodeReuse],

@@ -116,7 +116,7 @@ pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
         let line = line_of(trial, &terminal, 61).await?;
         terminal.redeem(&line).await?;
     }
-    trial.end_at(&any, "the licenses that their codes paid for, on machines that were never burned").await
+    trial.end_at(&new, "the licenses that their codes paid for, on machines that were never burned").await
 }
 
 /// Each copy is found by itself, since its original speaks too. Their common address shows that they belong together.

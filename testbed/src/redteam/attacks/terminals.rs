@@ -89,7 +89,7 @@ pub async fn region_teleport(trial: &mut Trial<'_>) -> Result<()> {
         terminal.beat(&lines[moves as usize % 2]).await?;
     }
     let gains =
-        format!("{} moves within {} hours", scenario.capacity + 1, scenario.leak_every_millis / 3_600_000);
+        format!("{} moves within {} minutes", scenario.capacity + 1, scenario.leak_every_millis / 60_000);
     trial.is_below(&scenario, gains)?;
     for moves in scenario.capacity + 2..=scenario.capacity + 4 {
         terminal.beat(&lines[moves as usize % 2]).await?;

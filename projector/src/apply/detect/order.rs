@@ -1,0 +1,69 @@
+//! The order of signals: `after` lets a signal count only if another one came before it, and `without` only if another
+//! one does not follow.
+
+use crate::apply::step::Step;
+use crate::rules::scenario::{OtherSignal, Scenario, ScenarioSet};
+use crate::rules::signal::Signal;
+use crate::state::counts::Counted;
+
+/// After the cluster was down, terminals get this long to come back before the absence of a signal counts.
+const COMES_BACK_MILLIS: u64 = 30 * 60_000;
+
+impl Step<'_> {
+    /// Counts a signal now, later or never, as the scenario's order says.
+    pub(super) fn count_in_order(&mut self, scenario: &Scenario, signal: &Signal, mut counted: Counted) {
+        if let Some(after) = &scenario.after {
+            let awaited = self.state.detection.awaited.get(&scenario.name);
+            let earlier = awaited.and_then(|awaited| awaited.earlier.get(&signal.subject(after.same)?));
+            let Some(earlier) = earlier else { return };
+            counted.earlier = Some(*earlier);
+        }
+        let Some(without) = &scenario.without else { return self.count(scenario, counted, Some(signal)) };
+        let Some(subject) = signal.subject(without.same) else { return };
+        self.learn_on_trial(signal);
+        let until = self.now.plus_millis(without.within_millis);
+        self.state
+            .detection
+            .awaited
+            .entry(scenario.name.clone())
+            .or_default()
+            .postpone(subject, until, counted);
+    }
+
+    /// Takes a signal that `after` or `without` may name.
+    pub(super) fn note_other_signal(&mut self, scenario: &Scenario, signal: &Signal) {
+        let named = |other: &Option<OtherSignal>| {
+            let other = other.as_ref().filter(|other| scenario.is_other(other, signal))?;
+            Some((signal.subject(other.same)?, other.within_millis))
+        };
+        let awaited = &mut self.state.stored.detection.awaited;
+        if let Some((subject, within)) = named(&scenario.after) {
+            let until = self.now.plus_millis(within);
+            awaited.entry(scenario.name.clone()).or_default().remember(subject, until, self.index);
+        }
+        if let (Some((subject, _)), Some(awaited)) =
+            (named(&scenario.without), awaited.get_mut(&scenario.name))
+        {
+            awaited.pending.remove(&subject);
+        }
+    }
+
+    /// Forgets earlier signals whose time is over, and counts those that nothing followed.
+    pub(super) fn pass_awaited(&mut self, set: &ScenarioSet) {
+        let (now, listens_since) = (self.now, self.state.round.listens_since);
+        // Notes have gaps, which are no outages.
+        let has_listened = self.state.trial.is_some() || now.millis_since(listens_since) >= COMES_BACK_MILLIS;
+        let mut due = Vec::new();
+        for (name, awaited) in &mut self.state.detection.awaited {
+            while awaited.earlier.take_due(now).is_some() {}
+            if let Some(scenario) = set.get(name).filter(|_| has_listened) {
+                due.extend(std::iter::from_fn(|| Some((scenario, awaited.pending.take_due(now)?))));
+            }
+        }
+        for (scenario, counted) in due {
+            if !self.state.detection.allowed.contains_key(&counted.group) {
+                self.count(scenario, counted, None);
+            }
+        }
+    }
+}

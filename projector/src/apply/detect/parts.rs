@@ -1,0 +1,30 @@
+//! Detects exchanged hardware components. Each activation and re-key says which ones differ from what was burned.
+
+use crate::apply::step::Step;
+use crate::rules::signal::{Detail, Signal, SignalKind};
+use events::ids::Slot;
+use events::vocabulary::DeviceActivated;
+use events::vocabulary::shared::ComponentKind;
+
+impl Step<'_> {
+    /// Signals each component that differs now and did not before. What differs in the `first` session was not exchanged in
+    /// a running terminal.
+    pub(crate) fn compare_parts(&mut self, slot: Slot, event: &DeviceActivated, first: bool) {
+        // The parts of a copy say nothing about the device.
+        if self.beside || !self.state.has_level(11) {
+            return;
+        }
+        let bit = |part: &ComponentKind| 1u16.checked_shl(*part as u32).unwrap_or(0);
+        let now = event.mismatched.iter().fold(0, |bits, part| bits | bit(part));
+        let Some(record) =
+            self.state.records.get_mut(slot).filter(|one| one.incidents.differing_parts != now)
+        else {
+            return;
+        };
+        let before = std::mem::replace(&mut record.incidents.differing_parts, now);
+        for part in event.mismatched.iter().filter(|part| !first && before & bit(part) == 0) {
+            let signal = Signal::of_device(SignalKind::PartExchanged, event.device).with(Detail::Part(*part));
+            self.signal(Signal { source: Some(event.source.clone()), ..signal });
+        }
+    }
+}
