@@ -205,7 +205,7 @@ impl WorkingState {
         let old = findings.iter().filter(|one| one.flag.origin.is_none()).count();
         if old > 0 {
             missing.push(format!(
-                "an earlier version raised {old} of the findings in both months. Their reseller and region are today's or unknown, \
+                "{old} of the findings in both months are older than state level 11. Their reseller and region are today's or unknown, \
                  each of their cases counts as one terminal, and most have no time of the attack"
             ));
         }

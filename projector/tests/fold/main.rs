@@ -25,6 +25,7 @@ mod heartbeats;
 mod hits;
 mod honest;
 mod licenses;
+mod month_report;
 mod naming;
 mod nonsense;
 mod old_software;

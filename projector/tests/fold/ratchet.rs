@@ -206,9 +206,9 @@ fn rule_4_a_fork_alone_makes_suspect_and_a_day_of_silence_heals_it() {
 
 #[test]
 fn rule_4_suspicion_ends_a_day_after_the_last_fork_however_many_there_were() {
-    let mut world = World::new();
-    // The state counts each hour of two days for charts: from here on that takes no more room.
-    (0..48).for_each(|_| world.wait(HOUR));
+    // The state counts hours for charts and keeps times of entries. That takes room in an idle cluster, too.
+    let (mut world, mut idle) = (World::new(), World::new());
+    (0..48).for_each(|_| [&mut world, &mut idle].into_iter().for_each(|world| world.wait(HOUR)));
     let mut terminal = Terminal::alive(&mut world, 1);
     let mut lengths = Vec::new();
     for fork in 0..60 {
@@ -219,7 +219,8 @@ fn rule_4_suspicion_ends_a_day_after_the_last_fork_however_many_there_were() {
         assert!(terminal.resume(&mut world), "fork {fork}");
         assert_eq!(terminal.beat(&mut world), COMMITTED);
         world.wait(HOUR / 2);
-        lengths.push(world.fold.to_snapshot().len());
+        idle.wait(HOUR / 2);
+        lengths.push(world.fold.to_snapshot().len() - idle.fold.to_snapshot().len());
     }
     assert!(lengths[59] < lengths[19] + 200, "who forks himself fills no memory: {lengths:?}");
     world.wait(DAY - HOUR);
