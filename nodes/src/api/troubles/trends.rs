@@ -111,7 +111,9 @@ impl Trends {
 
     fn slow(&self, now: &Sample) -> Option<String> {
         let before = self.minute.front()?;
-        let (slow, all) = (now.slow_verdicts - before.slow_verdicts, now.verdicts - before.verdicts);
+        // The counters are not read at one instant, so a sample may have one slow verdict more than the next.
+        let slow = now.slow_verdicts.saturating_sub(before.slow_verdicts);
+        let all = now.verdicts.saturating_sub(before.verdicts);
         (slow >= COUNT_MIN && slow * 100 > all)
             .then(|| format!("{slow} of {all} verdicts of the last minute took longer than a second"))
     }
