@@ -9,6 +9,10 @@ use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, Slot};
 use events::vocabulary::shared::FlagKind;
 
+/// The first terminals of a place that gets another address count so many of those that may follow. Copies of terminals
+/// from a large place can hide behind no more.
+const MAY_FOLLOW_MAX: u32 = 8;
+
 impl Step<'_> {
     /// Records a signal. Scenarios judge it when the whole entry is applied.
     pub(crate) fn signal(&mut self, signal: Signal) {
@@ -59,7 +63,7 @@ impl WorkingState {
             signal.source_is_licensed = signal.source.as_ref().is_some_and(|source| self.is_licensed(source));
         }
         signal.sizes = match &self.trial {
-            None => GroupSizes::from_fn(|field| self.active_in(field, &signal).copied().unwrap_or(0)),
+            None => GroupSizes::from_fn(|field| self.active_in(field, &signal).unwrap_or(0)),
             // Notes bring their sizes, but flags are raised again.
             Some(trial) if signal.kind == SignalKind::Flag && signal.sizes == GroupSizes::default() => {
                 trial.sizes
@@ -70,16 +74,27 @@ impl WorkingState {
     }
 
     /// How many active devices a group of the signal has.
-    fn active_in(&self, group: Field, signal: &Signal) -> Option<&u32> {
+    fn active_in(&self, group: Field, signal: &Signal) -> Option<u32> {
         let census = &self.additions.census;
-        match group {
-            Field::Address => self.index.addresses.get(signal.address.as_ref()?.as_bytes()),
+        let counted = match group {
+            Field::Address => {
+                let there = self.index.addresses.get(signal.address.as_ref()?.as_bytes());
+                return Some(there.copied().unwrap_or(0) + self.may_follow(signal).unwrap_or(0));
+            }
             Field::Source => census.sources.get(*self.index.sources.get(signal.source.as_ref()?)? as usize),
             Field::Region => census.regions.get(signal.source.as_ref()?.region()?),
             Field::Lot => census.lots.get(signal.lot.as_ref()?),
             Field::Reseller => census.resellers.get(signal.reseller.as_ref()?),
             _ => None,
-        }
+        };
+        counted.copied()
+    }
+
+    /// Devices that are still at the address which the signal's device has just left.
+    fn may_follow(&self, signal: &Signal) -> Option<u32> {
+        let device = signal.device.filter(|_| signal.new_address)?;
+        let left = self.rows.get(self.slot_of(&device)?)?.places.just_left(self.stamp)?;
+        self.index.addresses.get(left).map(|still_there| MAY_FOLLOW_MAX.min(*still_there))
     }
 
     fn fill_from_device(&self, slot: Slot, signal: &mut Signal) {

@@ -47,6 +47,11 @@ impl Places {
         &self.here
     }
 
+    /// The network that the device has just left, if it lived there.
+    pub(crate) fn just_left(&self, now: Timestamp) -> Option<&Network> {
+        self.has_just_moved(now).then_some(&self.other)
+    }
+
     /// Of the places in use, the one where the device was seen later. Unknown if the device connects through the many
     /// networks of a carrier: which of them it used first says nothing.
     pub(crate) fn newer(&self, now: Timestamp) -> &Network {

@@ -92,8 +92,11 @@ fn a_place_that_gets_another_address_takes_its_size_along() {
     let mut world = guarded();
     let mut hotel = place(&mut world, 1..21, 1, 4);
     world.wait(8 * DAY);
-    hotel.iter().for_each(|terminal| connects(&mut world, terminal, 2));
-    hotel.iter_mut().for_each(|terminal| boots(&mut world, terminal));
+    // Those that forgot a write arrive first.
+    for terminal in &mut hotel {
+        connects(&mut world, terminal, 2);
+        boots(&mut world, terminal);
+    }
     assert_eq!(world.flags(), []);
     // The next user of the old address cannot hide among those who left.
     let mut copies = place(&mut world, 21..27, 1, 6);

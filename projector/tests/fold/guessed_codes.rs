@@ -101,7 +101,7 @@ fn a_rule_that_asks_whether_a_code_is_known_is_declined_before_level_11_as_older
 fn a_device_that_guesses_waits_for_its_next_try_and_its_neighbour_does_not() {
     let mut world = todays_world();
     let (guesser, neighbour) = (Terminal::burned(&mut world, 1), Terminal::burned(&mut world, 2));
-    world.refuse(SHOP, CodeRefused, Some(guesser.id), 20);
+    world.refuse(SHOP, CodeRefused, Some(guesser.id), 11);
     assert_eq!(judge(&world, &guesser, Some(code(1))), Ok(()), "it was not found yet");
     world.refuse(SHOP, CodeRefused, Some(guesser.id), 1);
     for tried in [code(1), code(5_000)] {

@@ -60,13 +60,13 @@ fn from_the_first_adoption_on_a_scenario_counts_what_a_bucket_counted_before() {
 #[test]
 fn if_every_signal_counts_a_finding_names_the_other_participants() {
     let mut world = guarded();
-    for unit in 1..22 {
+    for unit in 1..13 {
         let guesser = Terminal::burned(&mut world, unit).id;
         world.refuse("garage-9", RejectionReason::CodeRefused, Some(guesser), 1);
     }
     let flag = world.the_flag(FlagKind::CodeBruteforce, &of_source("garage-9"));
     let members: Vec<_> = flag.found.unwrap().members.into_iter().map(|member| member.who).collect();
-    assert_eq!(members, (14..22).map(|unit| device_id(unit).to_string()).collect::<Vec<_>>());
+    assert_eq!(members, (5..13).map(|unit| device_id(unit).to_string()).collect::<Vec<_>>());
 }
 
 #[test]

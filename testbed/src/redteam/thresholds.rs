@@ -143,6 +143,6 @@ mod tests {
         let thresholds = shipped();
         let one = thresholds.iter().find(|one| one.scenario == "code-guessing-source").unwrap();
         assert!(one.also_found_by.contains("code-guessing-slow"), "{:?}", one.also_found_by);
-        assert_eq!((one.a_day, one.later_a_day), (2_900, 2_880.0));
+        assert_eq!((one.a_day, one.later_a_day), (4_331, 4_320.0));
     }
 }
