@@ -7,6 +7,7 @@
 //! The node that proposes an event *attests* what needs keys (tags, signatures, HPKE, code derivation); the fold
 //! judges again whatever depends on state.
 
+pub mod access;
 pub mod activation;
 pub mod ban;
 pub mod challenge;
@@ -29,6 +30,7 @@ pub mod shared;
 pub mod signal;
 pub mod update;
 
+pub use access::{LoginRestored, LoginRevoked, WriteAttributed};
 pub use activation::DeviceActivated;
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
@@ -212,6 +214,9 @@ vocabulary! {
     100 => RequestKeyed since 9,
     101 => WriteKeyed since 10,
     102 => WriteConditioned since 11,
+    110 => WriteAttributed since 11,
+    111 => LoginRevoked since 11,
+    112 => LoginRestored since 11,
     117 => WriteGuarded since 11,
     118 => LargeChangeConfirmed since 11,
     119 => LargeChangeRejected since 11,

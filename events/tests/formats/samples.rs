@@ -338,6 +338,9 @@ pub fn samples() -> Vec<Event> {
         UpdatePaused { rollout, by: "kim".into(), reason: "look".into() }.into(),
         UpdateResumed { rollout, by: "kim".into(), reason: "fine".into() }.into(),
         UpdateAborted { rollout, by: "kim".into(), reason: "not fine".into() }.into(),
+        WriteAttributed { name: "kim".into(), role: "support".into(), is_person: true }.into(),
+        LoginRevoked { name: "lee".into(), by: "kim".into(), reason: "a lost laptop".into() }.into(),
+        LoginRestored { name: "lee".into(), by: "kim".into(), reason: "a new password".into() }.into(),
         WriteGuarded {
             guarded: 1,
             author: "kim".into(),

@@ -1,40 +1,112 @@
 //! Authentication and authorisation: by a bearer token or the certificate of the connection.
 //!
 //! ```text
-//!   request ─▶ identify ─▶ Caller ─▶ allow(right) ─▶ handler
-//!                 └── nobody known: UNAUTHORIZED         └── FORBIDDEN
+//!   request ─▶ identify ─▶ Caller ─▶ allow(right) ─▶ handler ─▶ limit_reach ─▶ log
+//!                 └── nobody known      ├── revoked: UNAUTHORIZED    └── FORBIDDEN
+//!                                       └── FORBIDDEN
 //! ```
 //!
 //! A certificate of the clients' authority names its role, `<role>.<who>.<cluster>.muster`, or is listed in the
-//! configuration. If a request has both, the token counts.
+//! configuration. If a request has both, the token counts. Only a caller with the role `console` may name a person, who
+//! is then the caller.
 
 use super::ApiState;
 use super::refusal::Refused;
-use super::shapes::RefusalCode;
-use crate::config::{AccessRole, ApiConfig, Right, TokenDigest};
+use super::shapes::{PERSON_HEADER, Person, RefusalCode};
+use crate::config::{AccessRole, ApiConfig, CallerRole, Job, Right, TokenDigest};
+use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use events::ids::ClusterId;
+use events::ids::{ClusterId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::{Event, WriteAttributed};
+use futures::StreamExt as _;
+use projector::view::LoginView;
 use rustls::pki_types::CertificateDer;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// A longer token is not looked at, so that a stranger cannot make the node hash much.
 const TOKEN_BYTES_MAX: usize = 512;
+/// Without the right `many`: the devices of one request, and of all requests in an hour.
+pub const FEW_DEVICES_AT_ONCE: usize = 25;
+pub const FEW_DEVICES_AN_HOUR: usize = 200;
+const HOUR_MILLIS: u64 = 3_600_000;
+/// How often an open stream looks whether its caller was revoked.
+const STREAM_CHECKED_EVERY: Duration = Duration::from_millis(200);
 
 /// An authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Caller {
     pub(super) name: String,
-    pub(super) role: AccessRole,
+    pub(super) role: CallerRole,
+    /// The name of the console that vouches for this person.
+    console: Option<String>,
 }
 
+impl Caller {
+    fn new(name: &str, role: impl Into<CallerRole>) -> Self {
+        Caller { name: name.to_owned(), role: role.into(), console: None }
+    }
+
+    /// Whether it has jobs, and not the role of a token or a certificate.
+    pub(super) fn is_person(&self) -> bool {
+        matches!(self.role, CallerRole::Person(_))
+    }
+
+    pub(super) fn may(&self, right: Right) -> bool {
+        self.role.may(right)
+    }
+
+    pub(super) fn require(&self, state: &ApiState, right: Right) -> Result<(), Refused> {
+        if self.may(right) {
+            return Ok(());
+        }
+        let (kind, able): (_, Vec<_>) = match self.role {
+            CallerRole::Role(_) => (
+                "role",
+                AccessRole::ALL.into_iter().filter(|role| role.may(right)).map(AccessRole::as_str).collect(),
+            ),
+            CallerRole::Person(_) => {
+                ("job", Job::ALL.into_iter().filter(|job| job.may(right)).map(Job::as_str).collect())
+            }
+        };
+        let why = format!("{} has the {kind} {}, which may not do this", self.name, self.role);
+        Err(forbidden(state, why, format!("ask somebody with the {kind} {}", able.join(" or "))))
+    }
+
+    /// What the log knows of its name, and of that of its console.
+    fn logins(&self, state: &ApiState) -> Vec<LoginView> {
+        state.read(|fold| {
+            [&self.name].into_iter().chain(&self.console).filter_map(|name| fold.login(name)).collect()
+        })
+    }
+
+    /// The log index at which it, or its console, was last revoked; 0 if never.
+    pub(super) fn revoked_index(&self, state: &ApiState) -> LogIndex {
+        self.logins(state).iter().map(|login| login.revoked_index).max().unwrap_or_default()
+    }
+
+    /// The event that ends each of its writes.
+    pub(super) fn attribution(&self) -> Event {
+        WriteAttributed { name: self.name.clone(), role: self.role.to_string(), is_person: self.is_person() }
+            .into()
+    }
+}
+
+/// As the log shows it. A person does not look like a token of the same name.
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.role, self.name)
+        match self.role {
+            CallerRole::Role(role) => write!(f, "{role} {}", self.name),
+            CallerRole::Person(_) => write!(f, "{} ({})", self.name, self.role),
+        }
     }
 }
 
@@ -64,29 +136,85 @@ pub(super) async fn identify(state: ApiState, mut request: Request, next: Next) 
         let why = "the request has no token or certificate that this node knows";
         return Refused::new(RefusalCode::Unauthorized, why, what_to_do).into_response();
     };
+    let caller = match acting_for(&state, caller, request.headers()) {
+        Ok(caller) => caller,
+        Err(refused) => return refused.into_response(),
+    };
     state.counters.requests.fetch_add(1, Ordering::Relaxed);
     request.extensions_mut().insert(caller);
     next.run(request).await
 }
 
-/// Passes requests whose caller's role has the right.
+/// The person whom a console names, or else the caller itself.
+fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<Caller, Refused> {
+    let Some(named) = headers.get(PERSON_HEADER) else { return Ok(caller) };
+    if caller.role != CallerRole::Role(AccessRole::Console) {
+        let why = format!("{} has not the role console, and may not act in another's name", caller.name);
+        return Err(forbidden(state, why, "leave out the head `Muster-Person`"));
+    }
+    let person = named.to_str().map_err(|error| error.to_string()).and_then(str::parse);
+    let Person { name, jobs } =
+        person.map_err(|why| Refused::malformed(format!("head `Muster-Person`: {why}")))?;
+    Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name) })
+}
+
+/// Passes requests whose caller has the right, and is not revoked.
 pub(super) async fn allow(
     State((state, right)): State<(ApiState, Right)>,
     request: Request,
     next: Next,
-) -> Response {
-    match request.extensions().get::<Caller>() {
-        Some(caller) if caller.role.may(right) => next.run(request).await,
-        Some(caller) => {
-            state.counters.forbidden.fetch_add(1, Ordering::Relaxed);
-            let able: Vec<_> =
-                AccessRole::ALL.iter().filter(|role| role.may(right)).map(|role| role.as_str()).collect();
-            let why = format!("{} has the role {}, which may not do this", caller.name, caller.role);
-            let what_to_do = format!("ask somebody with the role {}", able.join(" or "));
-            Refused::new(RefusalCode::Forbidden, why, what_to_do).into_response()
-        }
-        None => Refused::new(RefusalCode::Unauthorized, "nobody asks", "send a token").into_response(),
+) -> Result<Response, Refused> {
+    let caller = request.extensions().get::<Caller>();
+    let caller =
+        caller.ok_or_else(|| Refused::new(RefusalCode::Unauthorized, "nobody asks", "send a token"))?;
+    if let Some(revoked) = caller.logins(&state).into_iter().find(|login| login.is_revoked) {
+        state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
+        let why = format!("the login of {} was revoked", revoked.name);
+        return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin: `muster login restore`"));
     }
+    caller.require(&state, right)?;
+    Ok(next.run(request).await)
+}
+
+/// Ends a stream when its caller is revoked.
+pub(super) async fn end_when_revoked(state: ApiState, request: Request, next: Next) -> Response {
+    let Some(caller) = state.caller().cloned() else { return next.run(request).await };
+    let at_first = caller.revoked_index(&state);
+    let response = next.run(request).await;
+    if !response.status().is_success() {
+        return response;
+    }
+    let revoked = async move {
+        while caller.revoked_index(&state) == at_first {
+            tokio::time::sleep(STREAM_CHECKED_EVERY).await;
+        }
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
+}
+
+/// Refuses a write to many devices, and one of many small writes, unless the caller has the right `many`.
+pub(super) fn limit_reach(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
+    if caller.may(Right::Many) {
+        return Ok(());
+    }
+    let (now, before) = state.read(|fold| {
+        let devices: BTreeSet<_> = events.iter().flat_map(|event| fold.devices_of(event)).collect();
+        let hour_ago = Timestamp::from_millis(fold.stamp().as_millis().saturating_sub(HOUR_MILLIS));
+        (devices.len().max(1), fold.devices_changed_by(&caller.name, hour_ago))
+    });
+    let why = if now > FEW_DEVICES_AT_ONCE {
+        format!("this changes {now} devices, and {caller} may change {FEW_DEVICES_AT_ONCE} at once")
+    } else if before + now > FEW_DEVICES_AN_HOUR {
+        format!("{caller} made {before} changes in the last hour, and may make {FEW_DEVICES_AN_HOUR}")
+    } else {
+        return Ok(());
+    };
+    Err(forbidden(state, why, "ask somebody with the job operator"))
+}
+
+fn forbidden(state: &ApiState, why: String, what_to_do: impl Into<String>) -> Refused {
+    state.counters.forbidden.fetch_add(1, Ordering::Relaxed);
+    Refused::new(RefusalCode::Forbidden, why, what_to_do)
 }
 
 /// The token of an `Authorization` head; the scheme's name may be in any case (RFC 9110, 11.1).
@@ -103,7 +231,7 @@ fn of_token(config: &ApiConfig, token: &str) -> Option<Caller> {
     let (shown, mut found) = (TokenDigest::of(token), None);
     for known in &config.tokens {
         if known.digest.equals(&shown) && found.is_none() {
-            found = Some(Caller { name: known.name.clone(), role: known.role });
+            found = Some(Caller::new(&known.name, known.role.clone()));
         }
     }
     found
@@ -119,12 +247,12 @@ fn of_certificate(
     let names: Vec<&str> = leaf.valid_dns_names().collect();
     let mapped = config.clients.iter().find(|client| names.contains(&client.name.as_str()));
     if let Some(client) = mapped {
-        return Some(Caller { name: client.name.clone(), role: client.role });
+        return Some(Caller::new(&client.name, client.role));
     }
     let suffix = format!(".{cluster}.muster");
     names.iter().find_map(|name| {
         let (role, who) = name.strip_suffix(&suffix)?.split_once('.')?;
-        let role = AccessRole::ALL.into_iter().find(|known| known.as_str() == role)?;
-        (!who.is_empty()).then(|| Caller { name: who.to_owned(), role })
+        let role = AccessRole::named(role)?;
+        (!who.is_empty()).then(|| Caller::new(who, role))
     })
 }

@@ -13,6 +13,7 @@
 //! health checks need no authentication.
 
 mod access;
+mod audit;
 mod bans;
 mod breaker;
 mod cases;
@@ -36,6 +37,7 @@ mod levels;
 mod licenses;
 mod limits;
 mod live;
+mod logins;
 mod members;
 mod metrics;
 mod naming;
@@ -64,6 +66,7 @@ mod updates;
 mod whole_story;
 mod write;
 
+pub use access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
 pub use early_health::EarlyHealth;
 pub use live::UNBUFFERED;
 pub use troubles::troubles_in;
@@ -156,8 +159,12 @@ pub struct ApiDeps {
     pub ingress_levels: Arc<dyn Fn() -> IngressLevels + Send + Sync>,
 }
 
+/// What all requests share. As the argument of a handler it also has the caller.
 #[derive(Clone)]
-struct ApiState(Arc<StateInner>);
+struct ApiState {
+    shared: Arc<StateInner>,
+    caller: Option<access::Caller>,
+}
 
 struct StateInner {
     deps: ApiDeps,
@@ -187,19 +194,23 @@ impl std::ops::Deref for ApiState {
     type Target = StateInner;
 
     fn deref(&self) -> &StateInner {
-        &self.0
+        &self.shared
     }
 }
 
 impl FromRequestParts<ApiState> for ApiState {
     type Rejection = Infallible;
 
-    async fn from_request_parts(_: &mut Parts, state: &ApiState) -> Result<Self, Infallible> {
-        Ok(state.clone())
+    async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, Infallible> {
+        Ok(ApiState { shared: state.shared.clone(), caller: parts.extensions.get().cloned() })
     }
 }
 
 impl ApiState {
+    fn caller(&self) -> Option<&access::Caller> {
+        self.caller.as_ref()
+    }
+
     /// Reads this node's fold. Apply waits meanwhile, so `reader` must be quick.
     fn read<T>(&self, reader: impl FnOnce(&Projector) -> T) -> T {
         self.deps.projector.read(reader)
@@ -264,7 +275,7 @@ impl ApiServer {
             draining: draining.clone(),
             stopping: stopping.clone(),
         };
-        let state = ApiState(Arc::new(inner));
+        let state = ApiState { shared: Arc::new(inner), caller: None };
         let app = routes::router(state.clone());
         let handle = Handle::new();
         let mut server = axum_server::from_tcp(listener)?

@@ -7,6 +7,7 @@ use super::extract::{Id, Write};
 use super::refusal::{Answer, Refused};
 use super::shapes::{OrderAnswer, OrderOperation};
 use super::write::{author_and_reason, done, propose, propose_with};
+use crate::config::Right;
 use axum::Json;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -121,6 +122,9 @@ struct OrderAuthor {
 }
 
 fn given(state: &ApiState, caller: &Caller, order: &OrderOperation) -> Result<OrderAuthor, Refused> {
+    if !matches!(order.kind, OperationKind::Challenge | OperationKind::Rekey | OperationKind::Reinstate) {
+        caller.require(state, Right::Operate)?;
+    }
     if order.for_seconds == Some(0) {
         return Err(Refused::out_of_bounds(
             "`for_seconds` is 0, expected at least 1; without end if left out",

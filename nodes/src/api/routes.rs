@@ -4,10 +4,10 @@ use super::limits::{Bounds, bound};
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
-    ApiState, access, bans, breaker, cases, clock_times, cluster, codes, connections, evidence, factory,
-    findings, freshness, health, held_steps, import, licenses, live, members, metrics, naming, openapi,
-    orders, own_writes, past_events, policies, reads, report, scenarios, search, status, steering,
-    unread_body, updates, whole_story,
+    ApiState, access, audit, bans, breaker, cases, clock_times, cluster, codes, connections, evidence,
+    factory, findings, freshness, health, held_steps, import, licenses, live, logins, members, metrics,
+    naming, openapi, orders, own_writes, past_events, policies, reads, report, scenarios, search, status,
+    steering, unread_body, updates, whole_story,
 };
 use crate::config::Right;
 use axum::Router;
@@ -105,32 +105,45 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             ],
         ),
         (Right::Read, Bounds::Watching, group![live::events]),
+        (Right::Identify, Bounds::Small, group![logins::me]),
+        (Right::Read, Bounds::Small, group![audit::list, logins::list]),
+        // An order that takes something from a device also needs `Right::Operate`.
+        (Right::Assist, Bounds::Small, group![orders::order, cases::decide, bans::unban]),
+        (
+            Right::License,
+            Bounds::Small,
+            group![
+                licenses::transfer,
+                licenses::renew,
+                licenses::suspend,
+                licenses::resume,
+                licenses::reissue
+            ],
+        ),
+        (
+            Right::Detect,
+            Bounds::Small,
+            group![
+                findings::clear_flag,
+                findings::confirm,
+                findings::withdraw,
+                scenarios::adopt,
+                scenarios::allow
+            ],
+        ),
         (
             Right::Operate,
             Bounds::Small,
             group![
-                orders::order,
                 orders::order_many,
-                findings::clear_flag,
-                findings::confirm,
-                findings::withdraw,
                 breaker::reset_breaker,
                 breaker::trip_breaker,
                 held_steps::release,
                 held_steps::drop_steps,
                 policies::adopt,
-                cases::decide,
                 cases::approve,
                 cases::reject,
                 bans::ban,
-                bans::unban,
-                scenarios::adopt,
-                scenarios::allow,
-                licenses::transfer,
-                licenses::renew,
-                licenses::suspend,
-                licenses::resume,
-                licenses::reissue,
                 updates::pause,
                 updates::resume,
                 updates::abort,
@@ -144,7 +157,7 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             Bounds::Small,
             group![factory::create_lot, factory::certify_station, factory::revoke_station],
         ),
-        (Right::Sell, Bounds::Small, group![codes::void]),
+        (Right::Void, Bounds::Small, group![codes::void]),
         (Right::Name, Bounds::Small, group![naming::label, naming::refer_to_codes, naming::refer_to_license]),
         (Right::Provision, Bounds::Large, group![import::manifest]),
         (Right::Sell, Bounds::BySize, group![codes::issue]),
@@ -163,6 +176,8 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 cluster::transfer_leader,
                 cluster::snapshot,
                 cluster::keys,
+                logins::revoke,
+                logins::restore,
                 members::add,
                 members::remove,
                 members::restored
@@ -177,7 +192,8 @@ fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
         let allowed = match bounds {
             Bounds::Small => allowed.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)),
             Bounds::Large | Bounds::BySize => allowed.layer(DefaultBodyLimit::max(LARGE_BODY_BYTES_MAX)),
-            Bounds::Proofs | Bounds::Stories | Bounds::Watching => allowed,
+            Bounds::Proofs | Bounds::Stories => allowed,
+            Bounds::Watching => allowed.layer(from_fn_with_state(state.clone(), access::end_when_revoked)),
         };
         allowed.layer(from_fn_with_state((state.clone(), bounds), bound))
     };

@@ -7,6 +7,7 @@
 //! is posted may be posted again, to any node: the fold drops what it has already. With an `Idempotency-Key` the log
 //! itself remembers the key, so that a request that comes again is not done again even if the state moved on.
 
+mod access;
 mod archive;
 mod bans;
 pub mod calendar;
@@ -28,6 +29,7 @@ mod search;
 mod troubles;
 mod update;
 
+pub use access::*;
 pub use archive::*;
 pub use bans::*;
 pub use codes::*;

@@ -1,7 +1,7 @@
 //! Writes: proposes events, and turns their outcomes into answers.
 
 use super::ApiState;
-use super::access::Caller;
+use super::access::{Caller, limit_reach};
 use super::extract::UnchangedSince;
 use super::levels::{all_know, require_known};
 use super::refusal::{Answer, Refused};
@@ -80,10 +80,14 @@ pub(super) async fn propose(
     Ok((index, outcomes))
 }
 
-/// The one way from the API into the log. It does not wait until this node has applied the entry.
+/// The one way from the API into the log, which gets the caller's name too. It does not wait until this node has applied the entry.
 pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
     require_known(state, events)?;
-    Ok(state.deps.proposer.propose_events(events).await?)
+    state.caller().map(|caller| limit_reach(state, caller, events)).transpose()?;
+    let attribution = state.caller().map(Caller::attribution).filter(|event| all_know(state, event.level()));
+    let mut outcomes = state.deps.proposer.propose_events(&[events, attribution.as_slice()].concat()).await?;
+    outcomes.events.truncate(events.len());
+    Ok(outcomes)
 }
 
 /// The event that precedes a write with an idempotency key. Older members know only the variant that is remembered
@@ -111,7 +115,7 @@ pub(super) fn done(index: u64, outcome: &Outcome) -> Result<Done, Refused> {
 }
 
 /// Who did it and why, as the log keeps it. The authenticated caller's name comes first, so that the name in the
-/// request cannot hide it.
+/// request cannot hide it. A person acts only in the own name.
 pub(super) fn author_and_reason(
     caller: &Caller,
     by: Option<String>,
@@ -122,6 +126,7 @@ pub(super) fn author_and_reason(
 
 /// As [`author_and_reason`], for writes that need no reason.
 pub(super) fn author(caller: &Caller, by: Option<String>) -> Result<String, Refused> {
+    let by = by.filter(|_| !caller.is_person());
     Ok(match by.map(|by| words("by", by)).transpose()? {
         Some(by) if by != caller.name => format!("{caller}, for {by}"),
         Some(_) | None => caller.to_string(),

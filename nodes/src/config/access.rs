@@ -1,92 +1,8 @@
-//! Roles and rights of the operators' API.
+//! The callers that a node's configuration lists: tokens and certificates.
 
+use super::roles::{AccessRole, CallerRole};
 use events::text::bare;
-use serde::{Deserialize, Serialize};
-
-/// The role of a caller: a set of [`Right`]s. Only `Admin` has all of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum AccessRole {
-    /// Reads everything.
-    Viewer,
-    /// Reads everything; orders operations, clears flags, moves licenses.
-    Operator,
-    /// Reads everything; changes whatever can be changed.
-    Admin,
-    /// Lots, stations, manifests and codes, and nothing else.
-    Factory,
-    /// Issues and voids activation codes, and nothing else: for a shop's program.
-    Seller,
-    /// Looks up the cases that customers read out, and nothing else.
-    Support,
-}
-
-/// What a request needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Right {
-    /// See the cluster's members and their health, and nothing of devices or customers.
-    Look,
-    /// Devices, licenses, flags, operations.
-    Read,
-    /// Cases: why something was taken from a device, and what gives it back.
-    Support,
-    /// Change the state of devices and licenses.
-    Operate,
-    /// Register lots, stations and units.
-    Provision,
-    /// Issue and void codes.
-    Sell,
-    /// Set labels and references of units, codes and licenses.
-    Name,
-    /// Move the leadership, make snapshots.
-    Administer,
-}
-
-impl AccessRole {
-    pub const ALL: [AccessRole; 6] = [
-        AccessRole::Viewer,
-        AccessRole::Operator,
-        AccessRole::Admin,
-        AccessRole::Factory,
-        AccessRole::Seller,
-        AccessRole::Support,
-    ];
-
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            AccessRole::Viewer => "viewer",
-            AccessRole::Operator => "operator",
-            AccessRole::Admin => "admin",
-            AccessRole::Factory => "factory",
-            AccessRole::Seller => "seller",
-            AccessRole::Support => "support",
-        }
-    }
-
-    #[must_use]
-    pub const fn may(self, right: Right) -> bool {
-        match (self, right) {
-            (AccessRole::Admin, _) | (AccessRole::Seller, Right::Sell) => true,
-            (AccessRole::Seller, _) => false,
-            (_, Right::Look) => true,
-            (AccessRole::Viewer | AccessRole::Operator, Right::Read | Right::Support) => true,
-            (AccessRole::Support, Right::Support) => true,
-            (AccessRole::Operator, Right::Operate) => true,
-            (AccessRole::Factory, Right::Provision | Right::Sell) => true,
-            (AccessRole::Operator | AccessRole::Factory, Right::Name) => true,
-            (AccessRole::Viewer | AccessRole::Operator | AccessRole::Factory | AccessRole::Support, _) => {
-                false
-            }
-        }
-    }
-}
-
-impl std::fmt::Display for AccessRole {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
+use serde::Deserialize;
 
 /// SHA-256 of a bearer token. A node keeps nothing else of the token.
 #[derive(Clone, PartialEq, Eq)]
@@ -160,7 +76,7 @@ impl std::fmt::Debug for TokenDigest {
 pub struct ApiToken {
     /// The caller's name, as the log shows it.
     pub name: String,
-    pub role: AccessRole,
+    pub role: CallerRole,
     pub digest: TokenDigest,
 }
 
@@ -176,27 +92,6 @@ pub struct ApiClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_role_may_do_what_its_work_needs_and_no_more() {
-        let may = |role: AccessRole| {
-            [
-                Right::Look,
-                Right::Read,
-                Right::Support,
-                Right::Operate,
-                Right::Provision,
-                Right::Name,
-                Right::Administer,
-            ]
-            .map(|right| role.may(right))
-        };
-        assert_eq!(may(AccessRole::Viewer), [true, true, true, false, false, false, false]);
-        assert_eq!(may(AccessRole::Operator), [true, true, true, true, false, true, false]);
-        assert_eq!(may(AccessRole::Factory), [true, false, false, false, true, true, false]);
-        assert_eq!(may(AccessRole::Support), [true, false, true, false, false, false, false]);
-        assert_eq!(may(AccessRole::Admin), [true; 7]);
-    }
 
     #[test]
     fn a_digest_reads_as_it_is_written_and_knows_its_token() {

@@ -2,8 +2,8 @@
 
 use super::file::{ApiFile, NodeFile, RetentionFile};
 use super::{
-    AccessRole, ApiClient, ApiConfig, ApiLimits, ApiToken, ConfigError, HEARTBEAT_MS, Limits, MemberConfig,
-    NodeConfig, PeersConfig, RetentionConfig, Secret, TelemetryConfig, TokenDigest,
+    AccessRole, ApiClient, ApiConfig, ApiLimits, ApiToken, CallerRole, ConfigError, HEARTBEAT_MS, Limits,
+    MemberConfig, NodeConfig, PeersConfig, RetentionConfig, Secret, TelemetryConfig, TokenDigest,
 };
 use crate::tls::roots;
 use events::ids::RegionName;
@@ -122,15 +122,19 @@ impl Checker<'_> {
         let mut tokens = Vec::new();
         if let Some(path) = &file.token_file {
             let digest = self.admin_token(path)?;
-            tokens.push(ApiToken { name: "admin".to_owned(), role: AccessRole::Admin, digest });
+            tokens.push(ApiToken { name: "admin".to_owned(), role: AccessRole::Admin.into(), digest });
         }
         for token in file.tokens {
             let digest = token.sha256.parse().map_err(|why: String| self.refuse("api.tokens.sha256", why))?;
-            tokens.push(ApiToken {
-                name: self.who("api.tokens.name", token.name)?,
-                role: token.role,
-                digest,
-            });
+            let role = match (token.role, token.jobs.is_empty()) {
+                (Some(role), true) => role.into(),
+                (None, false) => CallerRole::Person(token.jobs.into_iter().collect()),
+                (Some(_), false) | (None, true) => {
+                    let why = format!("expected either `role` or `jobs` for the token `{}`", token.name);
+                    return Err(self.refuse("api.tokens.role", why));
+                }
+            };
+            tokens.push(ApiToken { name: self.who("api.tokens.name", token.name)?, role, digest });
         }
         if tokens.is_empty() && file.client_authority.is_none() {
             let why = "expected `token_file`, `[[api.tokens]]` or `client_authority`: without them nobody can use the API";

@@ -1,7 +1,7 @@
 //! The configuration file as it is written, as far as the checked configuration differs from it. Unknown fields are
 //! refused.
 
-use super::{AccessRole, ApiClient, Limits, MemberConfig, PeersConfig, TelemetryConfig};
+use super::{AccessRole, ApiClient, Job, Limits, MemberConfig, PeersConfig, TelemetryConfig};
 use events::identity::key::PublicKey;
 use events::ids::{ClusterId, NodeId, RegionName};
 use events::span;
@@ -75,7 +75,9 @@ pub(super) struct ApiFile {
 #[serde(deny_unknown_fields)]
 pub(super) struct TokenFile {
     pub(super) name: String,
-    pub(super) role: AccessRole,
+    pub(super) role: Option<AccessRole>,
+    #[serde(default)]
+    pub(super) jobs: Vec<Job>,
     pub(super) sha256: String,
 }
 

@@ -13,15 +13,17 @@ mod check;
 mod error;
 mod file;
 mod nats;
+mod roles;
 mod secret;
 mod signing_secret;
 mod timers;
 mod webhooks;
 
-pub use access::{AccessRole, ApiClient, ApiToken, Right, TokenDigest};
+pub use access::{ApiClient, ApiToken, TokenDigest};
 pub use check::{MEMBERS_MAX, is_address};
 pub use error::ConfigError;
 pub use nats::nats_server;
+pub use roles::{AccessRole, CallerRole, Job, Right};
 pub use secret::Secret;
 pub use signing_secret::{SigningSecret, UnfitSecret};
 pub use timers::Pace;

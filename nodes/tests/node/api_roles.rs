@@ -1,7 +1,7 @@
 //! Every operation of the document, asked by each role and by nobody.
 
-use crate::support::served::{TOKEN, served, token_of};
-use nodes::config::{AccessRole, Right};
+use crate::support::served::{TOKEN, served, token_of, token_of_job};
+use nodes::config::{AccessRole, Job, Right};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
@@ -24,7 +24,30 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("post", "/v1/lots" | "/v1/stations" | "/v1/stations/{id}/revoke" | "/v1/manifests") => {
             Right::Provision
         }
-        ("post", "/v1/codes" | "/v1/codes/void") => Right::Sell,
+        ("get", "/v1/me") => Right::Identify,
+        ("get", "/v1/audit" | "/v1/logins") => Right::Read,
+        ("post", "/v1/logins/revoke" | "/v1/logins/restore") => Right::Administer,
+        ("post", "/v1/devices/{id}/operations" | "/v1/cases/decide" | "/v1/sources/{id}/unban") => {
+            Right::Assist
+        }
+        (
+            "post",
+            "/v1/flags/{id}/clear"
+            | "/v1/flags/{id}/confirm"
+            | "/v1/flags/{id}/confirm/withdraw"
+            | "/v1/scenarios"
+            | "/v1/allowances",
+        ) => Right::Detect,
+        (
+            "post",
+            "/v1/licenses/{id}/transfer"
+            | "/v1/licenses/{id}/renew"
+            | "/v1/licenses/{id}/suspend"
+            | "/v1/licenses/{id}/resume"
+            | "/v1/licenses/{id}/reissue",
+        ) => Right::License,
+        ("post", "/v1/codes") => Right::Sell,
+        ("post", "/v1/codes/void") => Right::Void,
         (
             "post",
             "/v1/codes/find" | "/v1/policies/check" | "/v1/scenarios/check" | "/v1/scenarios/back-test",
@@ -40,24 +63,14 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ) => Right::Support,
         (
             "post",
-            "/v1/devices/{id}/operations"
-            | "/v1/operations"
-            | "/v1/flags/{id}/clear"
-            | "/v1/flags/{id}/confirm"
-            | "/v1/flags/{id}/confirm/withdraw"
+            "/v1/operations"
             | "/v1/operations/held/release"
             | "/v1/operations/held/drop"
             | "/v1/breaker/reset"
             | "/v1/breaker/trip"
             | "/v1/policies"
-            | "/v1/cases/decide"
             | "/v1/cases/{number}/approve"
             | "/v1/cases/{number}/reject"
-            | "/v1/licenses/{id}/transfer"
-            | "/v1/licenses/{id}/renew"
-            | "/v1/licenses/{id}/suspend"
-            | "/v1/licenses/{id}/resume"
-            | "/v1/licenses/{id}/reissue"
             | "/v1/updates"
             | "/v1/updates/{id}/pause"
             | "/v1/updates/{id}/resume"
@@ -66,9 +79,6 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/updates/{id}/push"
             | "/v1/groups/{name}"
             | "/v1/sources/{id}/ban"
-            | "/v1/sources/{id}/unban"
-            | "/v1/scenarios"
-            | "/v1/allowances"
             | "/v1/checkpoints",
         ) => Right::Operate,
         ("post", "/v1/labels" | "/v1/codes/reference" | "/v1/licenses/{id}/reference") => Right::Name,
@@ -128,6 +138,14 @@ async fn every_operation_of_the_document_is_refused_to_every_role_without_its_ri
                 let may = needed.is_none_or(|right| role.may(right));
                 assert_eq!(refused, !may, "{method} {path}: {role}");
             }
+            for job in Job::ALL {
+                let refused = status(method, path, Some(&token_of_job(job))).await == StatusCode::FORBIDDEN;
+                assert_eq!(
+                    refused,
+                    needed.is_some_and(|right| !job.may(right)),
+                    "{method} {path}: the job {job}"
+                );
+            }
             asked += 1;
         }
     }
@@ -157,5 +175,5 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 40, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 42, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -26,6 +26,8 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use control::api::Api;
 use control::views::overview::OverviewReader;
+use nodes::api::shapes::Identity;
+use nodes::config::Right;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
@@ -38,6 +40,8 @@ pub struct Console {
     /// The name for orders, besides that of the token.
     by: String,
     guard: Guard,
+    /// Who reads, as the nodes last said; none if they did not, as those of earlier versions.
+    identity: parking_lot::Mutex<Option<Identity>>,
     reader: tokio::sync::Mutex<OverviewReader>,
     /// The result of the last form, which the next page shows.
     said: parking_lot::Mutex<Option<Notice>>,
@@ -56,7 +60,19 @@ impl Console {
     pub fn new(api: Api, by: String, guard: Guard) -> Arc<Self> {
         let api = api.for_pages();
         let reader = tokio::sync::Mutex::new(OverviewReader::new(api.clone()));
-        Arc::new(Console { api, by, guard, reader, said: parking_lot::Mutex::default() })
+        Arc::new(Console {
+            api,
+            by,
+            guard,
+            identity: parking_lot::Mutex::default(),
+            reader,
+            said: parking_lot::Mutex::default(),
+        })
+    }
+
+    /// Whether a page offers what needs this right. The nodes decide in any case.
+    fn may(&self, right: Right) -> bool {
+        self.identity.lock().as_ref().is_none_or(|identity| identity.may(right))
     }
 
     /// Keeps the result of a form for the next page.
@@ -70,6 +86,7 @@ impl Console {
 
     /// Serves until the task is dropped.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Result<()> {
+        *self.identity.lock() = self.api.get("/v1/me").await.ok();
         axum::serve(listener, self.router()).await.context("serving the console")
     }
 

@@ -7,7 +7,9 @@
 //! ```
 
 mod activation;
+mod affected;
 mod approval;
+mod audit;
 mod ban;
 mod case;
 mod challenge;
@@ -55,6 +57,7 @@ mod update;
 pub(crate) mod working_state;
 
 use crate::state::level::VERSION;
+use audit::AttributedWrite;
 use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
 use events::ids::LogIndex;
@@ -103,6 +106,7 @@ pub(crate) fn entry(
     } else {
         step.routine_rows(&batch.heartbeats, &mut heartbeats);
     }
+    let write = AttributedWrite::of(step.state, &events);
     let answer = |(ordinal, event)| match duplicate {
         true => step.repeated_event(event),
         false => step.event(u16::try_from(ordinal).unwrap_or(u16::MAX), event),
@@ -110,6 +114,9 @@ pub(crate) fn entry(
     let events: Vec<Outcome> = events.into_iter().enumerate().map(answer).collect();
     step.close_guarded_write(&events);
     step.close_request(&events);
+    if let Some(write) = write {
+        step.record_write(write, &events);
+    }
     step.judge_signals();
     if step.state.has_level(11) {
         step.state.additions.log_times.note(index, step.now);
@@ -206,6 +213,9 @@ impl Step<'_> {
             Event::UpdateRetried(event) => self.update_retried(&event),
             Event::UpdatePushed(event) => self.update_pushed(&event),
             Event::DeviceGroupChanged(event) => self.device_group_changed(event),
+            Event::LoginRevoked(event) => self.login_revoked(&event),
+            Event::LoginRestored(event) => self.login_restored(&event),
+            Event::WriteAttributed(_) => Outcome::Accepted,
             Event::RequestKeyed(event) => self.request_keyed(event),
             Event::WriteKeyed(event) => self.write_keyed(event),
             Event::WriteConditioned(event) => self.write_conditioned(&event),

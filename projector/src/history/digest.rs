@@ -119,10 +119,14 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
         requests,
         checkpoints,
     ))?);
+    let mut audit = std::mem::take(&mut state.additions.audit);
     let State { members, detection, reactions, groups, bans, moves_seen, round, additions, .. } = &*state;
-    all.update(postcard::to_stdvec(&(
-        members, detection, reactions, groups, bans, moves_seen, round, additions,
-    ))?);
+    let rest =
+        postcard::to_stdvec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));
+    let audited = audit.digest();
+    state.additions.audit = audit;
+    all.update(rest?);
+    audited?.into_iter().for_each(|digest| all.update(digest));
     Ok(all.finalize().into())
 }
 

@@ -7,6 +7,7 @@
 //!   Lot ── Station             └── directives ── operations ── flags
 //! ```
 
+pub(crate) mod audit;
 pub(crate) mod awaited;
 pub(crate) mod bans;
 mod batches;
@@ -57,6 +58,7 @@ pub(crate) mod update;
 pub(crate) mod window;
 
 use crate::vocabulary::subject::FlagSubject;
+use audit::AuditTrail;
 use bans::Bans;
 use batches::Batches;
 use breaker::Breaker;
@@ -151,6 +153,9 @@ pub(crate) struct State {
 /// What levels after 10 keep beside the fields above. The digest covers each field here without naming it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Additions {
+    /// Who did what. It is large, so it has a digest of its own.
+    #[serde(with = "Since::<11>")]
+    pub audit: AuditTrail,
     /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,

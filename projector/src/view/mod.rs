@@ -1,6 +1,7 @@
 //! What the API, the console and commands are told: types of their own, made from the state. Server and clients of the
 //! operators' API share them. A new field here changes no snapshot and no digest.
 
+mod audit;
 pub(crate) mod back_test;
 pub(crate) mod breaker;
 pub(crate) mod case;
@@ -32,12 +33,14 @@ pub(crate) mod updates;
 pub(crate) mod whole_story;
 
 pub use crate::apply::changes::LicenseMoveView;
+pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::checkpoints::CheckpointView;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
     BreakerPeriod, LargeChangeStanding, LicenseMove, LicenseState, RolloutEnding, RolloutStanding,
     SessionStart,
 };
+pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar};
 pub use explanation::{Explanation, HolderView, RefusedView};

@@ -371,7 +371,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             key: nowhere,
             tokens: vec![ApiToken {
                 name: "admin".to_owned(),
-                role: AccessRole::Admin,
+                role: AccessRole::Admin.into(),
                 digest: TokenDigest::of("0123456789abcdef0123456789abcdef"),
             }],
             client_authority: None,

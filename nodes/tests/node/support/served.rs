@@ -8,7 +8,7 @@ use events::vocabulary::rejection::RejectionReason;
 use nodes::api::shapes::Refusal;
 use nodes::api::{ApiDeps, ApiServer};
 use nodes::bus::BusHealth;
-use nodes::config::{AccessRole, ApiClient, ApiConfig, ApiToken, NodeConfig, TokenDigest};
+use nodes::config::{AccessRole, ApiClient, ApiConfig, ApiToken, CallerRole, Job, NodeConfig, TokenDigest};
 use nodes::entropy::OsEntropy;
 use nodes::ingress::IngressCounters;
 use nodes::peers::PeerCounters;
@@ -35,6 +35,11 @@ pub struct Served {
 /// A token of each role but admin's, which is [`TOKEN`].
 pub fn token_of(role: AccessRole) -> String {
     format!("{role:-<32}")
+}
+
+/// The personal token of `<job>@example.com`.
+pub fn token_of_job(job: Job) -> String {
+    format!("{job:+<32}")
 }
 
 pub async fn served() -> Served {
@@ -66,8 +71,13 @@ pub async fn served_by(members: Members, change: impl FnOnce(&mut NodeConfig)) -
     let roles = AccessRole::ALL.into_iter().filter(|role| *role != AccessRole::Admin);
     config.api.tokens.extend(roles.map(|role| ApiToken {
         name: format!("a {role}"),
-        role,
+        role: role.into(),
         digest: TokenDigest::of(&token_of(role)),
+    }));
+    config.api.tokens.extend(Job::ALL.map(|job| ApiToken {
+        name: format!("{job}@example.com"),
+        role: CallerRole::Person([job].into()),
+        digest: TokenDigest::of(&token_of_job(job)),
     }));
     let clients = members.dir.path().join("clients.pem");
     std::fs::write(&clients, authority.certificate()).unwrap();

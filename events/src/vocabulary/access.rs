@@ -1,0 +1,28 @@
+//! Who made a change, and who may not use the API any more.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+/// The last event of a write through the API: the caller that the node authenticated.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct WriteAttributed {
+    pub name: String,
+    /// The role of a token or a certificate, or the jobs of a person.
+    pub role: String,
+    pub is_person: bool,
+}
+
+/// Nodes refuse every caller of this name, and its sessions end.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LoginRevoked {
+    pub name: String,
+    pub by: String,
+    pub reason: String,
+}
+
+/// A name that was revoked may log in again. Its earlier sessions stay ended.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LoginRestored {
+    pub name: String,
+    pub by: String,
+    pub reason: String,
+}

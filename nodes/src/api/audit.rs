@@ -1,0 +1,34 @@
+//! Who did what.
+
+use super::ApiState;
+use super::cursor::PageRequest;
+use super::extract::QueryParams;
+use super::logins::unknown_login;
+use super::refusal::Answer;
+use super::shapes::{AuditPage, AuditQuery};
+use super::unknown_names::{self, of_empty_page};
+use axum::Json;
+use projector::Projector;
+use projector::view::AuditFilter;
+
+/// The changes that people and programs made, the latest first. It has at least the last 50000 of each name, from state
+/// level 11 on.
+#[utoipa::path(get, path = "/v1/audit", tag = "access", operation_id = "list_audit", params(AuditQuery),
+    responses((status = 200, body = AuditPage)))]
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<AuditQuery>) -> Answer<AuditPage> {
+    let AuditQuery { name, device, since, before, after, limit } = query;
+    let conditions = format!("audit {name:?} {device:?} {since:?} {before:?}");
+    let ask = PageRequest::new(&state, conditions, after.as_ref(), limit)?;
+    let filter =
+        AuditFilter { name, device, since, before, before_index: after.is_some().then_some(ask.from) };
+    let mut changes = state.read(Projector::audit).latest(&filter, ask.limit + 1);
+    let next = changes.get(ask.limit).map(|beyond| ask.next(beyond.index + 1));
+    changes.truncate(ask.limit);
+    let warning = of_empty_page(&state, (&changes, &after), |fold| {
+        [
+            filter.name.as_deref().and_then(|name| unknown_login(fold, name)),
+            unknown_names::device(fold, device),
+        ]
+    });
+    Ok(Json(AuditPage { changes, next, warning }))
+}

@@ -1,0 +1,74 @@
+//! Logins: who the caller is, and whom the nodes refuse although token, certificate or session are good.
+
+use super::ApiState;
+use super::access::Caller;
+use super::extract::Write;
+use super::refusal::{Answer, Refused};
+use super::shapes::{Done, Identity, LoginList, RefusalCode, SwitchLogin};
+use super::write::{author_and_reason, commit, words};
+use crate::config::Right;
+use axum::{Extension, Json};
+use events::text::bare;
+use events::vocabulary::{LoginRestored, LoginRevoked};
+use projector::{Projector, names};
+
+/// The caller's name and rights.
+#[utoipa::path(get, path = "/v1/me", tag = "access", responses((status = 200, body = Identity)))]
+pub(super) async fn me(state: ApiState, Extension(caller): Extension<Caller>) -> Json<Identity> {
+    Json(Identity {
+        role: caller.role.to_string(),
+        is_person: caller.is_person(),
+        rights: Right::ALL.iter().filter(|right| caller.may(**right)).map(ToString::to_string).collect(),
+        revoked_index: caller.revoked_index(&state),
+        name: caller.name,
+    })
+}
+
+/// Every name that made a change or was revoked.
+#[utoipa::path(get, path = "/v1/logins", tag = "access", operation_id = "list_logins",
+    responses((status = 200, body = LoginList)))]
+pub(super) async fn list(state: ApiState) -> Json<LoginList> {
+    Json(LoginList { logins: state.read(|fold| fold.logins().collect()) })
+}
+
+/// Refuses every person, token and certificate of this name, and ends its sessions and streams.
+#[utoipa::path(post, path = "/v1/logins/revoke", tag = "access", operation_id = "revoke_login",
+    request_body = SwitchLogin, responses((status = 200, body = Done)))]
+pub(super) async fn revoke(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<SwitchLogin>,
+) -> Answer<Done> {
+    let name = words("name", bare(&body.name).to_owned())?;
+    if name.eq_ignore_ascii_case(&caller.name) {
+        let why = "nobody may revoke the own login: there might be no admin left";
+        return Err(Refused::new(RefusalCode::Declined, why, "ask another admin"));
+    }
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let is_token = state.deps.config.api.tokens.iter().any(|token| token.name.eq_ignore_ascii_case(&name));
+    let warning = state.read(|fold| unknown_login(fold, &name)).filter(|_| !is_token);
+    let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
+    Ok(Json(Done { warning, ..done }))
+}
+
+/// Lets a revoked name log in again. Its token or certificate works again; its earlier sessions stay ended.
+#[utoipa::path(post, path = "/v1/logins/restore", tag = "access", operation_id = "restore_login",
+    request_body = SwitchLogin, responses((status = 200, body = Done)))]
+pub(super) async fn restore(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<SwitchLogin>,
+) -> Answer<Done> {
+    let name = words("name", bare(&body.name).to_owned())?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let warning = state.read(|fold| unknown_login(fold, &name));
+    let Json(done) = commit(&state, key, LoginRestored { name, by, reason }.into()).await?;
+    Ok(Json(Done { warning, ..done }))
+}
+
+/// Says so if the log knows nothing of this name, which may be misspelled.
+pub(super) fn unknown_login(fold: &Projector, name: &str) -> Option<String> {
+    if fold.login(name).is_some() {
+        return None;
+    }
+    let known: Vec<_> = fold.logins().map(|login| login.name).collect();
+    names::unknown("author of a change", name, known.iter().map(String::as_str))
+}

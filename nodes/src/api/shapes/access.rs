@@ -1,0 +1,121 @@
+//! Callers: who they are, what they did, and whose login is revoked.
+
+use super::Cursor;
+use super::pages::page_query;
+use crate::config::{Job, Right};
+use events::ids::{DeviceId, LogIndex};
+use events::time::Timestamp;
+use projector::view::{AuditEntry, LoginView};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use utoipa::{IntoParams, ToSchema};
+
+/// With this header the console names the [`Person`] for whom it asks.
+pub const PERSON_HEADER: &str = "muster-person";
+/// The name of a person, in bytes.
+pub const PERSON_NAME_BYTES_MAX: usize = 128;
+
+/// Somebody who logged in at the console. As a header: `kim@example.com support,billing`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Person {
+    pub name: String,
+    pub jobs: BTreeSet<Job>,
+}
+
+impl Person {
+    /// A name is visible ASCII, so that no two names look the same in the log. Capitals do not count.
+    pub fn new(name: &str, jobs: BTreeSet<Job>) -> Result<Self, String> {
+        if !(1..=PERSON_NAME_BYTES_MAX).contains(&name.len())
+            || !name.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            return Err(format!(
+                "expected a name of 1 to {PERSON_NAME_BYTES_MAX} ASCII characters without blanks"
+            ));
+        }
+        if jobs.is_empty() {
+            return Err(format!("{name} has no job"));
+        }
+        Ok(Person { name: name.to_ascii_lowercase(), jobs })
+    }
+}
+
+impl std::fmt::Display for Person {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.name, Vec::from_iter(self.jobs.iter().map(|job| job.as_str())).join(","))
+    }
+}
+
+impl std::str::FromStr for Person {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, jobs) = text.split_once(' ').ok_or("expected a name, a blank and jobs")?;
+        let jobs = jobs.split(',').map(|job| Job::named(job).ok_or_else(|| format!("`{job}` is no job")));
+        Person::new(name, jobs.collect::<Result<_, _>>()?)
+    }
+}
+
+/// The caller, as the node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Identity {
+    pub name: String,
+    /// The role of the token or certificate, or the jobs of the person.
+    pub role: String,
+    pub is_person: bool,
+    /// Later versions may add rights.
+    pub rights: Vec<String>,
+    /// The log index at which this login was last revoked; 0 if never. A session ends when it grows.
+    pub revoked_index: LogIndex,
+}
+
+impl Identity {
+    #[must_use]
+    pub fn may(&self, right: Right) -> bool {
+        self.rights.iter().any(|known| known == right.as_str())
+    }
+}
+
+/// Names the login to revoke or to restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SwitchLogin {
+    /// Of a person, a token or a certificate; capitals do not count.
+    #[schema(min_length = 1, max_length = 200)]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoginList {
+    /// In the order of their names.
+    pub logins: Vec<LoginView>,
+}
+
+page_query! {
+    /// Which changes. The latest first.
+    AuditQuery {
+        /// Those of this person, token or certificate.
+        name: String,
+        /// Those that concern this device.
+        device: DeviceId,
+        /// Those at this time or later.
+        #[serde(deserialize_with = "super::moment::given")]
+        since: Timestamp,
+        /// Those before this time.
+        #[serde(deserialize_with = "super::moment::given")]
+        before: Timestamp,
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditPage {
+    /// The latest first.
+    pub changes: Vec<AuditEntry>,
+    pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}

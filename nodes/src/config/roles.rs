@@ -1,0 +1,200 @@
+//! Rights, and the fixed sets of them: the role of a token or a certificate, and the jobs of a person.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// An enum with the list of its values, and with the word for each in files, requests and messages.
+macro_rules! named {
+    ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $value:ident => $word:literal),+ $(,)? }) => {
+        $(#[$about])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub enum $name {
+            $($(#[$doc])* #[serde(rename = $word)] $value),+
+        }
+
+        impl $name {
+            pub const ALL: [$name; [$($word),+].len()] = [$($name::$value),+];
+
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self { $($name::$value => $word),+ }
+            }
+
+            #[must_use]
+            pub fn named(word: &str) -> Option<Self> {
+                Self::ALL.into_iter().find(|known| known.as_str() == word)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(self.as_str())
+            }
+        }
+    };
+}
+
+named! {
+    /// What a request needs.
+    Right {
+        /// Ask for the own name and rights.
+        Identify => "identify",
+        /// See the cluster's members and their health, and nothing of devices or customers.
+        Look => "look",
+        /// Devices, licenses, flags, operations, and who did what.
+        Read => "read",
+        /// Look up one device or case: why something was taken, and what gives it back.
+        Support => "support",
+        /// Challenge or reinstate one device, end a ban, decide cases.
+        Assist => "assist",
+        /// Transfer, renew, end, suspend, resume and reissue licenses.
+        License => "license",
+        /// Void codes.
+        Void => "void",
+        /// Issue codes.
+        Sell => "sell",
+        /// Set labels and references of units, codes and licenses.
+        Name => "name",
+        /// Confirm and clear flags; adopt scenarios and allowances.
+        Detect => "detect",
+        /// Restrict, revoke and ban; steer automation and rollouts.
+        Operate => "operate",
+        /// Change more than a few devices with one request, or in one hour.
+        Many => "many",
+        /// Register lots, stations and units.
+        Provision => "provision",
+        /// Change members, move the leadership, make snapshots, revoke logins.
+        Administer => "administer",
+    }
+}
+
+named! {
+    /// The role of a token or a certificate.
+    AccessRole {
+        /// Reads everything.
+        Viewer => "viewer",
+        /// Reads everything; orders operations, clears flags, moves licenses.
+        Operator => "operator",
+        /// Reads everything; changes whatever can be changed.
+        Admin => "admin",
+        /// Lots, stations, manifests and codes, and nothing else.
+        Factory => "factory",
+        /// Issues and voids activation codes, and nothing else: for a shop's program.
+        Seller => "seller",
+        /// Looks up the cases that customers read out, and nothing else.
+        Support => "support",
+        /// `muster console --serve`: it may name the person for whom it asks, and nothing else.
+        Console => "console",
+    }
+}
+
+named! {
+    /// What a person works as. Every job reads everything.
+    Job {
+        Reader => "reader",
+        Support => "support",
+        Billing => "billing",
+        Analyst => "analyst",
+        Operator => "operator",
+        Admin => "admin",
+    }
+}
+
+impl AccessRole {
+    #[must_use]
+    pub fn may(self, right: Right) -> bool {
+        use Right::{
+            Assist, Detect, License, Look, Many, Name, Operate, Provision, Read, Sell, Support, Void,
+        };
+        let rights: &[Right] = match self {
+            AccessRole::Viewer => &[Look, Read, Support],
+            AccessRole::Operator => &[Look, Read, Support, Assist, License, Name, Detect, Operate, Many],
+            AccessRole::Admin => &Right::ALL,
+            AccessRole::Factory => &[Look, Void, Sell, Name, Many, Provision],
+            AccessRole::Seller => &[Void, Sell, Many],
+            AccessRole::Support => &[Look, Support],
+            AccessRole::Console => &[],
+        };
+        right == Right::Identify || rights.contains(&right)
+    }
+}
+
+impl Job {
+    #[must_use]
+    pub fn may(self, right: Right) -> bool {
+        use Right::{Assist, Detect, License, Many, Name, Operate, Sell, Void};
+        let changes: &[Right] = match self {
+            Job::Reader => &[],
+            Job::Support => &[Assist, License, Void, Name],
+            Job::Billing => &[License, Void, Sell, Name, Many],
+            Job::Analyst => &[Assist, Detect, Many],
+            Job::Operator => &[Assist, License, Void, Name, Detect, Operate, Many],
+            Job::Admin => &Right::ALL,
+        };
+        AccessRole::Viewer.may(right) || changes.contains(&right)
+    }
+}
+
+/// Where the rights of a caller come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CallerRole {
+    Role(AccessRole),
+    /// A person has the rights of all these jobs.
+    Person(BTreeSet<Job>),
+}
+
+impl CallerRole {
+    #[must_use]
+    pub fn may(&self, right: Right) -> bool {
+        match self {
+            CallerRole::Role(role) => role.may(right),
+            CallerRole::Person(jobs) => jobs.iter().any(|job| job.may(right)),
+        }
+    }
+}
+
+impl From<AccessRole> for CallerRole {
+    fn from(role: AccessRole) -> Self {
+        CallerRole::Role(role)
+    }
+}
+
+impl fmt::Display for CallerRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CallerRole::Role(role) => role.fmt(f),
+            CallerRole::Person(jobs) => {
+                f.write_str(&Vec::from_iter(jobs.iter().map(|job| job.as_str())).join(", "))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each released right, as the rights that its routes have today, and the roles that had it besides `admin`.
+    #[test]
+    fn a_released_role_has_exactly_the_rights_that_it_had() {
+        use AccessRole::{Admin, Factory, Operator, Seller, Support, Viewer};
+        let released: [(&[Right], &[AccessRole]); 8] = [
+            (&[Right::Look], &[Viewer, Operator, Factory, Support]),
+            (&[Right::Read], &[Viewer, Operator]),
+            (&[Right::Support], &[Viewer, Operator, Support]),
+            (&[Right::Assist, Right::License, Right::Detect, Right::Operate], &[Operator]),
+            (&[Right::Provision], &[Factory]),
+            (&[Right::Sell, Right::Void], &[Factory, Seller]),
+            (&[Right::Name], &[Operator, Factory]),
+            (&[Right::Administer], &[]),
+        ];
+        for (rights, roles) in released {
+            for role in AccessRole::ALL {
+                let had = role == Admin || roles.contains(&role);
+                assert!(rights.iter().all(|right| role.may(*right) == had), "{role}: {rights:?}");
+            }
+        }
+        assert!([Operator, Admin, Factory, Seller].iter().all(|role| role.may(Right::Many)));
+    }
+}

@@ -1,0 +1,126 @@
+//! The audit trail: the changes that callers of the API made, and whose login is revoked.
+//!
+//! Each name has a list of its own, so a program that writes all day cannot push out what a person did.
+
+use super::pages::Pages;
+use events::ids::{DeviceId, LogIndex};
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+
+/// The state keeps at least this many of the latest changes of each name, and at most twice as many.
+pub const CHANGES_KEPT_PER_NAME: usize = 50_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AuditTrail {
+    /// By [`key_of`] the name.
+    pub logins: BTreeMap<String, Login>,
+}
+
+/// What is known of one name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Login {
+    /// The log index at which it was last revoked; 0 if never. It stays after a restore, so that old sessions stay ended.
+    pub last_revoked: LogIndex,
+    pub is_revoked: bool,
+    older: Pages<AuditRecord>,
+    newer: Pages<AuditRecord>,
+}
+
+/// One write that changed something.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AuditRecord {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub role: Box<str>,
+    pub is_person: bool,
+    /// The kind of its first event.
+    pub kind: u16,
+    /// A license, a source, a kind of order: what that event is about.
+    pub about: Box<str>,
+    pub reason: Box<str>,
+    /// Ascending.
+    pub devices: Box<[DeviceId]>,
+}
+
+/// Names that differ only in the case of ASCII letters are one name. Unicode's tables change with the compiler, and all
+/// members must agree.
+pub(crate) fn key_of(name: &str) -> String {
+    name.to_ascii_lowercase()
+}
+
+impl AuditTrail {
+    pub(crate) fn login(&self, name: &str) -> Option<&Login> {
+        self.logins.get(&key_of(name))
+    }
+
+    pub(crate) fn login_mut(&mut self, name: &str) -> &mut Login {
+        self.logins.entry(key_of(name)).or_default()
+    }
+
+    /// None while it is empty, as it is before level 11.
+    pub(crate) fn digest(&mut self) -> Result<Option<[u8; 32]>, postcard::Error> {
+        let mut all = Sha256::new();
+        for (name, Login { last_revoked, is_revoked, older, newer }) in &mut self.logins {
+            all.update(postcard::to_stdvec(&(
+                name,
+                last_revoked,
+                is_revoked,
+                older.digest()?,
+                newer.digest()?,
+            ))?);
+        }
+        Ok((!self.logins.is_empty()).then(|| all.finalize().into()))
+    }
+}
+
+impl Login {
+    pub(crate) fn add(&mut self, record: AuditRecord) {
+        if self.newer.len() >= CHANGES_KEPT_PER_NAME {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.push(record);
+    }
+
+    /// Its changes, the latest first, from the latest one that is not too late. Those that are too late must be the last ones.
+    pub(crate) fn latest_first(
+        &self,
+        is_too_late: impl Fn(&AuditRecord) -> bool,
+    ) -> impl Iterator<Item = &AuditRecord> {
+        let (mut low, mut high) = (0, self.older.len() + self.newer.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.get(middle).is_none_or(&is_too_late) {
+                true => high = middle,
+                false => low = middle + 1,
+            }
+        }
+        (0..low).rev().filter_map(|at| self.get(at))
+    }
+
+    fn get(&self, at: usize) -> Option<&AuditRecord> {
+        match at.checked_sub(self.older.len()) {
+            None => self.older.get(u32::try_from(at).ok()?),
+            Some(at) => self.newer.get(u32::try_from(at).ok()?),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_keeps_its_latest_changes_in_order_and_forgets_the_oldest() {
+        let (mut login, kept) = (Login::default(), CHANGES_KEPT_PER_NAME as u64);
+        for index in 1..=2 * kept + 1 {
+            let (role, about, reason, devices) = Default::default();
+            let stamp = Timestamp::ZERO;
+            login.add(AuditRecord { index, stamp, role, is_person: false, kind: 2, about, reason, devices });
+        }
+        let before = |end| login.latest_first(move |record| record.index >= end).map(|record| record.index);
+        assert!(before(u64::MAX).eq((kept + 1..=2 * kept + 1).rev()));
+        assert!(before(kept + 3).eq([kept + 2, kept + 1]));
+    }
+}

@@ -1,0 +1,156 @@
+//! Who did what, and whose login is revoked.
+
+use crate::apply::projector::Projector;
+use crate::state::audit::{AuditRecord, AuditTrail, Login, key_of};
+use events::ids::{DeviceId, LogIndex};
+use events::time::Timestamp;
+use events::vocabulary::Event;
+use serde::{Deserialize, Serialize};
+
+/// An entry names at most this many of its devices.
+const DEVICES_NAMED: usize = 10;
+
+/// One change that somebody made through the API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AuditEntry {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    /// The name that the node authenticated, in lower case.
+    pub name: String,
+    /// The role of the token or certificate, or the jobs of the person.
+    pub role: String,
+    pub is_person: bool,
+    /// The name of its first event in the log, such as `LicenseSuspended`.
+    pub event: String,
+    /// A license, a source, a kind of order: what that event is about. It may be empty.
+    pub about: String,
+    pub reason: String,
+    pub device_count: usize,
+    /// The first 10 of its devices.
+    pub devices: Vec<DeviceId>,
+}
+
+/// A name that made a change, or that was revoked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LoginView {
+    /// In lower case.
+    pub name: String,
+    pub is_revoked: bool,
+    /// The log index at which it was last revoked; 0 if never.
+    pub revoked_index: LogIndex,
+    /// 0 if it made none.
+    pub last_change: Timestamp,
+}
+
+/// Which changes; each condition that is set must hold.
+#[derive(Clone, Debug, Default)]
+pub struct AuditFilter {
+    pub name: Option<String>,
+    pub device: Option<DeviceId>,
+    pub since: Option<Timestamp>,
+    pub before: Option<Timestamp>,
+    pub before_index: Option<LogIndex>,
+}
+
+/// A cheap copy of the audit trail, which can be searched while the fold goes on.
+pub struct AuditCopy(AuditTrail);
+
+impl AuditCopy {
+    /// The latest changes that fit, the latest first.
+    #[must_use]
+    pub fn latest(&self, filter: &AuditFilter, limit: usize) -> Vec<AuditEntry> {
+        let key = filter.name.as_deref().map(key_of);
+        let is_too_late = |record: &AuditRecord| {
+            filter.before.is_some_and(|end| record.stamp >= end)
+                || filter.before_index.is_some_and(|end| record.index >= end)
+        };
+        let mut found = Vec::new();
+        for (name, login) in
+            self.0.logins.iter().filter(|(name, _)| key.as_ref().is_none_or(|key| key == *name))
+        {
+            let records = login
+                .latest_first(is_too_late)
+                .take_while(|record| filter.since.is_none_or(|since| record.stamp >= since))
+                .filter(|record| {
+                    filter.device.is_none_or(|device| record.devices.binary_search(&device).is_ok())
+                });
+            found.extend(records.take(limit).map(|record| (name, record)));
+        }
+        found.sort_by_key(|(_, record)| std::cmp::Reverse(record.index));
+        found.into_iter().take(limit).map(|(name, record)| AuditEntry::of(name, record)).collect()
+    }
+}
+
+impl AuditEntry {
+    fn of(name: &str, record: &AuditRecord) -> Self {
+        AuditEntry {
+            index: record.index,
+            stamp: record.stamp,
+            name: name.to_owned(),
+            role: record.role.to_string(),
+            is_person: record.is_person,
+            event: Event::name_of(record.kind).unwrap_or_default().to_owned(),
+            about: record.about.to_string(),
+            reason: record.reason.to_string(),
+            device_count: record.devices.len(),
+            devices: record.devices.iter().take(DEVICES_NAMED).copied().collect(),
+        }
+    }
+
+    /// What was done, in words: `license suspended`.
+    #[must_use]
+    pub fn what(&self) -> String {
+        let spaced = |letter: char| letter.is_ascii_uppercase().then_some(' ').into_iter().chain([letter]);
+        self.event.chars().flat_map(spaced).collect::<String>().trim_start().to_ascii_lowercase()
+    }
+}
+
+impl LoginView {
+    fn of(name: &str, login: &Login) -> Self {
+        let last_change = login.latest_first(|_| false).next().map_or(Timestamp::ZERO, |last| last.stamp);
+        LoginView {
+            name: key_of(name),
+            is_revoked: login.is_revoked,
+            revoked_index: login.last_revoked,
+            last_change,
+        }
+    }
+}
+
+impl Projector {
+    #[must_use]
+    pub fn audit(&self) -> AuditCopy {
+        AuditCopy(self.state.additions.audit.clone())
+    }
+
+    /// In the order of their names.
+    pub fn logins(&self) -> impl Iterator<Item = LoginView> {
+        self.state.additions.audit.logins.iter().map(|(name, login)| LoginView::of(name, login))
+    }
+
+    #[must_use]
+    pub fn login(&self, name: &str) -> Option<LoginView> {
+        self.state.additions.audit.login(name).map(|login| LoginView::of(name, login))
+    }
+
+    /// How many devices this name changed since then. A change without a device counts as one.
+    #[must_use]
+    pub fn devices_changed_by(&self, name: &str, since: Timestamp) -> usize {
+        let records = self
+            .state
+            .additions
+            .audit
+            .login(name)
+            .into_iter()
+            .flat_map(|login| login.latest_first(|_| false));
+        records.take_while(|record| record.stamp >= since).map(|record| record.devices.len().max(1)).sum()
+    }
+
+    /// The devices that an event concerns, if it is applied next.
+    #[must_use]
+    pub fn devices_of(&self, event: &Event) -> Vec<DeviceId> {
+        self.state.devices_of(event)
+    }
+}
