@@ -12,6 +12,7 @@
 
 mod answer;
 mod avoided_nodes;
+mod callers;
 mod freshness;
 pub mod uploads;
 
@@ -31,7 +32,7 @@ use events::ids::LogIndex;
 use freshness::Freshness;
 use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use nodes::api::shapes::{READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
+use nodes::api::shapes::{Person, READ_HEADER, RefusalCode, STATE_AGE_HEADER, UNCHANGED_SINCE_HEADER};
 use nodes::entropy::OsEntropy;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Identity, Method};
@@ -79,6 +80,8 @@ pub struct Api {
     http: reqwest::Client,
     urls: Vec<String>,
     token: Option<Zeroizing<String>>,
+    /// For whom a console asks.
+    person: Option<Person>,
     timeouts: Timeouts,
     silent: AvoidedNodes,
     freshness: Freshness,
@@ -105,6 +108,14 @@ impl Api {
                 "the context has no credentials: it needs `token`, or `client` with `certificate` and `key`";
             return Err(usage(why));
         }
+        Api::with_credentials(context, token, identity)
+    }
+
+    fn with_credentials(
+        context: &Context,
+        token: Option<Zeroizing<String>>,
+        identity: Option<Identity>,
+    ) -> Result<Self> {
         let ca = read_pem(&context.ca)?;
 
         crate::tls::install_provider();
@@ -128,7 +139,16 @@ impl Api {
 
     fn over(http: reqwest::Client, urls: Vec<String>, token: Option<Zeroizing<String>>) -> Self {
         let (silent, freshness) = (AvoidedNodes::default(), Freshness::default());
-        Api { http, urls, token, timeouts: DEFAULT_TIMEOUTS, silent, freshness, is_for_pages: false }
+        Api {
+            http,
+            urls,
+            token,
+            person: None,
+            timeouts: DEFAULT_TIMEOUTS,
+            silent,
+            freshness,
+            is_for_pages: false,
+        }
     }
 
     /// For a request that a node may work on for minutes.
@@ -221,10 +241,7 @@ impl Api {
     /// Opens a stream of events at the first node that offers one. The stream does not end by itself.
     pub async fn follow(&self, path: &str) -> Result<reqwest::Response> {
         for url in self.best_first() {
-            let mut request = self.http.get(format!("{url}{path}"));
-            if let Some(token) = &self.token {
-                request = request.bearer_auth(token.as_str());
-            }
+            let request = self.as_caller(self.http.get(format!("{url}{path}")));
             if let Ok(Ok(response)) = timeout(self.timeouts.next_node, request.send()).await
                 && response.status().is_success()
             {
@@ -374,10 +391,7 @@ impl Api {
             Some(_) => (Method::POST, self.timeouts.write),
         };
         let request = self.http.request(method, format!("{url}{path}"));
-        let mut request = request.query(query).timeout(within);
-        if let Some(token) = &self.token {
-            request = request.bearer_auth(token.as_str());
-        }
+        let mut request = self.as_caller(request).query(query).timeout(within);
         if let RequestKind::Write { key, unchanged_since } = kind {
             request = request.header("Idempotency-Key", key);
             if let Some(index) = unchanged_since {

@@ -4,10 +4,12 @@ use crate::api::{Api, Query};
 use crate::output::say;
 use anyhow::Result;
 use nodes::api::shapes::{
-    BanPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage, FlagPage, HeldPage,
-    LicensePage, OperationPage,
+    AuditPage, BanPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage, FlagPage,
+    HeldPage, LicensePage, OperationPage,
 };
-use projector::view::{BanView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView};
+use projector::view::{
+    AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView,
+};
 use projector::{CaseView, HeldStep};
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
@@ -43,6 +45,7 @@ macro_rules! pages {
 }
 
 pages! {
+    AuditPage { changes: AuditEntry, warning }
     BanPage { bans: BanView, warning }
     CasePage { cases: CaseView, warning }
     CodePage { batches: CodeBatchView }

@@ -170,7 +170,7 @@ pub(super) async fn allow(
     if let Some(revoked) = caller.logins(&state).into_iter().find(|login| login.is_revoked) {
         state.counters.unauthorized.fetch_add(1, Ordering::Relaxed);
         let why = format!("the login of {} was revoked", revoked.name);
-        return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin: `muster login restore`"));
+        return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin: `muster access restore`"));
     }
     caller.require(&state, right)?;
     Ok(next.run(request).await)

@@ -69,6 +69,7 @@ mod write;
 pub use access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
 pub use early_health::EarlyHealth;
 pub use live::UNBUFFERED;
+pub use serve::{TlsFiles, serve_https};
 pub use troubles::troubles_in;
 
 use crate::bus::{BusHealth, UsedServer};
@@ -97,7 +98,6 @@ use axum::http::request::Parts;
 use axum_server::Handle;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
-use hyper_util::rt::TokioTimer;
 use limits::Places;
 use openraft::async_runtime::watch::WatchReceiver;
 use projector::Projector;
@@ -115,8 +115,6 @@ use tokio_util::sync::CancellationToken;
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 /// After a write, the answer waits this long for this node to apply it.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
-/// Streams of one HTTP/2 connection.
-const STREAMS_MAX: u32 = 32;
 
 /// What the API needs.
 pub struct ApiDeps {
@@ -278,19 +276,9 @@ impl ApiServer {
         let state = ApiState { shared: Arc::new(inner), caller: None };
         let app = routes::router(state.clone());
         let handle = Handle::new();
-        let mut server = axum_server::from_tcp(listener)?
-            .acceptor(door)
-            .handle(handle.clone())
-            .first_request_timeout(serve::HEAD_WITHIN);
-        let http = server.http_builder();
-        http.http1().timer(TokioTimer::new()).header_read_timeout(serve::HEAD_WITHIN);
-        http.http2()
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(STREAMS_MAX)
-            .keep_alive_interval(serve::HEAD_WITHIN)
-            .keep_alive_timeout(serve::HEAD_WITHIN);
+        let served = serve::serve(listener, door, handle.clone(), app)?;
         let task = tokio::spawn(async move {
-            if let Err(error) = server.serve(app.into_make_service()).await {
+            if let Err(error) = served.await {
                 tracing::error!(%error, "the operators' API stopped");
             }
         });

@@ -3,18 +3,22 @@
 
 use super::ApiError;
 use super::access::ClientCertificate;
-use super::connections::{ApiConnections, GuardedStream, Place};
+use super::connections::{ApiConnections, GuardedStream, Place, visit};
 use crate::config::ApiConfig;
 use crate::reloadable::Reloadable;
 use crate::tls::{TlsError, certificates, private_key, provider, roots};
-use axum::Extension;
-use axum::middleware::AddExtension;
+use axum::middleware::{AddExtension, from_fn};
+use axum::{Extension, Router};
+use axum_server::Handle;
 use axum_server::accept::Accept;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
 use futures::future::BoxFuture;
+use hyper_util::rt::TokioTimer;
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
 use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -23,16 +27,61 @@ use tower::Layer;
 
 /// A client that does not finish its handshake, or its request's head, is disconnected after this time.
 pub(super) const HEAD_WITHIN: Duration = Duration::from_secs(10);
+/// Streams of one HTTP/2 connection.
+const STREAMS_MAX: u32 = 32;
 
-/// TLS for the API; a client may show a certificate if an authority for clients is configured.
-pub(super) fn tls(config: &ApiConfig) -> Result<Reloadable<Arc<ServerConfig>>, ApiError> {
-    let files =
-        [config.certificate.clone(), config.key.clone()].into_iter().chain(config.client_authority.clone());
-    let config = config.clone();
-    Reloadable::load(files, move || read_tls(&config))
+/// The files of a server's TLS. They are read again when they change.
+#[derive(Clone)]
+pub struct TlsFiles {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
+    /// With it, a client may show a certificate.
+    pub client_authority: Option<PathBuf>,
 }
 
-fn read_tls(config: &ApiConfig) -> Result<Arc<ServerConfig>, ApiError> {
+impl TlsFiles {
+    fn load(self) -> Result<Reloadable<Arc<ServerConfig>>, ApiError> {
+        let files =
+            [self.certificate.clone(), self.key.clone()].into_iter().chain(self.client_authority.clone());
+        Reloadable::load(files, move || read_tls(&self))
+    }
+}
+
+pub(super) fn tls(config: &ApiConfig) -> Result<Reloadable<Arc<ServerConfig>>, ApiError> {
+    let ApiConfig { certificate, key, client_authority, .. } = config.clone();
+    TlsFiles { certificate, key, client_authority }.load()
+}
+
+/// Serves another application, such as the console, with the limits of the API's socket.
+pub fn serve_https(
+    listener: TcpListener,
+    tls: TlsFiles,
+    connections: usize,
+    app: Router,
+) -> Result<BoxFuture<'static, io::Result<()>>, ApiError> {
+    let door = ApiAcceptor::new(tls.load()?, connections);
+    Ok(serve(listener, door, Handle::new(), app.layer(from_fn(visit)))?)
+}
+
+pub(super) fn serve(
+    listener: TcpListener,
+    door: ApiAcceptor,
+    handle: Handle<SocketAddr>,
+    app: Router,
+) -> io::Result<BoxFuture<'static, io::Result<()>>> {
+    let mut server =
+        axum_server::from_tcp(listener)?.acceptor(door).handle(handle).first_request_timeout(HEAD_WITHIN);
+    let http = server.http_builder();
+    http.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN);
+    http.http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(STREAMS_MAX)
+        .keep_alive_interval(HEAD_WITHIN)
+        .keep_alive_timeout(HEAD_WITHIN);
+    Ok(Box::pin(server.serve(app.into_make_service())))
+}
+
+fn read_tls(config: &TlsFiles) -> Result<Arc<ServerConfig>, ApiError> {
     let unfit =
         |e: &dyn std::fmt::Display| TlsError::Unfit { file: config.certificate.clone(), why: e.to_string() };
     let builder = ServerConfig::builder_with_provider(provider())

@@ -2,12 +2,13 @@
 
 use super::Global;
 use super::answer::fields;
-use crate::console::{Console, Guard};
+use crate::console::{Console, Guard, Team, TeamConfig};
 use anyhow::Result;
 use clap::Args;
 use control::exit::usage;
 use nodes::entropy::OsEntropy;
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use tokio::net::TcpListener;
 
 /// The fleet in a browser: an overview, cases to decide, devices with their history, scenarios, rollouts.
@@ -15,6 +16,8 @@ use tokio::net::TcpListener;
 /// Listens only on this machine's loopback, until Ctrl-C, with the rights of the context. The printed address works
 /// once, in one browser, and that browser then has the rights of the context. From another machine use `ssh -L`
 /// with any local port, and put that port into the address.
+///
+/// With --serve it is a service for a team, over TLS: each person logs in, and acts in the own name.
 #[derive(Args)]
 pub(crate) struct ConsoleArguments {
     /// Port on the loopback [default: a free one]
@@ -23,10 +26,27 @@ pub(crate) struct ConsoleArguments {
     /// Name for orders from the console; stored in the log
     #[arg(long, value_name = "NAME", env = "USER", default_value = "operator")]
     by: String,
+    /// Serve a team, as this file says [default: console.toml]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "console.toml", conflicts_with = "port")]
+    serve: Option<PathBuf>,
 }
 
 pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<()> {
     let stop = control::stop::asked()?;
+    tokio::select! {
+        ended = serve(global, arguments) => ended,
+        () = stop => Ok(()),
+    }
+}
+
+async fn serve(global: &Global, arguments: ConsoleArguments) -> Result<()> {
+    if let Some(file) = &arguments.serve {
+        let config = TeamConfig::load(file)?;
+        let address = config.origin.clone();
+        let served = Team::new(config, &global.context()?).await?.listen()?;
+        global.answer(fields! { address }, &format!("The console is at {address}"))?;
+        return served.await;
+    }
     let api = global.api()?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, arguments.port)).await;
     let listener = listener.map_err(|error| {
@@ -39,8 +59,5 @@ pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<
     let address = address.as_str();
     let text = format!("Open this address in a browser; it works once:\n  {address}\nCtrl-C ends it.");
     global.answer(fields! { address }, &text)?;
-    tokio::select! {
-        ended = console.serve(listener) => ended,
-        () = stop => Ok(()),
-    }
+    console.serve(listener).await
 }

@@ -1,5 +1,6 @@
 //! The command line: a noun, then a verb, with one file per noun. Every command accepts `--json`.
 
+mod access;
 mod adoption;
 mod answer;
 mod back_test;
@@ -193,6 +194,9 @@ enum Command {
     /// The cluster's members: list, add, remove
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// People and programs: who did what, and whose login is revoked
+    #[command(subcommand)]
+    Access(access::AccessCommand),
     /// The factory's keys
     #[command(subcommand)]
     Keys(keys::KeysCommand),
@@ -301,6 +305,7 @@ async fn dispatch(cli: Cli) -> Result<()> {
         Command::Node(arguments) => node::run(&global, arguments).await,
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Member(command) => member::run(&global, command).await,
+        Command::Access(command) => access::run(&global, command).await,
         Command::Keys(command) => keys::run(&global, command).await,
         Command::Lot(command) => lot::run(&global, command).await,
         Command::Station(command) => station::run(&global, command).await,

@@ -26,6 +26,7 @@ const refresh = async () => {
   waiting = true;
   try {
     const answer = await fetch(location.href, { headers: { "X-Refresh": "yes" }, signal: AbortSignal.timeout(20000) });
+    if (answer.headers.has("X-Session-Ended")) return location.reload();
     if (!answer.ok) return old(true);
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     const fresh = page.querySelector("[data-live]");

@@ -31,7 +31,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; c
                       font-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// The header with which `console.js` reads a page again.
-const REFRESH: &str = "x-refresh";
+pub(super) const REFRESH: &str = "x-refresh";
 
 tokio::task_local! {
     /// Whether the page's script reads the page again, and not a person. The result of a form is for the person.
@@ -63,20 +63,14 @@ impl Guard {
 
     /// Why a request is refused; none if it is allowed.
     fn is_foreign(&self, method: &Method, headers: &HeaderMap) -> Option<&'static str> {
-        let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
         if loopback_port(headers).is_none() {
             return Some(
                 "this console answers only under 127.0.0.1 and localhost; from another machine, forward a port with `ssh -L`",
             );
         }
         // A page from another port of the loopback is foreign, too.
-        let is_own = |origin: &str| origin.strip_prefix("http://") == text(HOST);
-        match text(ORIGIN) {
-            Some(origin) if !is_own(origin) => Some("this request came from a page of another site"),
-            // Browsers send the origin with every form.
-            None if method != Method::GET && method != Method::HEAD => Some("a form must have an origin"),
-            Some(_) | None => None,
-        }
+        let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        foreign_origin(method, headers, &format!("http://{host}"))
     }
 
     fn cookie_name(&self, headers: &HeaderMap) -> String {
@@ -85,11 +79,7 @@ impl Guard {
     }
 
     fn knows(&self, headers: &HeaderMap) -> bool {
-        let name = self.cookie_name(headers);
-        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut pairs =
-            cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        pairs.any(|(cookie, value)| cookie == name && same(value, &self.session))
+        cookies(headers, &self.cookie_name(headers)).any(|value| same(value, &self.session))
     }
 
     /// Uses up the token.
@@ -104,6 +94,23 @@ impl Guard {
     }
 }
 
+/// Why a request is refused, unless it comes from a page of the origin `own`.
+pub(super) fn foreign_origin(method: &Method, headers: &HeaderMap, own: &str) -> Option<&'static str> {
+    match headers.get(ORIGIN) {
+        Some(origin) if origin != own => Some("this request came from a page of another site"),
+        // Browsers send the origin with every form.
+        None if method != Method::GET && method != Method::HEAD => Some("a form must have an origin"),
+        Some(_) | None => None,
+    }
+}
+
+/// The values of the cookies with this name.
+pub(super) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let lists = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+    let pairs = lists.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    pairs.filter(move |(cookie, _)| *cookie == name).map(|(_, value)| value)
+}
+
 /// The port in the browser's address, if that names the loopback.
 fn loopback_port(headers: &HeaderMap) -> Option<u16> {
     let host = headers.get(HOST)?.to_str().ok()?;
@@ -113,12 +120,24 @@ fn loopback_port(headers: &HeaderMap) -> Option<u16> {
     }
 }
 
-fn same(one: &str, other: &str) -> bool {
+pub(super) fn same(one: &str, other: &str) -> bool {
     bool::from(one.as_bytes().ct_eq(other.as_bytes()))
 }
 
 pub(super) async fn admit(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
-    let mut response = answer(&console.guard, request, next).await;
+    let is_refresh = request.headers().contains_key(REFRESH);
+    IS_REFRESH
+        .scope(is_refresh, async {
+            match &console.guard {
+                Some(guard) => protected(answer(&console, guard, request, next).await),
+                None => next.run(request).await,
+            }
+        })
+        .await
+}
+
+/// Adds the headers that keep other sites away from an answer.
+pub(super) fn protected(mut response: Response) -> Response {
     let headers = response.headers_mut();
     let fixed = [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -135,7 +154,7 @@ pub(super) async fn admit(State(console): State<Arc<Console>>, request: Request,
     response
 }
 
-async fn answer(guard: &Guard, request: Request, next: Next) -> Response {
+async fn answer(console: &Console, guard: &Guard, request: Request, next: Next) -> Response {
     if let Some(why) = guard.is_foreign(request.method(), request.headers()) {
         return refused(StatusCode::FORBIDDEN, why);
     }
@@ -146,6 +165,7 @@ async fn answer(guard: &Guard, request: Request, next: Next) -> Response {
                 "this address was used before, or belongs to an earlier run; start `muster console` again";
             return refused(StatusCode::UNAUTHORIZED, why);
         }
+        *console.identity.lock() = console.api.identity().await.ok();
         let cookie = format!(
             "{}={}; Path=/; HttpOnly; SameSite=Strict",
             guard.cookie_name(request.headers()),
@@ -157,8 +177,7 @@ async fn answer(guard: &Guard, request: Request, next: Next) -> Response {
         let why = "open the address that `muster console` printed";
         return refused(StatusCode::UNAUTHORIZED, why);
     }
-    let is_refresh = request.headers().contains_key(REFRESH);
-    IS_REFRESH.scope(is_refresh, next.run(request)).await
+    next.run(request).await
 }
 
 #[cfg(test)]

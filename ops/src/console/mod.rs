@@ -1,4 +1,4 @@
-//! `muster console`: screens in a browser, served on loopback with the rights of a context.
+//! `muster console`: screens in a browser, served on loopback with the rights of a context, or to a [`Team`].
 //!
 //! ```text
 //!   browser ─▶ guard (host, origin, token) ─▶ pages/  reads the operators' API, draws HTML and SVG
@@ -14,8 +14,10 @@ mod guard;
 mod live;
 mod pages;
 mod start_rollout;
+mod team;
 
 pub use guard::Guard;
+pub use team::{Team, TeamConfig};
 
 use anyhow::{Context as _, Result};
 use axum::Router;
@@ -34,12 +36,13 @@ use tokio::net::TcpListener;
 /// The largest form has a set of scenarios, whose characters may take three bytes each.
 const FORM_BYTES_MAX: usize = 256 * 1024;
 
-/// What all pages share.
+/// What all pages of one reader share.
 pub struct Console {
     api: Api,
     /// The name for orders, besides that of the token.
     by: String,
-    guard: Guard,
+    /// None for a session of a team, which has admitted the request already.
+    guard: Option<Guard>,
     /// Who reads, as the nodes last said; none if they did not, as those of earlier versions.
     identity: parking_lot::Mutex<Option<Identity>>,
     reader: tokio::sync::Mutex<OverviewReader>,
@@ -58,6 +61,10 @@ type Shared = State<Arc<Console>>;
 impl Console {
     #[must_use]
     pub fn new(api: Api, by: String, guard: Guard) -> Arc<Self> {
+        Console::of_reader(api, by, Some(guard))
+    }
+
+    fn of_reader(api: Api, by: String, guard: Option<Guard>) -> Arc<Self> {
         let api = api.for_pages();
         let reader = tokio::sync::Mutex::new(OverviewReader::new(api.clone()));
         Arc::new(Console {
@@ -86,7 +93,6 @@ impl Console {
 
     /// Serves until the task is dropped.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Result<()> {
-        *self.identity.lock() = self.api.get("/v1/me").await.ok();
         axum::serve(listener, self.router()).await.context("serving the console")
     }
 
@@ -98,6 +104,8 @@ impl Console {
             .route("/orders", get(pages::orders::show))
             .route("/device", get(pages::devices::show))
             .route("/device/{id}", get(pages::device::show))
+            .route("/changes", get(pages::changes::show))
+            .route("/logins", get(pages::logins::show).post(pages::logins::switch))
             .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
             .route("/report", get(pages::report::show))
             .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))
@@ -105,19 +113,22 @@ impl Console {
             .route("/find", post(pages::find::show))
             .route("/act/{what}", post(actions::act))
             .route("/live", get(live::changes))
-            .route("/console.css", get(|| file("text/css; charset=utf-8", include_bytes!("console.css"))))
-            .route(
-                "/console.js",
-                get(|| file("text/javascript; charset=utf-8", include_bytes!("console.js"))),
-            )
-            .route("/icon.svg", get(|| file("image/svg+xml", include_bytes!("icon.svg"))))
-            .route("/inter.woff2", get(|| file("font/woff2", include_bytes!("inter.woff2"))))
+            .merge(files())
             .fallback(pages::nothing_here)
             .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
             .layer(from_fn_with_state(self.clone(), guard::admit))
             .with_state(self)
     }
+}
+
+/// What pages load. It holds nothing of the cluster.
+fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    Router::new()
+        .route("/console.css", get(|| file("text/css; charset=utf-8", include_bytes!("console.css"))))
+        .route("/console.js", get(|| file("text/javascript; charset=utf-8", include_bytes!("console.js"))))
+        .route("/icon.svg", get(|| file("image/svg+xml", include_bytes!("icon.svg"))))
+        .route("/inter.woff2", get(|| file("font/woff2", include_bytes!("inter.woff2"))))
 }
 
 async fn file(kind: &'static str, bytes: &'static [u8]) -> impl IntoResponse {

@@ -3,6 +3,7 @@
 mod attacks;
 mod bulk;
 pub(super) mod cases;
+pub(super) mod changes;
 mod chart;
 pub(super) mod device;
 mod device_acts;
@@ -13,6 +14,8 @@ mod held;
 mod icons;
 mod labels;
 mod lanes;
+pub(super) mod login;
+pub(super) mod logins;
 mod new_rollout;
 pub(super) mod now;
 pub(super) mod orders;
@@ -53,13 +56,14 @@ impl IntoResponse for PageError {
 }
 
 /// Path, name and icon. The number of each is its access key.
-const SCREENS: [(&str, &str, &str); 6] = [
+const SCREENS: [(&str, &str, &str); 7] = [
     ("/", "Now", "now"),
     ("/cases", "Cases", "cases"),
     ("/device", "Devices", "devices"),
     ("/scenarios", "Scenarios", "scenarios"),
     ("/rollouts", "Rollouts", "rollouts"),
     ("/report", "Report", "report"),
+    ("/changes", "Changes", "changes"),
 ];
 
 /// A whole page of the screen at `path`.
@@ -139,7 +143,7 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
             }
             body {
                 a.skip href="#main" { "Skip to content" }
-                header { a.brand href="/" { (mark()) "muster" } (head) }
+                header { a.brand href="/" { (mark()) "muster" } (head) (login::account()) }
                 main #main {
                     p.said.bad #old role="alert" hidden { "This page is old: there is no answer since " time {} "." }
                     (main)

@@ -1,0 +1,119 @@
+//! `muster access`: who did what, and whose login is revoked.
+
+use super::{Global, Signature};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::exit::usage;
+use control::listing::{Listing, pages};
+use control::output::{Column, counted, table};
+use control::times::{self, TimeRole};
+use events::ids::DeviceId;
+use events::time::Timestamp;
+use nodes::api::shapes::{AuditPage, Done, LoginList, SwitchLogin};
+use projector::view::{AuditEntry, LoginView};
+
+#[derive(Subcommand)]
+pub(crate) enum AccessCommand {
+    /// Show the name and the rights of this context
+    Show,
+    /// List who did what, the latest first
+    Changes(ChangesArguments),
+    /// List the names that made changes, and those that are revoked
+    List,
+    /// Refuse a person, token or certificate at once, and end its sessions and streams
+    Revoke(LoginArguments),
+    /// Let a revoked name log in again
+    Restore(LoginArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct ChangesArguments {
+    /// Only the changes of this person, token or certificate
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Only the changes of this device
+    #[arg(long, value_name = "DEVICE")]
+    device: Option<DeviceId>,
+    /// Only the changes of this day in UTC, such as 2026-11-22 or yesterday
+    #[arg(long, value_name = "DAY", conflicts_with = "since")]
+    day: Option<String>,
+    /// Only the changes since then, such as 2h or 2026-11-22
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// List at most this many
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    limit: usize,
+}
+
+#[derive(Args)]
+pub(crate) struct LoginArguments {
+    /// The name, as `muster access list` shows it
+    name: String,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
+    match command {
+        AccessCommand::Show => global.print(&global.api()?.identity().await?, |own| {
+            format!("{} ({}) has the rights {}", own.name, own.role, own.rights.join(", "))
+        }),
+        AccessCommand::Changes(arguments) => changes(global, arguments).await,
+        AccessCommand::List => {
+            let list: LoginList = global.api()?.get("/v1/logins").await?;
+            global.print(&list, |list| table(&list.logins, LOGINS))
+        }
+        AccessCommand::Revoke(login) => switch(global, login, "revoke", "is revoked").await,
+        AccessCommand::Restore(login) => switch(global, login, "restore", "may log in").await,
+    }
+}
+
+async fn changes(global: &Global, arguments: ChangesArguments) -> Result<()> {
+    let ChangesArguments { name, device, day, since, limit } = arguments;
+    let day = day.map(|day| times::day(&day, times::now())).transpose();
+    let (begin, before) = day.map_err(|why| usage(format!("--day: {why}")))?.unzip();
+    let since = since.map(|since| times::time(&since, times::now(), TimeRole::Since)).transpose();
+    let since = since.map_err(|why| usage(format!("--since: {why}")))?.or(begin);
+    let conditions = [
+        name.map(|name| ("name", name)),
+        device.map(|device| ("device", device.to_string())),
+        since.map(|since| ("since", since.to_string())),
+        before.map(|before| ("before", before.to_string())),
+    ];
+    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    Listing::new(global.format(), CHANGES)
+        .print::<AuditPage>(&global.api()?, "/v1/audit", &query, limit, "change")
+        .await
+}
+
+async fn switch(global: &Global, login: LoginArguments, verb: &str, result: &str) -> Result<()> {
+    let LoginArguments { name, signature: Signature { reason, by } } = login;
+    let request = SwitchLogin { name, by: Some(by), reason };
+    let done: Done = global.api()?.post(&format!("/v1/logins/{verb}"), &request).await?;
+    pages::warn(done.warning.as_deref());
+    global.print(&done, |done| match done.duplicate {
+        true => format!("{} {result} already; nothing changed", request.name),
+        false => format!("{} {result}, since log index {}", request.name, done.index),
+    })
+}
+
+const CHANGES: &[Column<AuditEntry>] = &[
+    ("when", |change| change.stamp.to_string()),
+    ("who", |change| format!("{} ({})", change.name, change.role)),
+    ("what", |change| format!("{} {}", change.what(), change.about)),
+    ("devices", |change| match change.devices[..] {
+        [] => "-".to_owned(),
+        [only] => only.to_string(),
+        _ => counted(change.device_count, "device"),
+    }),
+    ("reason", |change| change.reason.clone()),
+];
+
+const LOGINS: &[Column<LoginView>] = &[
+    ("name", |login| login.name.clone()),
+    ("login", |login| if login.is_revoked { "revoked" } else { "allowed" }.to_owned()),
+    ("last change", |login| match login.last_change {
+        Timestamp::ZERO => "never".to_owned(),
+        stamp => stamp.to_string(),
+    }),
+];

@@ -1,0 +1,128 @@
+//! Who did what, the latest first, with filters by person, day and device.
+
+use super::labels::Labels;
+use super::parts::{address, sentence, table, time};
+use super::{Page, page};
+use crate::console::{Console, Shared};
+use anyhow::{Context as _, Result};
+use axum::extract::{Query, State};
+use control::output::thousands;
+use control::times;
+use control::views::search::{only_device, search};
+use events::ids::DeviceId;
+use events::text::trim;
+use maud::{Markup, html};
+use nodes::api::shapes::{AuditPage, Cursor, LoginList};
+use projector::view::AuditEntry;
+use serde::Deserialize;
+
+/// Changes on one page of the list.
+const SHOWN: usize = 50;
+
+/// As typed; empty is no condition.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(in crate::console) struct Filter {
+    name: String,
+    day: String,
+    device: String,
+    after: String,
+}
+
+pub(in crate::console) async fn show(State(console): Shared, Query(filter): Query<Filter>) -> Page {
+    let known: LoginList = console.api.get("/v1/logins").await?;
+    let list = match read(&console, &filter).await {
+        Ok(found) => {
+            let devices = found.changes.iter().flat_map(|change| change.devices.iter().copied());
+            list(&found, &filter, &Labels::of(&console.api, devices.collect()).await)
+        }
+        Err(error) => html! { p.said.bad role="alert" { (sentence(&format!("{error:#}"))) } },
+    };
+    let main = html! {
+        div.title { h1 { "Changes" } (tabs("/changes")) }
+        form.filter method="get" action="/changes" {
+            label { "Person or program" input name="name" value=(filter.name) list="names" maxlength="200"; }
+            datalist #names { @for login in &known.logins { option value=(login.name) {} } }
+            label { "Day" input type="date" name="day" value=(filter.day); }
+            label { "Device" input name="device" value=(filter.device) maxlength="200" placeholder="label or id"; }
+            button { "Filter" }
+            @if [&filter.name, &filter.day, &filter.device].iter().any(|typed| !typed.is_empty()) { a href="/changes" { "Clear" } }
+        }
+        (list)
+    };
+    Ok(page(&console, "/changes", "Changes", &main))
+}
+
+async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
+    let mut query = vec![("limit", SHOWN.to_string())];
+    let given = [("name", trim(&filter.name)), ("after", &filter.after)];
+    query.extend(
+        given.into_iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, text.to_owned())),
+    );
+    if !trim(&filter.day).is_empty() {
+        let (since, before) = times::day(&filter.day, times::now())?;
+        query.extend([("since", since.to_string()), ("before", before.to_string())]);
+    }
+    let words = trim(&filter.device);
+    if !words.is_empty() {
+        let device: DeviceId = match words.parse() {
+            Ok(device) => device,
+            Err(_) => only_device(&search(&console.api, words).await?).with_context(|| {
+                format!("“{words}” does not name one device; enter the whole label or the id")
+            })?,
+        };
+        query.push(("device", device.to_string()));
+    }
+    console.api.get_where("/v1/audit", &query).await
+}
+
+fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Markup {
+    let Filter { name, day, device, .. } = filter;
+    let more = found.next.as_ref().map(|Cursor(after)| {
+        address(
+            "/changes",
+            [("name", name), ("day", day), ("device", device), ("after", after)]
+                .map(|(name, text)| (name, text.as_str())),
+        )
+    });
+    html! {
+        @if found.changes.is_empty() {
+            div.nothing {
+                h2 { "No changes found" }
+                p.quiet { (sentence(found.warning.as_deref().unwrap_or("here you see what people and programs changed"))) }
+            }
+        } @else {
+            section.panel { (table(&["When", "Who", "What", "Device", "Reason"], found.changes.iter().map(|change| row(change, labels)))) }
+        }
+        @if let Some(more) = more { p.more { a.button.plain href=(more) { "Older changes" } } }
+    }
+}
+
+fn row(change: &AuditEntry, labels: &Labels) -> Markup {
+    let others = change.device_count.saturating_sub(change.devices.len());
+    html! {
+        tr {
+            td { (time(change.stamp)) }
+            td {
+                a href=(address("/changes", [("name", change.name.as_str())])) { (change.name) } br;
+                small { (change.role) @if !change.is_person { " token or certificate" } }
+            }
+            td.free { strong { (change.what()) } br; small { (change.about) } }
+            td {
+                @for device in &change.devices { div { (labels.link(*device)) } }
+                @if others > 0 { small { "and " (thousands(others)) " more" } }
+            }
+            td.free { bdi { (change.reason) } }
+        }
+    }
+}
+
+pub(super) fn tabs(present: &str) -> Markup {
+    html! {
+        nav.tabs aria-label="Changes" {
+            @for (path, name) in [("/changes", "Who did what"), ("/logins", "Logins")] {
+                a href=(path) aria-current=[(path == present).then_some("true")] { (name) }
+            }
+        }
+    }
+}

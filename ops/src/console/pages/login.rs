@@ -1,0 +1,48 @@
+//! The page on which a person of a team logs in, and the button that logs out.
+
+use super::frame;
+use super::parts::{address, sentence};
+use axum::response::Html;
+use maud::{Markup, html};
+
+tokio::task_local! {
+    /// Who is logged in, for the frame of every page. A console for one person has nobody.
+    pub(in crate::console) static LOGGED_IN: String;
+}
+
+/// The ways to log in that a console offers.
+#[derive(Clone, Copy)]
+pub(in crate::console) struct LoginWays {
+    pub provider: bool,
+    pub token: bool,
+}
+
+/// `next` is the page that follows the login.
+pub(in crate::console) fn page(ways: LoginWays, next: &str, problem: Option<&str>) -> Html<String> {
+    let main = html! {
+        div.alone.login {
+            h1 { "Log in" }
+            @if let Some(problem) = problem { p.said.bad role="alert" { (sentence(problem)) } }
+            @if ways.provider {
+                // A link, since the content policy lets no form lead to another site.
+                p { a.button #provider href=(address("/login/provider", [("next", next)])) { "Log in with your company account" } }
+            }
+            @if ways.token {
+                form method="post" action="/login" {
+                    input type="hidden" name="next" value=(next);
+                    label { "Personal token" input #token type="password" name="token" required maxlength="512" autocomplete="current-password"; }
+                    button.plain[ways.provider] #log-in { "Log in" }
+                }
+            }
+        }
+    };
+    frame("Log in", &html! {}, &main)
+}
+
+pub(super) fn account() -> Markup {
+    html! {
+        @if let Ok(name) = LOGGED_IN.try_get() {
+            form.account method="post" action="/logout" { bdi { (name) } button.plain #log-out title=(name) { "Log out" } }
+        }
+    }
+}

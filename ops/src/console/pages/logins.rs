@@ -1,0 +1,57 @@
+//! The people and programs that made changes. An admin revokes and restores their logins here.
+
+use super::changes::tabs;
+use super::parts::{address, reason, since, table};
+use super::{Page, page};
+use crate::console::Shared;
+use crate::console::form::Form;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::response::Redirect;
+use maud::html;
+use nodes::api::shapes::{Done, LoginList, SwitchLogin};
+use nodes::config::Right;
+
+pub(in crate::console) async fn show(State(console): Shared) -> Page {
+    let LoginList { logins } = console.api.get("/v1/logins").await?;
+    let now = control::times::now();
+    let rows = logins.iter().map(|login| html! {
+        tr {
+            td { a href=(address("/changes", [("name", login.name.as_str())])) { (login.name) } }
+            td { @if login.is_revoked { span.state.revoked { "revoked" } } @else { span.state { "allowed" } } }
+            td { (since(login.last_change, now)) }
+        }
+    });
+    let main = html! {
+        div.title { h1 { "Logins" } (tabs("/logins")) }
+        @if console.may(Right::Administer) {
+            section.panel {
+                h2 { "Revoke or restore a login" }
+                p.quiet { "All nodes refuse a revoked name at once, and its sessions end. Somebody who has only read so far is not in the list: type the name." }
+                form method="post" action="/logins" {
+                    label { "Name" input name="name" list="names" required maxlength="200" autocomplete="off"; }
+                    datalist #names { @for login in &logins { option value=(login.name) {} } }
+                    (reason())
+                    button.plain.danger name="do" value="revoke" { "Revoke" }
+                    button.plain name="do" value="restore" { "Restore" }
+                }
+            }
+        }
+        section.panel { (table(&["Name", "Login", "Last change"], rows)) }
+    };
+    Ok(page(&console, "/changes", "Logins", &main))
+}
+
+pub(in crate::console) async fn switch(State(console): Shared, body: Bytes) -> Redirect {
+    let form = Form::read(&body);
+    let (verb, result) =
+        if form.get("do") == "restore" { ("restore", "may log in") } else { ("revoke", "is revoked") };
+    let (name, reason) = (form.get("name").to_owned(), form.get("reason").to_owned());
+    let request = SwitchLogin { name, by: Some(console.by.clone()), reason };
+    let done = console.api.post::<_, Done>(&format!("/v1/logins/{verb}"), &request).await;
+    console.say(done.map(|done| {
+        let but = done.warning.map_or_else(String::new, |warning| format!(" But {warning}."));
+        format!("The name {} {result}.{but}", request.name)
+    }));
+    Redirect::to("/logins")
+}

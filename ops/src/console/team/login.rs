@@ -1,0 +1,155 @@
+//! Logging in and out.
+
+use super::oidc::Provider;
+use super::{CALLBACK, Team};
+use crate::console::form::Form;
+use crate::console::guard::cookies;
+use crate::console::pages::login::{self, LoginWays};
+use anyhow::{Context as _, Result, bail, ensure};
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, RawQuery, State};
+use axum::http::header::SET_COOKIE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use control::api::Api;
+use control::exit::{UNREACHABLE, code_of};
+use control::output::say;
+use control::random::random_text;
+use data_encoding::BASE64URL_NOPAD;
+use events::text::bare;
+use nodes::config::Right;
+use nodes::entropy::OsEntropy;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// A person has this long for the pages of the provider.
+const LOGIN_SECONDS: u64 = 600;
+const FORM_BYTES_MAX: usize = 8 * 1024;
+/// A longer address is not remembered during the login: it would not fit into the cookie.
+const NEXT_BYTES_MAX: usize = 2_000;
+
+type Shared = State<Arc<Team>>;
+
+pub(super) fn routes() -> Router<Arc<Team>> {
+    Router::new()
+        .route("/login", get(show).post(with_token))
+        .route("/login/provider", get(to_provider))
+        .route(CALLBACK, get(from_provider))
+        .route("/logout", post(log_out))
+        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
+}
+
+async fn show(State(team): Shared, query: RawQuery) -> Response {
+    team.login_page(StatusCode::OK, fields(query).get("next"), None)
+}
+
+async fn with_token(State(team): Shared, headers: HeaderMap, body: Bytes) -> Response {
+    let form = Form::read(&body);
+    let api = team.for_tokens.as_ref().context("this console takes no tokens").and_then(|api| {
+        let token = bare(form.get("token"));
+        ensure!(
+            !token.is_empty() && !token.contains(|c: char| !c.is_ascii() || c.is_ascii_control()),
+            "this is no token"
+        );
+        Ok(api.with_token(Zeroizing::new(token.to_owned())))
+    });
+    team.log_in(api, &headers, form.get("next")).await
+}
+
+async fn to_provider(State(team): Shared, query: RawQuery) -> Response {
+    let (query, secret) = (fields(query), random_text(&OsEntropy, 32));
+    let next = own_path(query.get("next"));
+    let Some((provider, _)) = &team.provider else { return Redirect::to("/login").into_response() };
+    match provider.begin(&secret).await {
+        Ok(address) => {
+            let value = format!("{}.{}", secret.as_str(), BASE64URL_NOPAD.encode(next.as_bytes()));
+            ([(SET_COOKIE, cookie(&team.login_cookie, &value, Some(LOGIN_SECONDS)))], Redirect::to(&address))
+                .into_response()
+        }
+        Err(error) => team.login_page(StatusCode::BAD_GATEWAY, next, Some(&format!("{error:#}"))),
+    }
+}
+
+async fn from_provider(State(team): Shared, headers: HeaderMap, query: RawQuery) -> Response {
+    let query = fields(query);
+    let mut begun = cookies(&headers, &team.login_cookie).filter_map(|value| value.split_once('.'));
+    let begun = begun.find(|(secret, _)| Provider::is_own(secret, query.get("state")));
+    let (Some((provider, service)), Some((secret, next))) = (&team.provider, begun) else {
+        let why = "this login was not begun in this browser, or more than 10 minutes ago; log in again";
+        return team.login_page(StatusCode::UNAUTHORIZED, "/", Some(why));
+    };
+    let api = async {
+        if query.get("code").is_empty() {
+            bail!(
+                "the provider refused the login: {} {}",
+                query.get("error"),
+                query.get("error_description")
+            );
+        }
+        Ok(service.for_person(provider.finish(secret, query.get("code")).await?))
+    };
+    let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
+    let answer = team.log_in(api.await, &headers, &String::from_utf8_lossy(&next)).await;
+    (AppendHeaders([(SET_COOKIE, cookie(&team.login_cookie, "", Some(0)))]), answer).into_response()
+}
+
+async fn log_out(State(team): Shared, headers: HeaderMap) -> Response {
+    if let Some(session) = team.session(&headers) {
+        session.end();
+        say(&format!("{} logged out", session.name));
+    }
+    ([(SET_COOKIE, cookie(&team.session_cookie, "", Some(0)))], Redirect::to("/login")).into_response()
+}
+
+impl Team {
+    /// Opens a session if the nodes accept the caller of `api`. It takes the place of the browser's earlier one.
+    async fn log_in(&self, api: Result<Api>, headers: &HeaderMap, next: &str) -> Response {
+        let opened = async {
+            let api = api?.for_pages();
+            let identity = api.identity().await?;
+            ensure!(identity.may(Right::Support), "the role {} may not look at devices", identity.role);
+            self.session(headers).inspect(|earlier| earlier.end());
+            say(&format!("{} ({}) logged in", identity.name, identity.role));
+            Ok(self.sessions.open(api, identity))
+        };
+        match opened.await {
+            Ok(value) => {
+                let to = Redirect::to(&format!("{}{}", self.origin, own_path(next)));
+                ([(SET_COOKIE, cookie(&self.session_cookie, &value, None))], to).into_response()
+            }
+            Err(error) => {
+                let why = format!("{error:#}");
+                say(&format!("a login failed: {:.300}", why.escape_debug().to_string()));
+                let is_down = code_of(&error) == UNREACHABLE;
+                self.login_page(
+                    if is_down { StatusCode::BAD_GATEWAY } else { StatusCode::UNAUTHORIZED },
+                    next,
+                    Some(&why),
+                )
+            }
+        }
+    }
+
+    pub(super) fn login_page(&self, status: StatusCode, next: &str, problem: Option<&str>) -> Response {
+        let ways = LoginWays { provider: self.provider.is_some(), token: self.for_tokens.is_some() };
+        (status, login::page(ways, own_path(next), problem)).into_response()
+    }
+}
+
+fn fields(RawQuery(query): RawQuery) -> Form {
+    Form::read(query.unwrap_or_default().as_bytes())
+}
+
+/// The page that follows a login. After the console's origin, such a path cannot lead to another site.
+fn own_path(next: &str) -> &str {
+    let is_path = next.starts_with('/') && next.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_path && next.len() <= NEXT_BYTES_MAX { next } else { "/" }
+}
+
+/// `Lax`, so that the way back from the provider and a link in a ticket have it. No GET request changes anything.
+fn cookie(name: &str, value: &str, seconds: Option<u64>) -> String {
+    let age = seconds.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));
+    format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{age}")
+}

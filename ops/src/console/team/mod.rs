@@ -1,0 +1,174 @@
+//! `muster console --serve`: one console for a team, over TLS.
+//!
+//! ```text
+//!   Host and Origin are ours? ─▶ /login: provider or token ─▶ the nodes accept the caller? ─▶ session, cookie
+//!                             └▶ cookie of a session ─▶ the nodes still accept the caller? ─▶ the pages of this session
+//! ```
+//!
+//! The console decides no right. It sends a person's own token, or names the person that the provider proved.
+
+mod config;
+mod login;
+mod oidc;
+mod sessions;
+
+pub use config::TeamConfig;
+
+use super::guard::{REFRESH, cookies, foreign_origin, protected};
+use super::pages::login::LOGGED_IN;
+use super::pages::parts::address;
+use super::pages::refused;
+use anyhow::{Context as _, Result};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::{HOST, STRICT_TRANSPORT_SECURITY};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Redirect, Response};
+use control::api::Api;
+use control::context::Context;
+use control::exit::{UNREACHABLE, code_of, usage};
+use control::output::say;
+use futures::StreamExt as _;
+use nodes::api::{TlsFiles, serve_https};
+use nodes::config::AccessRole;
+use oidc::Provider;
+use sessions::{Session, Sessions};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+use tower::ServiceExt as _;
+
+/// The provider sends the browser back to this path.
+const CALLBACK: &str = "/login/callback";
+const CONNECTIONS_MAX: usize = 512;
+/// How often open streams check their session, and ended sessions are dropped.
+const CHECKED_EVERY: Duration = Duration::from_secs(1);
+
+pub struct Team {
+    origin: String,
+    listen: SocketAddr,
+    tls: TlsFiles,
+    /// With the console's own credentials, which may name a person.
+    provider: Option<(Provider, Api)>,
+    /// It has no credentials, so that a bad token cannot fall back on the console's certificate.
+    for_tokens: Option<Api>,
+    sessions: Sessions,
+    session_cookie: String,
+    login_cookie: String,
+}
+
+impl Team {
+    pub async fn new(config: TeamConfig, context: &Context) -> Result<Self> {
+        let for_tokens = config.takes_tokens().then(|| Api::without_credentials(context)).transpose()?;
+        let TeamConfig { origin, listen, certificate, key, idle_seconds, session_seconds, oidc, .. } = config;
+        let mut provider = None;
+        if let Some(oidc) = oidc {
+            let (new, service) = (Provider::new(oidc, format!("{origin}{CALLBACK}"))?, Api::of(context)?);
+            check_service(&service).await?;
+            if let Err(error) = new.check().await {
+                say(&format!("muster: warning: {error:#}"));
+            }
+            provider = Some((new, service));
+        }
+        // `__Host-` keeps other hosts of the domain from setting it. Cookies ignore the port, so it is in the name.
+        let port = reqwest::Url::parse(&origin)?.port_or_known_default().unwrap_or_default();
+        Ok(Team {
+            origin,
+            listen,
+            tls: TlsFiles { certificate, key, client_authority: None },
+            provider,
+            for_tokens,
+            sessions: Sessions::new(Duration::from_secs(idle_seconds), Duration::from_secs(session_seconds)),
+            session_cookie: format!("__Host-muster-{port}"),
+            login_cookie: format!("__Host-muster-login-{port}"),
+        })
+    }
+
+    /// Opens the port. The future serves until it is dropped.
+    pub fn listen(self) -> Result<impl Future<Output = Result<()>>> {
+        let listener =
+            TcpListener::bind(self.listen).with_context(|| format!("listening on {}", self.listen))?;
+        listener.set_nonblocking(true)?;
+        let team = Arc::new(self);
+        let routes = login::routes().merge(super::files()).fallback(page);
+        let app = routes.layer(from_fn_with_state(team.clone(), admit)).with_state(team.clone());
+        let mut served = serve_https(listener, team.tls.clone(), CONNECTIONS_MAX, app).map_err(usage)?;
+        Ok(async move {
+            loop {
+                tokio::select! {
+                    ended = &mut served => return ended.context("serving the console"),
+                    () = tokio::time::sleep(CHECKED_EVERY) => team.sessions.sweep(),
+                }
+            }
+        })
+    }
+
+    fn session(&self, headers: &HeaderMap) -> Option<Arc<Session>> {
+        cookies(headers, &self.session_cookie).find_map(|cookie| self.sessions.find(cookie))
+    }
+}
+
+/// A node of an earlier version ignores the person. With any other role, everybody would have that role there.
+async fn check_service(service: &Api) -> Result<()> {
+    let what_to_do =
+        "a login by OpenID Connect needs a context with the role console, and nodes of this version";
+    match service.identity().await {
+        Ok(own) if !own.is_person && own.role == AccessRole::Console.as_str() => Ok(()),
+        Ok(own) => Err(usage(format!("the context has the role {}; {what_to_do}", own.role))),
+        Err(error) if code_of(&error) == UNREACHABLE => Err(error),
+        Err(error) => Err(error.context(what_to_do)),
+    }
+}
+
+async fn admit(State(team): State<Arc<Team>>, request: Request, next: Next) -> Response {
+    // HTTP/2 has the host in the address.
+    let host = request.uri().authority().map(|host| host.as_str());
+    let host = host.or_else(|| request.headers().get(HOST)?.to_str().ok()).unwrap_or_default();
+    let host = host.strip_suffix(":443").unwrap_or(host);
+    let foreign = match team.origin.eq_ignore_ascii_case(&format!("https://{host}")) {
+        true => foreign_origin(request.method(), request.headers(), &team.origin).map(ToOwned::to_owned),
+        false => Some(format!("this console answers only as {}", team.origin)),
+    };
+    let mut response = protected(match foreign {
+        Some(why) => refused(StatusCode::FORBIDDEN, &why),
+        None => next.run(request).await,
+    });
+    response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));
+    response
+}
+
+/// Everything that needs a session.
+async fn page(State(team): State<Arc<Team>>, request: Request) -> Response {
+    let is_stream = request.uri().path() == "/live";
+    let is_script = is_stream || request.headers().contains_key(REFRESH);
+    let session = match team.session(request.headers()) {
+        Some(session) if session.is_valid().await => session,
+        _ if is_script => return (StatusCode::UNAUTHORIZED, [("x-session-ended", "yes")]).into_response(),
+        _ if request.method() == Method::GET => {
+            let next = request.uri().path_and_query().map_or("/", |path| path.as_str());
+            return Redirect::to(&address("/login", [("next", next)])).into_response();
+        }
+        _ => {
+            return team.login_page(
+                StatusCode::UNAUTHORIZED,
+                "/",
+                Some("your session has ended, and nothing was changed"),
+            );
+        }
+    };
+    // A page that stays open on an empty desk does not keep its session.
+    if !is_script {
+        session.keep_alive();
+    }
+    let Ok(response) = LOGGED_IN.scope(session.name.clone(), session.pages.clone().oneshot(request)).await;
+    if !is_stream {
+        return response;
+    }
+    let ended = async move {
+        while session.is_valid().await {
+            tokio::time::sleep(CHECKED_EVERY).await;
+        }
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(ended)))
+}
