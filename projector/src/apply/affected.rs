@@ -7,7 +7,7 @@ use events::ids::{CodeDigest, DeviceId, FlagId, LicenseId, SourceId};
 use events::vocabulary::Event;
 
 impl WorkingState {
-    pub(crate) fn devices_of(&self, event: &Event) -> Vec<DeviceId> {
+    pub(crate) fn devices_of_event(&self, event: &Event) -> Vec<DeviceId> {
         let holder = |license: u32| self.device_at(self.licenses.get(license)?.slot);
         let of_license = |id: &LicenseId| Vec::from_iter(self.license_by_id(id).and_then(holder));
         let of_code = |digest: &CodeDigest| match self.code(digest)?.status {

@@ -33,7 +33,7 @@ impl AttributedWrite {
                 kind: event.kind(),
                 about,
                 reason: reason.to_owned(),
-                devices: state.devices_of(event),
+                devices: state.devices_of_event(event),
             })
         };
         state

@@ -151,6 +151,6 @@ impl Projector {
     /// The devices that an event concerns, if it is applied next.
     #[must_use]
     pub fn devices_of(&self, event: &Event) -> Vec<DeviceId> {
-        self.state.devices_of(event)
+        self.state.devices_of_event(event)
     }
 }
