@@ -27,6 +27,8 @@ const CONSTANTS: &[(&str, &str)] = &[
     ("nodes/src/api/naming.rs", "CODES_MAX"),
     ("nodes/src/api/cases.rs", "CASES_MAX"),
     ("nodes/src/api/codes.rs", "MADE_MAX"),
+    ("nodes/src/api/access.rs", "FEW_DEVICES_AT_ONCE"),
+    ("nodes/src/api/access.rs", "FEW_DEVICES_AN_HOUR"),
     ("nodes/src/api/cursor.rs", "PAGE_MAX"),
     (EVENTS, "UPDATE_CHOSEN_MAX"),
     (EVENTS, "GROUPS_MAX"),
