@@ -17,6 +17,7 @@ mod api_limits;
 mod api_live;
 mod api_orders;
 mod api_pages;
+mod api_people;
 mod api_roles;
 mod api_rules;
 mod api_story;

@@ -5,5 +5,6 @@
 mod browser;
 mod console;
 mod flood;
+mod glewlwyd;
 mod prometheus;
 mod steering;

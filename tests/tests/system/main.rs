@@ -30,6 +30,7 @@ mod restarts;
 mod sales;
 mod starting_points;
 mod support;
+mod team;
 mod trace;
 mod troubles;
 mod typed_input;

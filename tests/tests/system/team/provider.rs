@@ -1,0 +1,196 @@
+//! Login by OpenID Connect, against a provider of this test that sends whatever ID token the test wants. A real provider is in
+//! the outside suite.
+
+use super::{authors, team};
+use axum::extract::State;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use axum_server::tls_rustls::RustlsConfig;
+use data_encoding::BASE64URL_NOPAD;
+use hmac::{Hmac, KeyInit, Mac};
+use parking_lot::Mutex;
+use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
+use reqwest::{StatusCode, Url};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tests::team::{Answer, TeamConsole, Visitor, token_of};
+
+const CLIENT_SECRET: &str = "a secret of the client, 32 bytes";
+
+/// What the provider answers next.
+#[derive(Default)]
+struct Prepared {
+    challenge: String,
+    id_token: String,
+    user_info: Value,
+}
+
+struct Provider {
+    issuer: String,
+    key: KeyPair,
+    prepared: Arc<Mutex<Prepared>>,
+}
+
+/// How an ID token is signed.
+enum Signer<'a> {
+    Key(&'a KeyPair),
+    ClientSecret,
+    Nobody,
+}
+
+impl Provider {
+    async fn start(console: &TeamConsole) -> Provider {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let (issuer, key) = (
+            format!("https://{}", socket.local_addr().unwrap()),
+            KeyPair::generate_for(&PKCS_ED25519).unwrap(),
+        );
+        let metadata = json!({
+            "issuer": issuer, "authorization_endpoint": format!("{issuer}/auth"), "token_endpoint": format!("{issuer}/token"),
+            "jwks_uri": format!("{issuer}/keys"), "userinfo_endpoint": format!("{issuer}/user"),
+            "response_types_supported": ["code"], "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": ["EdDSA", "HS256", "none"],
+        });
+        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": BASE64URL_NOPAD.encode(key.public_key_raw()) }] });
+        let prepared = Arc::<Mutex<Prepared>>::default();
+        let app = Router::new()
+            .route("/.well-known/openid-configuration", get(async move || Json(metadata)))
+            .route("/keys", get(async move || Json(keys)))
+            .route("/token", post(token))
+            .route(
+                "/user",
+                get(async |State(next): State<Arc<Mutex<Prepared>>>| Json(next.lock().user_info.clone())),
+            )
+            .with_state(prepared.clone());
+        let tls = RustlsConfig::from_pem_file(console.dir.join("tls.pem"), console.dir.join("tls.key"))
+            .await
+            .unwrap();
+        tokio::spawn(axum_server::from_tcp_rustls(socket, tls).unwrap().serve(app.into_make_service()));
+        std::fs::write(console.dir.join("client.secret"), CLIENT_SECRET).unwrap();
+        Provider { issuer, key, prepared }
+    }
+
+    fn settings(&self) -> String {
+        format!(
+            "[oidc]\nissuer = \"{}\"\nclient_id = \"muster\"\nclient_secret_file = \"client.secret\"\nca_file = \"ca.pem\"\n\
+             groups_claim = \"realm.roles\"\ngroups.desk = [\"support\"]\npeople.\"Ada@example.com\" = [\"admin\"]",
+            self.issuer
+        )
+    }
+
+    /// Begins a login, and returns the address to which the provider sends the browser back. `changes` replace claims of a
+    /// good ID token; null removes one.
+    async fn begin(&self, browser: &mut Visitor, changes: Value, signer: Signer<'_>) -> String {
+        let begun = browser.get("/login/provider?next=/orders").await.unwrap();
+        let asked: BTreeMap<_, _> =
+            Url::parse(begun.location()).unwrap().query_pairs().into_owned().collect();
+        assert_eq!((&*asked["response_type"], &*asked["code_challenge_method"]), ("code", "S256"));
+        let now = control::times::now().as_millis() / 1000;
+        let mut claims = json!({
+            "iss": self.issuer, "aud": "muster", "sub": "7", "iat": now, "exp": now + 3600, "nonce": asked["nonce"],
+            "email": "Kim@example.com", "email_verified": true, "realm": { "roles": ["canteen", "desk"] },
+        });
+        let fields = claims.as_object_mut().unwrap();
+        fields.extend(changes.as_object().unwrap().clone());
+        fields.retain(|_, value| !value.is_null());
+        let mut prepared = self.prepared.lock();
+        (prepared.challenge, prepared.id_token) = (asked["code_challenge"].clone(), signed(&claims, signer));
+        format!("{}?code=1&state={}", asked["redirect_uri"], asked["state"])
+    }
+
+    async fn log_in(&self, browser: &mut Visitor, changes: Value, signer: Signer<'_>) -> Answer {
+        let back = self.begin(browser, changes, signer).await;
+        browser.get(&back).await.unwrap()
+    }
+}
+
+fn signed(claims: &Value, signer: Signer<'_>) -> String {
+    let algorithm = match signer {
+        Signer::Key(_) => "EdDSA",
+        Signer::ClientSecret => "HS256",
+        Signer::Nobody => "none",
+    };
+    let text = [&json!({ "alg": algorithm }), claims]
+        .map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes()))
+        .join(".");
+    let signature = match signer {
+        Signer::Key(key) => key.sign(text.as_bytes()).unwrap(),
+        Signer::ClientSecret => {
+            let mac = Hmac::<Sha256>::new_from_slice(CLIENT_SECRET.as_bytes()).unwrap();
+            mac.chain_update(&text).finalize().into_bytes().to_vec()
+        }
+        Signer::Nobody => Vec::new(),
+    };
+    format!("{text}.{}", BASE64URL_NOPAD.encode(&signature))
+}
+
+async fn token(State(prepared): State<Arc<Mutex<Prepared>>>, body: String) -> (StatusCode, Json<Value>) {
+    let (sent, prepared) =
+        (form_urlencoded::parse(body.as_bytes()).collect::<BTreeMap<_, _>>(), prepared.lock());
+    if BASE64URL_NOPAD.encode(&Sha256::digest(sent["code_verifier"].as_bytes())) != prepared.challenge {
+        return (StatusCode::BAD_REQUEST, Json(json!({ "error": "invalid_grant" })));
+    }
+    (
+        StatusCode::OK,
+        Json(json!({ "token_type": "bearer", "access_token": "a", "id_token": prepared.id_token })),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_log_has_its_name() {
+    let (mut console, cluster, _dir) = team("").await;
+    let provider = Provider::start(&console).await;
+    console.start(&provider.settings()).await.unwrap();
+    let (own, foreign) = (|| Signer::Key(&provider.key), KeyPair::generate_for(&PKCS_ED25519).unwrap());
+    let mut browser = console.visitor().unwrap();
+    let with_token = browser.post("/login", &[("token", &token_of("ada"))]).await.unwrap();
+    assert!(with_token.text.contains("takes no tokens"), "{with_token:?}");
+
+    provider.prepared.lock().user_info = json!({ "sub": "8", "realm": { "roles": ["desk"] } });
+    for (changes, signer, why) in [
+        (json!({}), Signer::Key(&foreign), "is not valid"),
+        (json!({}), Signer::ClientSecret, "is not valid"),
+        (json!({}), Signer::Nobody, "is not valid"),
+        (json!({ "iss": "https://other.example" }), own(), "is not valid"),
+        (json!({ "aud": "another client" }), own(), "is not valid"),
+        (json!({ "exp": 1_000 }), own(), "is not valid"),
+        (json!({ "nonce": "of an earlier login" }), own(), "is not valid"),
+        (json!({ "nonce": null }), own(), "is not valid"),
+        (json!({ "email_verified": false }), own(), "is verified"),
+        (json!({ "email_verified": null }), own(), "is verified"),
+        (json!({ "email": "kim admin" }), own(), "without blanks"),
+        (json!({ "email": "\u{212a}im@example.com" }), own(), "ASCII"),
+        (json!({ "realm": { "roles": ["admin"] } }), own(), "has no job"),
+        (json!({ "realm": null }), own(), "about somebody else"),
+    ] {
+        let answer = provider.log_in(&mut browser, changes.clone(), signer).await;
+        assert!(answer.text.contains(why) && !browser.is_logged_in().await.unwrap(), "{changes}: {answer:?}");
+    }
+
+    // Somebody who read the address with the code, and has begun a login too.
+    let mut thief = console.visitor().unwrap();
+    let with_own_state = provider.begin(&mut thief, json!({}), own()).await;
+    let back = provider.begin(&mut browser, json!({}), own()).await;
+    assert!(thief.get(&back).await.unwrap().text.contains("not begun in this browser"));
+    assert!(thief.get(&with_own_state).await.unwrap().text.contains("did not accept the code"));
+    assert_eq!(browser.get(&back).await.unwrap().location(), format!("{}/orders", console.url));
+    assert!(browser.get("/changes").await.unwrap().text.contains("<bdi>kim@example.com</bdi>"));
+
+    provider.prepared.lock().user_info =
+        json!({ "sub": "7", "email": "ada@example.com", "email_verified": true });
+    let mut admin = console.visitor().unwrap();
+    provider.log_in(&mut admin, json!({ "email": null, "realm": null }), own()).await;
+    let revoke = |name| [("name", name), ("reason", "left"), ("do", "revoke")];
+    browser.post("/logins", &revoke("ada@example.com")).await.unwrap();
+    admin.post("/logins", &revoke("kim@example.com")).await.unwrap();
+    assert_eq!(authors(&cluster, "--limit 1"), ["ada@example.com"]);
+    assert!(!browser.is_logged_in().await.unwrap());
+    assert!(provider.log_in(&mut browser, json!({}), own()).await.text.contains("was revoked"));
+
+    std::fs::write(console.dir.join("token"), token_of("ada")).unwrap();
+    let refused = console.start(&provider.settings()).await.unwrap_err();
+    assert!(format!("{refused:#}").contains("needs a context with the role console"), "{refused:#}");
+}
