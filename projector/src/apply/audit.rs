@@ -1,6 +1,6 @@
 //! Who did what: a write that changed something is recorded under the name of its caller. Logins are revoked by that name.
 
-use super::outcome::Outcome;
+use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
 use crate::state::audit::AuditRecord;
@@ -18,6 +18,7 @@ pub(super) struct AttributedWrite {
 
 struct Summary {
     kind: u16,
+    is_guard: bool,
     about: String,
     reason: String,
     devices: Vec<DeviceId>,
@@ -31,6 +32,7 @@ impl AttributedWrite {
             let (about, reason) = about_and_reason(event)?;
             Some(Summary {
                 kind: event.kind(),
+                is_guard: matches!(event, Event::WriteGuarded(_)),
                 about,
                 reason: reason.to_owned(),
                 devices: state.devices_of_event(event),
@@ -43,14 +45,18 @@ impl AttributedWrite {
 }
 
 impl Step<'_> {
-    /// Refused and repeated events changed nothing, and are left out.
+    /// Refused and repeated events changed nothing, and are left out. A write that waits for a second person is recorded as that.
     pub(super) fn record_write(&mut self, write: AttributedWrite, outcomes: &[Outcome]) {
-        let changed = |outcome: &Outcome| {
-            matches!(outcome, Outcome::Accepted | Outcome::Imported { .. } | Outcome::Ordered { .. })
+        let changed = |summary: &Summary, outcome: &Outcome| match summary.is_guard {
+            true => *outcome == Outcome::Declined(Decline::NeedsSecondPerson),
+            false => {
+                matches!(outcome, Outcome::Accepted | Outcome::Imported { .. } | Outcome::Ordered { .. })
+            }
         };
         let events = write.events.into_iter().zip(outcomes);
-        let mut done = events.filter_map(|(summary, outcome)| summary.filter(|_| changed(outcome)));
-        let Some(Summary { kind, about, reason, devices }) = done.next() else { return };
+        let mut done =
+            events.filter_map(|(summary, outcome)| summary.filter(|summary| changed(summary, outcome)));
+        let Some(Summary { kind, about, reason, devices, .. }) = done.next() else { return };
         let devices: BTreeSet<_> = devices.into_iter().chain(done.flat_map(|more| more.devices)).collect();
         let WriteAttributed { name, role, is_person } = write.caller;
         self.state.additions.audit.login_mut(&name).add(AuditRecord {
@@ -133,6 +139,10 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         Event::UpdateRetried(event) => (event.rollout.to_string(), &event.reason),
         Event::UpdatePushed(event) => (event.rollout.to_string(), &event.reason),
         Event::DeviceGroupChanged(event) => (event.group.clone(), &event.reason),
+        Event::WriteGuarded(event) => (event.what.clone(), &event.reason),
+        Event::LargeChangeConfirmed(event) => (event.large_change.to_string(), &event.reason),
+        Event::LargeChangeRejected(event) => (event.large_change.to_string(), &event.reason),
+        Event::LargeChangeUndone(event) => (event.large_change.to_string(), &event.reason),
         Event::LoginRevoked(event) => (event.name.clone(), &event.reason),
         Event::LoginRestored(event) => (event.name.clone(), &event.reason),
         _ => (none(), ""),
