@@ -19,6 +19,7 @@ use events::license::code::{ActivationCode, CodeError};
 use projector::Projector;
 use projector::find::{Hit, SearchWords};
 use projector::view::{CodeState, FlagSubject};
+use zeroize::Zeroizing;
 
 /// Items that are looked at in one read of the fold.
 const LOOKED_AT_ONCE: u32 = 4_000;
@@ -71,7 +72,7 @@ pub(super) async fn search(
         if finds.is_empty() {
             let mut similar = similar(&state, words, &sought).await;
             state.read(|fold| add_licenses(fold, &mut similar));
-            let why = why_nothing(words).filter(|_| similar.is_empty());
+            let why = if similar.is_empty() { why_nothing(words) } else { typing_error(&state, words) };
             return Ok(Json(SearchAnswer { similar, why, ..SearchAnswer::default() }));
         }
     }
@@ -138,6 +139,36 @@ fn why_nothing(words: &str) -> Option<String> {
             "if this is an activation code, it has more than one mistake, or was never issued by this cluster".to_owned(),
         ),
         Err(_) => None,
+    }
+}
+
+/// Where the mistake is, if the words are one known code with a typing error.
+fn typing_error(state: &ApiState, words: &str) -> Option<String> {
+    let mut meant = ActivationCode::corrections_of(words);
+    meant.retain(|code| {
+        let digest = state.deps.keyring.code_digest(code);
+        state.read(|fold| fold.code(&digest)) != CodeState::Unknown
+    });
+    let [code] = &meant[..] else { return None };
+    Some(format!("this code has a typing error: {}", difference(words, code)))
+}
+
+/// Names only the groups that differ, so that the answer does not hold the whole code.
+fn difference(typed: &str, code: &ActivationCode) -> String {
+    let as_read = |symbol: char| match symbol.to_ascii_uppercase() {
+        'O' => '0',
+        'I' | 'L' => '1',
+        other => other,
+    };
+    let typed = Zeroizing::new(
+        typed.chars().filter(|symbol| symbol.is_alphanumeric()).map(as_read).collect::<String>(),
+    );
+    let code = Zeroizing::new(code.to_string());
+    let (groups, check) = code.rsplit_once('-').unwrap_or_default();
+    let differ = (1..).zip(groups.split('-')).filter(|(_, group)| !typed.contains(group));
+    match differ.map(|(at, group)| format!("group {at} is {group}")).take(2).collect::<Vec<_>>() {
+        groups if !groups.is_empty() => groups.join(", and "),
+        _ => format!("it has four groups of five characters, and then only {check}"),
     }
 }
 
@@ -309,6 +340,19 @@ mod tests {
             ("größe", "größe"),
         ] {
             assert_eq!(as_meant(read_out), meant);
+        }
+    }
+
+    #[test]
+    fn a_mistyped_code_is_told_by_the_groups_that_differ() {
+        let with_check = |check| format!("7KQ4M-0B1XZ-9D2RT-H5W8N-{check}").parse().ok();
+        let code: ActivationCode = ('0'..='Z').find_map(with_check).unwrap();
+        for (typed, told) in [
+            ("7kq4m oblxz 9D3RT H5W8N", "group 3 is 9D2RT"),
+            ("7KQ40-MB1XZ-9D2RT-H5W8N", "group 1 is 7KQ4M, and group 2 is 0B1XZ"),
+            ("7KQ4M-0B1Z-9D2RT-H5W8N", "group 2 is 0B1XZ"),
+        ] {
+            assert_eq!(difference(typed, &code), told);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The explanation of a device's state, for a person who sees it for the first time.
 
-use events::ids::{Epoch, SourceId};
+use super::shapes::RolloutDeviceState;
+use events::ids::{Epoch, RolloutId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factor, Legitimacy};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,28 @@ pub struct Explanation {
     pub refusals: Vec<RefusedView>,
     /// The terminals with a cloned identity, as far as they can be distinguished; empty if there is only one.
     pub holders: Vec<HolderView>,
+    /// The last software update that it was offered, while it does not run that version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub update: Option<UnfinishedUpdate>,
+}
+
+/// A software update that failed on a device, or that the device has not installed yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct UnfinishedUpdate {
+    pub rollout: RolloutId,
+    /// The version that was offered.
+    pub firmware: u32,
+    pub state: RolloutDeviceState,
+    /// Code of `UpdateFailure`, if it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// The last output of its install hook, or what its agent says about the download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub words: Option<String>,
+    /// The time of that output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub said_at: Option<Timestamp>,
 }
 
 /// Messages that were refused for one reason at one source.
@@ -61,4 +84,11 @@ pub struct HolderView {
     /// Whether its software answers challenges, as far as it said.
     #[serde(default)]
     pub answers: bool,
+}
+
+impl HolderView {
+    #[must_use]
+    pub fn has_lost_service(&self) -> bool {
+        matches!(self.legitimacy, Some(Legitimacy::Restricted | Legitimacy::Revoked))
+    }
 }

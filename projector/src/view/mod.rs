@@ -43,7 +43,7 @@ pub use crate::vocabulary::{
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar};
-pub use explanation::{Explanation, HolderView, RefusedView};
+pub use explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate};
 pub use impact::{Impact, ImpactEffect};
 pub use large_change::{LargeChangeStep, LargeChangeView};
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};

@@ -2,6 +2,7 @@
 
 use super::shapes::{DownloadFault, RolloutDeviceState, RolloutDeviceView, RolloutView};
 use crate::apply::projector::Projector;
+use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::steering::Topic;
 use crate::state::update::{Rollout, UpdateResult};
@@ -107,40 +108,9 @@ impl Projector {
             if found.len() == limit {
                 return Some((found, Some(slot)));
             }
-            found.extend(self.rollout_device(at, slot).filter(|device| wanted(device)));
+            found.extend(self.state.rollout_device(at, slot).filter(|device| wanted(device)));
         }
         Some((found, (until < end).then_some(until)))
-    }
-
-    fn rollout_device(&self, at: u32, slot: Slot) -> Option<RolloutDeviceView> {
-        let (rollout, record, row) =
-            (self.state.rollouts.get(at)?, self.state.records.get(slot)?, self.state.rows.get(slot)?);
-        let steering = rollout.steering.as_deref();
-        let report = steering.and_then(|steering| steering.reports.get(&slot));
-        let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
-        let (state, failure) = match tried_of(record, at) {
-            Some(UpdateResult::Open) if now_not => (RolloutDeviceState::NotNow, None),
-            Some(UpdateResult::Open) => (RolloutDeviceState::Pending, None),
-            Some(UpdateResult::Installed) => (RolloutDeviceState::Installed, None),
-            Some(UpdateResult::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
-            None if self.state.active_rollout_of(&record.factory.lot) == Some(at)
-                && self.state.will_be_due(slot, at) =>
-            {
-                (RolloutDeviceState::Waiting, None)
-            }
-            None => return None,
-        };
-        Some(RolloutDeviceView {
-            device: record.factory.device,
-            lot: record.factory.lot,
-            state,
-            failure,
-            words: report.map(|report| printable(&report.words)).filter(|words| !words.is_empty()),
-            said_at: report.map(|report| report.at),
-            firmware: row.firmware,
-            last_heard: row.last_heard,
-            knows_plans: row.condition & condition::KNOWS_PLANS != 0,
-        })
     }
 
     /// Rollouts that do not go on by themselves.
@@ -159,6 +129,36 @@ impl Projector {
     #[must_use]
     pub fn group(&self, name: &str) -> Option<&[DeviceId]> {
         self.state.groups.get(name).map(Vec::as_slice)
+    }
+}
+
+impl WorkingState {
+    pub(super) fn rollout_device(&self, at: u32, slot: Slot) -> Option<RolloutDeviceView> {
+        let (rollout, record, row) = (self.rollouts.get(at)?, self.records.get(slot)?, self.rows.get(slot)?);
+        let steering = rollout.steering.as_deref();
+        let report = steering.and_then(|steering| steering.reports.get(&slot));
+        let now_not = report.is_some_and(|report| report.result == 0 && report.topic == Topic::Result);
+        let (state, failure) = match tried_of(record, at) {
+            Some(UpdateResult::Open) if now_not => (RolloutDeviceState::NotNow, None),
+            Some(UpdateResult::Open) => (RolloutDeviceState::Pending, None),
+            Some(UpdateResult::Installed) => (RolloutDeviceState::Installed, None),
+            Some(UpdateResult::Failed(code)) => (RolloutDeviceState::Failed, Some(failure_name(code))),
+            None if self.active_rollout_of(&record.factory.lot) == Some(at) && self.will_be_due(slot, at) => {
+                (RolloutDeviceState::Waiting, None)
+            }
+            None => return None,
+        };
+        Some(RolloutDeviceView {
+            device: record.factory.device,
+            lot: record.factory.lot,
+            state,
+            failure,
+            words: report.map(|report| printable(&report.words)).filter(|words| !words.is_empty()),
+            said_at: report.map(|report| report.at),
+            firmware: row.firmware,
+            last_heard: row.last_heard,
+            knows_plans: row.condition & condition::KNOWS_PLANS != 0,
+        })
     }
 }
 

@@ -273,6 +273,10 @@ fn a_stalled_rollout_is_reported_once_and_can_be_retried_and_pushed() {
         .unwrap();
     assert_eq!(failed.len(), 3);
     assert_eq!(failed[0].words.as_deref(), Some("no space on slot B"));
+    let explain = |terminal: &Terminal| world.fold.device(terminal.slot).unwrap().explain();
+    let (broken, well) = (explain(&fleet[0]), explain(&fleet[3]));
+    assert!(broken.sentence.ends_with("its update to firmware 2 failed"), "{broken:?}");
+    assert_eq!((broken.update.unwrap().words, well.update), (failed[0].words.clone(), None));
 
     // Who paused it knows that it does not go on.
     world.accept(UpdatePaused { rollout: rollout(1), by: "ada".into(), reason: "look".into() });

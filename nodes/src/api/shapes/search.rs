@@ -26,7 +26,7 @@ pub struct SearchAnswer {
     /// If nothing was found: what differs from the words by a typing error or two, and by no more than the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub similar: Vec<SearchResult>,
-    /// If nothing was found, and nothing similar: why, if the words look like a code or like the number of a case.
+    /// If nothing was found: why, if the words look like a code or like the number of a case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }

@@ -3,7 +3,6 @@
 use super::parts::{standing, time};
 use control::views::holders::proof_of;
 use events::time::Timestamp;
-use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use projector::view::HolderView;
 
@@ -50,9 +49,7 @@ pub(super) fn lanes(holders: &[HolderView]) -> Markup {
 
 /// Red marks the terminals that lost their service, or the latest one if they are not distinguished yet.
 fn is_suspicious(holder: &HolderView) -> bool {
-    holder
-        .legitimacy
-        .map_or(holder.is_current, |state| matches!(state, Legitimacy::Restricted | Legitimacy::Revoked))
+    holder.has_lost_service() || (holder.legitimacy.is_none() && holder.is_current)
 }
 
 /// A name for each terminal: A, B …

@@ -1,4 +1,7 @@
 //! Explains in one sentence a device's state and its reason, and what a person can do next.
+//!
+//! A next step names its commands between backticks, the safest first, and holds no text of people. The console makes a
+//! button of each command.
 
 use super::DeviceView;
 use super::order_in_force::OrderInForce;
@@ -7,7 +10,8 @@ use crate::state::bans::Ban;
 use crate::state::holder::ChallengeResult;
 use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
-use crate::view::explanation::{Explanation, RefusedView};
+use crate::view::explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate};
+use crate::view::shapes::RolloutDeviceState;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::case_number::CaseNumber;
@@ -32,6 +36,21 @@ impl DeviceView<'_> {
             }
             None => sentence,
         };
+        let (holders, update) = (self.holders(), self.unfinished_update());
+        let (sentence, next_step) = match holders.iter().any(HolderView::has_lost_service) {
+            true if next_step.is_none() => (
+                format!("{sentence}; another terminal with its identity is restricted"),
+                Some(self.by_code()),
+            ),
+            _ => (sentence, next_step),
+        };
+        let (sentence, next_step) = match update.as_ref().filter(|update| update.failure.is_some()) {
+            Some(failed) => (
+                format!("{sentence}; its update to firmware {} failed", failed.firmware),
+                next_step.or_else(|| Some(self.after_failed_update(failed))),
+            ),
+            None => (sentence, next_step),
+        };
         let mut refusals: Vec<_> = self
             .record
             .incidents
@@ -50,8 +69,29 @@ impl DeviceView<'_> {
             next_step,
             offline_since: self.is_silent().then(|| self.last_heard()),
             refusals,
-            holders: self.holders(),
+            holders,
+            update,
         }
+    }
+
+    fn unfinished_update(&self) -> Option<UnfinishedUpdate> {
+        let at = self.record.incidents.tried?.rollout;
+        let (rollout, own) = (self.state.rollouts.get(at)?, self.state.rollout_device(at, self.slot)?);
+        let (firmware, state) = (rollout.offer()?.firmware, own.state);
+        // A rollout that has ended offers nothing that could still be installed.
+        let matters = state == RolloutDeviceState::Failed
+            || (state != RolloutDeviceState::Installed && rollout.is_active());
+        let (failure, words, said_at) = (own.failure, own.words, own.said_at);
+        let update = UnfinishedUpdate { rollout: rollout.id(), firmware, state, failure, words, said_at };
+        (matters && self.firmware() < firmware).then_some(update)
+    }
+
+    fn after_failed_update(&self, failed: &UnfinishedUpdate) -> String {
+        format!(
+            "it runs firmware {} as before; once the cause is gone, `muster update retry {}` offers the update again",
+            self.firmware(),
+            failed.rollout
+        )
     }
 
     /// Whether the device was refused a session, and got one later.
@@ -207,7 +247,8 @@ impl DeviceView<'_> {
             false => "both until the customer types the activation code",
         };
         let next = format!(
-            "`muster device restrict {device}` restricts {whom}; clear the flag if both are the customer's"
+            "`muster device challenge {device} --prove code` asks both for the activation code; `muster device restrict \
+             {device}` restricts {whom}; clear the flag if both are the customer's"
         );
         (sentence.to_owned(), Some(next))
     }
@@ -219,18 +260,31 @@ impl DeviceView<'_> {
             Some(taken) => format!("{standing} {}", self.why_and_until(&taken)),
             None => standing.to_string(),
         };
-        let next = match (self.open_clone(), self.asks(self.epoch()).has(Factor::Code)) {
-            (true, true) => format!(
-                "the customer types the activation code at the terminal: it works again at once, and the other one stays \
-                 restricted. `muster device reinstate {device}` gives both their rights back"
-            ),
-            (true, false) => format!(
-                "find out which holder is the customer's; `muster device reinstate {device}` lets it go on, `muster license \
-                 transfer` moves its license to another unit"
-            ),
-            (false, _) => format!("`muster device reinstate {device}` ends it, once the reason is gone"),
+        let next = match self.open_clone() {
+            true => self.by_code(),
+            false => format!("`muster device reinstate {device}` ends it, once the reason is gone"),
         };
         (sentence, Some(next))
+    }
+
+    /// How the owner of a copied identity gets the service back. Whoever calls may hold the copy, so the question that
+    /// only the owner can answer comes first.
+    fn by_code(&self) -> String {
+        let device = self.id();
+        let has_code = |holder: &HolderView| {
+            holder.asked.contains(&Factor::Code) || holder.proven.contains(&Factor::Code)
+        };
+        let ask = match self.asks(self.epoch()).has(Factor::Code) || self.holders().iter().any(has_code) {
+            true => String::new(),
+            false => format!("run `muster device challenge {device} --prove code`; then "),
+        };
+        let lost = self.license().map_or_else(String::new, |license| {
+            format!(" Whoever lost the code shows the proof of purchase first: `muster license reissue {license}`.")
+        });
+        format!(
+            "{ask}the customer types the activation code at the terminal: it works again at once, and the other one stays \
+             restricted.{lost} `muster device reinstate {device}` gives both their rights back, also a pirate's copy"
+        )
     }
 
     fn why_and_until(&self, taken: &OrderInForce<'_>) -> String {
