@@ -91,6 +91,7 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
         firmware: Arc::new(load_firmware(&arguments.firmware)?),
         settings: Settings::default(),
         ramp: Duration::from_secs(arguments.ramp),
+        activating_max: None,
         state_dir: arguments.state_dir.clone(),
         drain: Duration::from_secs(5),
         progress_every: Duration::from_secs(1),

@@ -72,7 +72,7 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
     };
     let agents =
         start_agents(&agent_plan, &burned.terminals[..AGENTS], &users[GATE], &codes[..AGENTS]).await?;
-    let crowd = SimulatedFleet::start(FleetPlan {
+    let crowd = SimulatedFleet::start_new(FleetPlan {
         nats_url: nats.url(),
         login: Login::Source(&users[sources::FLEET], sources::FLEET_TOKEN),
         cluster: &public,

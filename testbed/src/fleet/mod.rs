@@ -30,6 +30,7 @@ use events::identity::lot::LotFirmware;
 use events::keyring::ClusterPublic;
 use futures::future::BoxFuture;
 use schedule::Schedule;
+use std::collections::VecDeque;
 use std::future::Future;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -48,6 +49,9 @@ pub struct FleetOptions {
     pub settings: Settings,
     /// The time over which the boots are spread.
     pub ramp: Duration,
+    /// For new terminals that all have a code: a boot waits while so many are not activated. Otherwise a slow machine
+    /// spends its time on retries, and activates none.
+    pub activating_max: Option<u64>,
     /// The folder with one state file per device; without it states are only in memory.
     pub state_dir: Option<PathBuf>,
     /// How long the fleet waits for open verdicts after the stop.
@@ -131,6 +135,8 @@ struct Fleet<'a> {
     options: &'a FleetOptions,
     /// Not booted yet.
     asleep: Vec<Option<TerminalSpec>>,
+    /// Their boot is due, and waits for `activating_max`.
+    waiting: VecDeque<usize>,
     terminals: Vec<Option<FleetTerminal>>,
     schedule: Schedule,
     wire: Wire,
@@ -155,6 +161,7 @@ impl<'a> Fleet<'a> {
             options,
             terminals: specs.iter().map(|_| None).collect(),
             asleep: specs.into_iter().map(Some).collect(),
+            waiting: VecDeque::new(),
             schedule,
             wire,
             clock: Clock::start(),
@@ -178,6 +185,10 @@ impl<'a> Fleet<'a> {
         for _ in 0..DUE_BATCH {
             let now = self.clock.now().monotonic_millis;
             let Some(number) = self.schedule.pop_due(now) else { break };
+            if self.asleep[number].is_some() && !self.may_boot() {
+                self.waiting.push_back(number);
+                continue;
+            }
             self.wake(number)?;
             self.settle(number).await?;
         }
@@ -187,7 +198,18 @@ impl<'a> Fleet<'a> {
     async fn handle_answer(&mut self, answer: wire::Answer) -> Result<(), FleetError> {
         let Some(Some(terminal)) = self.terminals.get_mut(answer.terminal) else { return Ok(()) };
         terminal.handle_answer(answer.request, &answer.bytes, self.clock.now());
-        self.settle(answer.terminal).await
+        self.settle(answer.terminal).await?;
+        if self.may_boot()
+            && let Some(number) = self.waiting.pop_front()
+        {
+            self.schedule.set(number, Some(self.clock.now().monotonic_millis));
+        }
+        Ok(())
+    }
+
+    fn may_boot(&self) -> bool {
+        let activating = self.counters.booted.saturating_sub(self.counters.activations);
+        self.options.activating_max.is_none_or(|most| activating < most)
     }
 
     /// Carries out the machine's requests: first makes the state durable, then sends, then reports events.

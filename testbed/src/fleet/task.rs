@@ -22,6 +22,8 @@ use zeroize::Zeroizing;
 const DRAIN: Duration = Duration::from_secs(5);
 /// The time between two boots.
 const RAMP_MILLIS_PER_TERMINAL: u64 = 10;
+/// Few enough that a busy machine answers each before it is sent again.
+const ACTIVATING_MAX: u64 = 8;
 
 pub struct FleetPlan<'a> {
     pub nats_url: String,
@@ -57,8 +59,17 @@ impl SimulatedFleet {
         SimulatedFleet::start_with_authority(plan, None)
     }
 
-    /// The same over TLS, if the server's certificate has an authority.
+    /// The same for new terminals that all have a code. They boot no faster than the cluster activates them.
+    pub fn start_new(plan: FleetPlan<'_>) -> Result<Self> {
+        SimulatedFleet::launch(plan, None, Some(ACTIVATING_MAX))
+    }
+
+    /// As [`SimulatedFleet::start`], over TLS, if the server's certificate has an authority.
     pub fn start_with_authority(plan: FleetPlan<'_>, authority: Option<PathBuf>) -> Result<Self> {
+        SimulatedFleet::launch(plan, authority, None)
+    }
+
+    fn launch(plan: FleetPlan<'_>, authority: Option<PathBuf>, activating_max: Option<u64>) -> Result<Self> {
         let (user, password, token, gate) = match plan.login {
             Login::Source(user, token) => (user.name.as_str(), user.password.as_str(), token, None),
             Login::Gate(from) => (GATE, "", "simulated", Some(from)),
@@ -85,6 +96,7 @@ impl SimulatedFleet {
                 ..Settings::default()
             },
             ramp: Duration::from_millis(RAMP_MILLIS_PER_TERMINAL * specs.len() as u64),
+            activating_max,
             state_dir: plan.flash,
             drain: DRAIN,
             progress_every: Duration::from_millis(500),

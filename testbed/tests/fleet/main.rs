@@ -65,6 +65,7 @@ impl Crowd {
                 ..Settings::default()
             },
             ramp: Duration::from_millis(200),
+            activating_max: None,
             state_dir,
             drain: Duration::from_secs(5),
             progress_every: Duration::from_millis(20),
@@ -111,6 +112,22 @@ async fn every_terminal_of_a_fleet_activates_and_every_heartbeat_is_accounted_fo
         assert!(session.beats.contains_key(&sequence), "{one:?} is not known to the cluster");
     }
     assert!(crowd.devices.iter().all(|device| !cluster.device(*device).cloned));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn terminals_that_are_all_due_at_once_boot_no_faster_than_they_are_activated() {
+    let crowd = Crowd::burn(3, 12).await;
+    let options = FleetOptions {
+        ramp: Duration::ZERO,
+        activating_max: Some(2),
+        progress_every: Duration::from_millis(1),
+        ..crowd.options(None)
+    };
+    let enough = |counters: &Counters| {
+        assert!(counters.booted <= counters.activations + 2, "{counters:?}");
+        counters.activations == 12
+    };
+    assert_eq!(crowd.run_until(options, enough).await.counters.booted, 12);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

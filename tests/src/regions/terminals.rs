@@ -46,6 +46,7 @@ impl Terminals {
             firmware: Arc::new(world.burned.lot_firmware.clone()),
             settings: Settings::default(),
             ramp: Duration::from_secs(1),
+            activating_max: None,
             state_dir: Some(world.dir.join("flash").join(region)),
             drain: DRAIN,
             progress_every: Duration::from_secs(1),

@@ -188,6 +188,7 @@ fn fleet(url: &str, password: &str, authority: Option<PathBuf>) -> FleetOptions 
         firmware: Arc::new(firmware),
         settings: Settings::default(),
         ramp: Duration::ZERO,
+        activating_max: None,
         state_dir: None,
         drain: Duration::ZERO,
         progress_every: PATIENCE,

@@ -142,6 +142,7 @@ impl Site {
                         ..Settings::default()
                     },
                     ramp: Duration::ZERO,
+                    activating_max: None,
                     state_dir: Some(flash.clone()),
                     drain: Duration::ZERO,
                     progress_every: Duration::from_secs(60),
