@@ -306,6 +306,7 @@ fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchRes
     let reference = license.as_ref().and_then(|license| license.reference.clone());
     let sold = FoundLicense {
         license: license.as_ref().map(|license| license.license),
+        code: license.is_none().then_some(own),
         state: license.as_ref().map(|license| license.state),
         is_void: state == CodeState::Void,
         batch: license.as_ref().map(|license| license.batch).or(issue.as_ref().map(|issue| issue.batch)),

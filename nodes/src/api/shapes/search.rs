@@ -72,6 +72,9 @@ pub struct FoundDevice {
 pub struct FoundLicense {
     /// Nothing while nobody redeemed the code.
     pub license: Option<LicenseId>,
+    /// Only while nobody redeemed the code: the id that its license will have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<LicenseId>,
     /// Nothing of a code that was not redeemed.
     pub state: Option<LicenseState>,
     /// The code was voided or replaced.
