@@ -105,7 +105,13 @@ async fn a_write_without_a_key_goes_to_one_node_only_unless_that_cannot_be_reach
 async fn a_write_without_a_key_that_a_node_may_have_done_goes_to_no_other_node() {
     let perhaps_done = || {
         let (message, what_to_do) = ("no answer in 5000 ms".to_owned(), "post the same again".to_owned());
-        let refusal = Refusal { code: RefusalCode::Unknown, message, what_to_do };
+        let refusal = Refusal {
+            code: RefusalCode::Unknown,
+            reason: String::new(),
+            rows: Vec::new(),
+            message,
+            what_to_do,
+        };
         std::future::ready((StatusCode::GATEWAY_TIMEOUT, Json(refusal)))
     };
     let first = serve(Router::new().fallback(perhaps_done)).await;

@@ -5,7 +5,7 @@ use crate::output::say;
 use anyhow::Result;
 use nodes::api::shapes::{
     AuditPage, BanPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage, FlagPage,
-    HeldPage, LicensePage, OperationPage,
+    HeldPage, LicensePage, OperationPage, SalePage, SoldCode,
 };
 use projector::view::{
     AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView,
@@ -55,6 +55,7 @@ pages! {
     HeldPage { steps: HeldStep, warning }
     LicensePage { licenses: LicenseView, warning }
     OperationPage { operations: OperationView, warning }
+    SalePage { codes: SoldCode, warning }
 }
 
 /// Reads a list up to `limit` items. `take` gets the items of each page, and returns whether to go on. Returns whether there

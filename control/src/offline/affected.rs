@@ -28,6 +28,11 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         Event::LicenseTransferred(event) => vec![event.from, event.to],
         Event::LicenseTokenRecalled(event) => vec![event.device],
         Event::LicenseRenewed(event) => owner(&event.license).into_iter().collect(),
+        Event::LicenseCancelled(event) => owner(&event.license).into_iter().collect(),
+        Event::SaleVoided(event) => {
+            let licenses = event.codes.iter().map(|code| LicenseId::from_bytes(*code.as_bytes()));
+            licenses.filter_map(|license| owner(&license)).collect()
+        }
         Event::LicenseSuspended(event) => owner(&event.license).into_iter().collect(),
         Event::LicenseResumed(event) => owner(&event.license).into_iter().collect(),
         Event::LicenseReissued(event) => owner(&event.license).into_iter().collect(),
@@ -60,6 +65,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         | Event::StationRevoked(_)
         | Event::CodesIssued(_)
         | Event::CodeVoided(_)
+        | Event::CodeReplaced(_)
         | Event::ReferenceSet(_)
         | Event::UpdateCreated(_)
         | Event::UpdatePaused(_)

@@ -36,6 +36,24 @@ pub struct CodeVoided {
     pub reason: String,
 }
 
+/// The card of an unused code is lost: that code is void, and `new` has its plan and its reference.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct CodeReplaced {
+    pub code: CodeDigest,
+    pub new: CodeDigest,
+    pub by: String,
+    pub reason: String,
+}
+
+/// What was sold is taken back: unused codes are void, and the licenses of the others are cancelled at once.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct SaleVoided {
+    /// At most [`crate::limits::CODES_PER_EVENT_MAX`].
+    pub codes: Vec<CodeDigest>,
+    pub by: String,
+    pub reason: String,
+}
+
 /// A license moves to another device, after an exchange of hardware. The former device has none any more.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseTransferred {
@@ -53,6 +71,16 @@ pub struct LicenseRenewed {
     pub license: LicenseId,
     /// The new end, not before the present one; zero is without end.
     pub expires: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+/// A license ends earlier. A renewal undoes it.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LicenseCancelled {
+    pub license: LicenseId,
+    /// Not after its present end. Zero, or a time that is past, is now.
+    pub ends: Timestamp,
     pub by: String,
     pub reason: String,
 }

@@ -41,8 +41,8 @@ pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
 pub use large_change::{LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded};
 pub use license::{
-    CodeVoided, CodesIssued, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended,
-    LicenseTokenRecalled, LicenseTransferred,
+    CodeReplaced, CodeVoided, CodesIssued, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseResumed,
+    LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, SaleVoided,
 };
 pub use naming::{ReferenceSet, UnitsLabelled};
 pub use operation::{BreakerReset, BreakerTripped, OperationOrdered, OperationSettled};
@@ -221,6 +221,9 @@ vocabulary! {
     118 => LargeChangeConfirmed since 11,
     119 => LargeChangeRejected since 11,
     120 => LargeChangeUndone since 11,
+    122 => LicenseCancelled since 11,
+    123 => SaleVoided since 11,
+    124 => CodeReplaced since 11,
     old:
 }
 

@@ -127,6 +127,22 @@ pub fn samples() -> Vec<Event> {
         LicenseResumed { license, by: "kim".into(), reason: "settled".into() }.into(),
         LicenseReissued { license, code, by: "kim".into(), reason: "lost its state".into() }.into(),
         ReferenceSet { codes: vec![code], reference: "order 4711".into(), by: "kim".into() }.into(),
+        events::vocabulary::LicenseCancelled {
+            license,
+            ends: at(5),
+            by: "kim".into(),
+            reason: "moves abroad".into(),
+        }
+        .into(),
+        events::vocabulary::SaleVoided { codes: vec![code], by: "kim".into(), reason: "refunded".into() }
+            .into(),
+        events::vocabulary::CodeReplaced {
+            code,
+            new: CodeDigest::from_bytes([19; 16]),
+            by: "kim".into(),
+            reason: "lost".into(),
+        }
+        .into(),
         DeviceActivated {
             device: device(),
             code: Some(code),

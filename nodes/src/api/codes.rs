@@ -3,9 +3,11 @@
 use super::ApiState;
 use super::extract::Write;
 use super::naming;
-use super::refusal::{Answer, Refused};
+use super::refusal::{Answer, Refused, each_row};
+use super::rows::commit_rows;
 use super::shapes::{
-    CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, RefusalCode, VoidCode,
+    CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
+    VoidCode, VoidCodes,
 };
 use super::write::{commit, commit_with, words};
 use crate::entropy::EntropyRng;
@@ -73,7 +75,7 @@ pub(super) async fn issue(
 }
 
 /// New codes; the same ones again for a request that comes again with its key.
-pub(super) fn make(state: &ApiState, seed: Option<&[u8; 32]>, count: u32) -> Vec<PlainCode> {
+fn make(state: &ApiState, seed: Option<&[u8; 32]>, count: u32) -> Vec<PlainCode> {
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let code = |number| match seed {
         Some(seed) => state.deps.keyring.made_code(seed, number),
@@ -81,6 +83,17 @@ pub(super) fn make(state: &ApiState, seed: Option<&[u8; 32]>, count: u32) -> Vec
     };
     let codes: Vec<ActivationCode> = (0..count).map(code).collect();
     codes.iter().map(|code| PlainCode(Zeroizing::new(code.to_string()))).collect()
+}
+
+/// The digest of the caller's new code, or of one that the node makes and returns.
+pub(super) fn given_or_made(
+    state: &ApiState,
+    given: Option<&PlainCode>,
+    seed: Option<&[u8; 32]>,
+) -> Result<(CodeDigest, Option<PlainCode>), Refused> {
+    let made = make(state, seed, u32::from(given.is_none())).pop();
+    let code = made.as_ref().or(given).ok_or_else(|| Refused::malformed("`code` is missing"))?;
+    Ok((digest(state, code, None)?, made))
 }
 
 fn name(state: &ApiState, key: Option<&WriteKeyed>) -> CodeBatchId {
@@ -106,6 +119,21 @@ pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<V
         return Err(Refused::declined(projector::Decline::UnknownCode));
     }
     commit(&state, key, CodeVoided { code, reason }.into()).await
+}
+
+/// Voids many codes. Each row is done or refused by itself.
+#[utoipa::path(post, path = "/v1/codes/void-many", tag = "factory", request_body = VoidCodes,
+    responses((status = 200, body = RowsDone)))]
+pub(super) async fn void_codes(
+    state: ApiState,
+    Write { body, key, .. }: Write<VoidCodes>,
+) -> Answer<RowsDone> {
+    Refused::unless_some("codes", "codes", body.codes.len(), ROWS_MAX)?;
+    let rows = each_row(body.codes, |VoidCode { code, reason }| {
+        let code = digest(&state, &code, None)?;
+        Ok((code, vec![CodeVoided { code, reason: words("reason", reason)? }.into()]))
+    })?;
+    commit_rows(&state, key, rows, projector::Decline::UnknownCode).await.map(Json)
 }
 
 /// What became of a code: whether it was redeemed, and which license it created. It is a POST, so that the code
@@ -141,8 +169,10 @@ pub(super) fn digest(
     place: Option<usize>,
 ) -> Result<CodeDigest, Refused> {
     let code: ActivationCode = code.0.parse().map_err(|e| {
-        let place = place.map_or_else(String::new, |n| format!(" number {n}, counted from 0"));
-        Refused::malformed(format!("the code{place} is no activation code: {e}"))
+        let number = place.map_or_else(String::new, |n| format!(" number {n}, counted from 0"));
+        Refused::malformed(format!("the code{number} is no activation code: {e}"))
+            .because("not_a_code")
+            .in_rows(place)
     })?;
     Ok(state.deps.keyring.code_digest(&code))
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cursor = base64url(position ‖ first 8 bytes of SHA-256("muster cursor v1\0" ‖ query ‖ position))
-//! position = u64 BE, or a name in lists that are ordered by names
+//! position = u64 BE, or a name in lists that are ordered by names, or a `Place`
 //! ```
 //!
 //! A cursor needs no secret, since a forged one only reads what the caller may read anyhow. The digest refuses the
@@ -13,6 +13,7 @@ use super::refusal::Refused;
 use super::shapes::Cursor;
 use crate::feed::LastRestore;
 use data_encoding::BASE64URL_NOPAD;
+use events::time::Timestamp;
 use sha2::{Digest, Sha256};
 
 /// Items of a page, where the request names no limit and at most.
@@ -65,6 +66,44 @@ impl PageRequest<String> {
     pub(super) fn next(&self, name: &str) -> Cursor {
         cursor(&self.query, name.as_bytes())
     }
+}
+
+/// A position in a list that has several orders.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Place {
+    /// What the list is ordered by, and the item's number.
+    pub(super) rank: (u64, u32),
+    /// The oldest state that an earlier page came from; zero if nobody asked.
+    pub(super) as_of: Timestamp,
+}
+
+impl PageRequest<Place> {
+    /// As [`PageRequest::new`], for a list that has several orders.
+    pub(super) fn ordered(
+        state: &ApiState,
+        query: String,
+        after: Option<&Cursor>,
+        limit: Option<usize>,
+    ) -> Result<Self, Refused> {
+        PageRequest::read(in_history(state, query), after, limit, place)
+    }
+
+    /// A place that has only a number is written as earlier versions do, whose nodes may get the next request.
+    pub(super) fn next(&self, Place { rank: (key, at), as_of }: Place) -> Cursor {
+        let parts = [at.into(), key, as_of.as_millis()];
+        let parts = if parts[1..] == [0, 0] { &parts[..1] } else { &parts[..] };
+        cursor(&self.query, &parts.iter().flat_map(|part| part.to_be_bytes()).collect::<Vec<_>>())
+    }
+}
+
+fn place(position: &[u8]) -> Option<Place> {
+    let parts: Vec<u64> = position.chunks(8).map(number).collect::<Option<_>>()?;
+    let (at, key, as_of) = match parts[..] {
+        [at] => (at, 0, 0),
+        [at, key, as_of] => (at, key, as_of),
+        _ => return None,
+    };
+    Some(Place { rank: (key, u32::try_from(at).ok()?), as_of: Timestamp::from_millis(as_of) })
 }
 
 impl<P: Default> PageRequest<P> {

@@ -124,8 +124,22 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
     serde_json::from_slice(bytes).or_else(|error| {
         // serde's message names the field, what was expected, and line and column.
-        read_without_nulls(bytes).ok_or_else(|| Refused::malformed(format!("body: {error}")))
+        read_without_nulls(bytes).ok_or_else(|| unreadable(bytes, &error))
     })
+}
+
+/// Names the item at fault, if the error lies within a list that is a field of the body.
+fn unreadable(bytes: &[u8], error: &serde_json::Error) -> Refused {
+    let lines_before = bytes.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
+    let end = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().saturating_sub(1);
+    // The text before the error ends too early, and its path says where.
+    let mut before = serde_json::Deserializer::from_slice(bytes.get(..end).unwrap_or(bytes));
+    let cut_off = serde_path_to_error::deserialize::<_, Value>(&mut before).err();
+    let row = cut_off.and_then(|cut_off| match cut_off.path().iter().nth(1)? {
+        serde_path_to_error::Segment::Seq { index } => Some(*index),
+        _ => None,
+    });
+    Refused::malformed(format!("body: {error}")).in_rows(row)
 }
 
 /// Some generated clients send `null` for every field that was left out.

@@ -43,6 +43,15 @@ pub(super) async fn mark_old_answers(state: ApiState, request: Request, next: Ne
     response
 }
 
+/// For a write that is computed from what this node knows: another node may have confirmed a change a moment ago.
+pub(super) async fn require_current(state: &ApiState) -> Result<(), Refused> {
+    if matches!(timeout(CATCH_UP_WITHIN, catch_up(state)).await, Ok(true)) {
+        return Ok(());
+    }
+    let what_to_do = "nothing was changed; try again, or another node";
+    Err(Refused::new(RefusalCode::Unavailable, "this node is cut off or behind", what_to_do))
+}
+
 /// A silent stream says that nothing changes. A node that is out of touch cannot know that, so it offers no stream.
 pub(super) async fn end_streams(state: ApiState, request: Request, next: Next) -> Response {
     if !is_in_touch_within(&state, CATCH_UP_WITHIN).await {

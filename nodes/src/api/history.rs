@@ -30,10 +30,11 @@ impl From<HistoryError> for Refused {
             HistoryError::MovedAway { .. } => {
                 (RefusalCode::Unavailable, "put those files back into the archive, or ask another node")
             }
-            HistoryError::TooManyDevices(_) => (
-                RefusalCode::Declined,
-                "read it from files, on a machine with the memory: `muster replay export --data DIR`",
-            ),
+            HistoryError::TooManyDevices(_) => {
+                let what_to_do =
+                    "read it from files, on a machine with the memory: `muster replay export --data DIR`";
+                return Refused::conflict("too_many_devices", error.to_string(), what_to_do);
+            }
             HistoryError::Altered { .. } | HistoryError::Unreadable(_) | HistoryError::Unfoldable(_) => {
                 (RefusalCode::Unavailable, "run `muster log verify` on this node's log")
             }

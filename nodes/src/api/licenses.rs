@@ -5,19 +5,22 @@ use super::ApiState;
 use super::codes;
 use super::extract::{Id, UnchangedSince, Write};
 use super::levels::all_know;
-use super::refusal::{Answer, Refused};
+use super::refusal::{Answer, Refused, each_row};
+use super::rows::commit_rows;
 use super::shapes::{
-    Done, LicenseDone, ReissueLicense, RenewLicense, SwitchLicense, TokenLeft, TransferLicense,
+    CancelLicense, ChangeLicenses, Done, LicenseAction, LicenseDone, LicenseRow, ROWS_MAX, ReissueLicense,
+    RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use super::write::{author_and_reason, commit_unless_changed, commit_with};
 use axum::Json;
-use events::ids::LicenseId;
+use events::ids::{CodeDigest, LicenseId};
+use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
-    Event, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
-    LicenseTransferred, WriteKeyed, WriteSubject,
+    Event, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended,
+    LicenseTokenRecalled, LicenseTransferred, WriteKeyed, WriteSubject,
 };
-use projector::view::LicenseView;
+use projector::view::{LicenseState, LicenseView};
 use projector::{Decline, Order};
 
 /// One license: its state, and what people did to it.
@@ -44,7 +47,7 @@ pub(super) async fn transfer(
     take_away(&state, key, event.into(), recall).await
 }
 
-/// Sets a later end. An expired license becomes active again.
+/// Sets a later end. An expired license becomes active again, and a cancellation is undone.
 #[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
     params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if the license has a move after this log index")),
     responses((status = 200, body = LicenseDone)))]
@@ -66,6 +69,83 @@ pub(super) async fn renew(
         false => refused,
     })?;
     answer(&state, license, done)
+}
+
+/// Ends a license now or on a date. The device gets a token that ends then, or deletes its token with its next verdict. It can
+/// redeem another code afterwards.
+#[utoipa::path(post, path = "/v1/licenses/{id}/cancel", tag = "licenses", request_body = CancelLicense,
+    params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(super) async fn cancel(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<CancelLicense>,
+) -> Answer<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let event = LicenseCancelled { license, ends: end_of_cancellation(body.ends)?, by, reason };
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    let LicenseView { device, state: now, cancellation, .. } = &done.license;
+    let token = cancellation.as_ref().filter(|_| *now == LicenseState::Expired).and_then(|cancellation| {
+        let is_recall =
+            |order: &Order| order.directive.kind == OperationKind::SuspendLicense && order.settled.is_none();
+        let is_held = state.read(|fold| fold.operations_of(device).any(is_recall));
+        is_held.then_some(TokenLeft { device: *device, recalled: true, until: cancellation.offline_until })
+    });
+    Ok(Json(LicenseDone { token, ..done }))
+}
+
+/// Elsewhere 0 is "without end", and a small number is a time in seconds. Neither must end a license at once.
+fn end_of_cancellation(ends: Option<Timestamp>) -> Result<Timestamp, Refused> {
+    const YEAR_2001: Timestamp = Timestamp::from_millis(978_307_200_000);
+    match ends {
+        Some(ends) if ends < YEAR_2001 => Err(Refused::malformed(format!(
+            "`ends` is {}, expected milliseconds since 1970 or RFC 3339; leave it out to end the license now",
+            ends.as_millis()
+        ))),
+        ends => Ok(ends.unwrap_or(Timestamp::ZERO)),
+    }
+}
+
+/// Renews, cancels, suspends and resumes many licenses. Each row is done or refused by itself.
+#[utoipa::path(post, path = "/v1/license-changes", tag = "licenses", request_body = ChangeLicenses,
+    responses((status = 200, body = RowsDone)))]
+pub(super) async fn change_licenses(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<ChangeLicenses>,
+) -> Answer<RowsDone> {
+    Refused::unless_some("changes", "licenses", body.changes.len(), ROWS_MAX)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let mut named = std::collections::BTreeSet::new();
+    let rows = each_row(body.changes, |row| match named.insert(row.license) {
+        true => Ok((
+            CodeDigest::from_bytes(*row.license.as_bytes()),
+            events_of(&state, row, by.clone(), reason.clone())?,
+        )),
+        false => Err(Refused::malformed(format!("{} appears twice", row.license))),
+    })?;
+    commit_rows(&state, key, rows, Decline::UnknownLicense).await.map(Json)
+}
+
+fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> Result<Vec<Event>, Refused> {
+    let LicenseRow { license, action, ends } = row;
+    Ok(match (action, ends) {
+        (LicenseAction::Renew, Some(expires)) => vec![LicenseRenewed { license, expires, by, reason }.into()],
+        (LicenseAction::Renew, None) => {
+            return Err(Refused::malformed("`renew` needs `ends`; 0 is without end"));
+        }
+        (LicenseAction::Cancel, _) => {
+            vec![LicenseCancelled { license, ends: end_of_cancellation(ends)?, by, reason }.into()]
+        }
+        (LicenseAction::Suspend | LicenseAction::Resume, Some(_)) => {
+            return Err(Refused::malformed("`suspend` and `resume` take no `ends`"));
+        }
+        (LicenseAction::Resume, None) => vec![LicenseResumed { license, by, reason }.into()],
+        (LicenseAction::Suspend, None) => {
+            let suspension = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
+            let owner = read(state, &license).ok().map(|license| license.device);
+            let recall = owner.map(|device| LicenseTokenRecalled { license, device, by, reason }.into());
+            [suspension].into_iter().chain(recall).collect()
+        }
+    })
 }
 
 /// No lease is given until it is resumed, and the device deletes the token that it holds with its next verdict. `token` says until
@@ -98,7 +178,7 @@ pub(super) async fn resume(
     commit(&state, key, license, LicenseResumed { license, by, reason }.into()).await
 }
 
-/// Another code for the same license on the same device, after the device lost its state. Codes travel in plain text inside
+/// Another code for the same license on the same device, after its card was lost. The former code is void. Codes travel in plain text inside
 /// TLS; the log holds only their keyed digests.
 #[utoipa::path(post, path = "/v1/licenses/{id}/reissue", tag = "licenses", request_body = ReissueLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
@@ -108,12 +188,7 @@ pub(super) async fn reissue(
     Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
 ) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let made = match &body.code {
-        Some(_) => None,
-        None => codes::make(&state, seed.as_deref(), 1).pop(),
-    };
-    let code = made.as_ref().or(body.code.as_ref()).ok_or_else(|| Refused::malformed("`code` is missing"))?;
-    let code = codes::digest(&state, code, None)?;
+    let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
     let event = LicenseReissued { license, code, by, reason };
     let Json(done) = commit(&state, key, license, event.into()).await?;
     Ok(Json(LicenseDone { code: made, ..done }))

@@ -9,6 +9,7 @@ use super::limits;
 use super::refusal::Refused;
 use super::shapes::LiveEvent;
 use crate::feed::{ChangeFeed, FeedContent, FeedEntry, FeedSubscription, LastRestore, index_of};
+use crate::shared_projector::SharedProjector;
 use axum::Extension;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, Sse};
@@ -72,12 +73,14 @@ pub(super) async fn events(
         state.caught_up(index_of(after)).await;
     }
     let stopping = state.stopping.clone();
-    let stream = watch(state.deps.projector.feed(), after, place, stopping);
+    let stream = watch(state.deps.projector.feed(), state.deps.projector.clone(), after, place, stopping);
     Ok((UNBUFFERED, Sse::new(stream.map(Ok::<_, Infallible>))).into_response())
 }
 
 /// The stream of one watcher.
 struct Watcher {
+    /// It knows the references of licenses.
+    projector: SharedProjector,
     /// The index after which it begins, if the request names none.
     begins_after: Option<LogIndex>,
     /// Kept changes, which are sent before live ones.
@@ -95,6 +98,7 @@ struct Watcher {
 /// the server's stream is not polled.
 fn watch<P: Send + 'static>(
     feed: &ChangeFeed,
+    projector: SharedProjector,
     after: Option<LogIndex>,
     place: P,
     stopping: CancellationToken,
@@ -107,7 +111,7 @@ fn watch<P: Send + 'static>(
     let reset = subscribed.gap.or(of_another_log).or(doubted);
     let begins_after = after.is_none().then_some(subscribed.applied);
     let FeedSubscription { kept, live, restore, .. } = subscribed;
-    let mut watcher = Watcher { begins_after, kept, live, reset, seen, restore, cut: false };
+    let mut watcher = Watcher { projector, begins_after, kept, live, reset, seen, restore, cut: false };
     let (events, handed_on) = mpsc::channel(UNREAD_MAX);
     tokio::spawn(async move {
         let _place = place;
@@ -167,8 +171,10 @@ impl Watcher {
         match &changed.content {
             FeedContent::Changes { stamp, changes } => {
                 self.seen = changed.index;
-                let event =
-                    LiveEvent::Changes { index: changed.index, stamp: *stamp, changes: changes.clone() };
+                let changes = self
+                    .projector
+                    .read(|fold| changes.iter().map(|change| fold.with_reference(change)).collect());
+                let event = LiveEvent::Changes { index: changed.index, stamp: *stamp, changes };
                 sse_event(&event, Some(self.restore.id_of(changed.index)))
             }
             FeedContent::Leadership { leader, term } => {
@@ -232,7 +238,11 @@ mod tests {
         after: Option<LogIndex>,
         place: P,
     ) -> Pin<Box<dyn Stream<Item = Event>>> {
-        Box::pin(watch(feed, after, place, CancellationToken::new()))
+        Box::pin(watch(feed, empty_fold(), after, place, CancellationToken::new()))
+    }
+
+    fn empty_fold() -> SharedProjector {
+        SharedProjector::new(projector::Projector::new())
     }
 
     fn text(event: &Event) -> String {
@@ -276,7 +286,7 @@ mod tests {
     #[tokio::test]
     async fn a_stopping_node_ends_every_stream_and_a_client_that_leaves_frees_its_place() {
         let (feed, stopping) = (ChangeFeed::default(), CancellationToken::new());
-        let mut watcher = Box::pin(watch(&feed, Some(0), (), stopping.clone()));
+        let mut watcher = Box::pin(watch(&feed, empty_fold(), Some(0), (), stopping.clone()));
         stopping.cancel();
         assert!(watcher.next().await.is_none());
         let (place, left) = oneshot::channel();

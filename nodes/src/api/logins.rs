@@ -41,7 +41,7 @@ pub(super) async fn revoke(
     let name = words("name", bare(&body.name).to_owned())?;
     if name.eq_ignore_ascii_case(&caller.name) {
         let why = "nobody may revoke the own login: there might be no admin left";
-        return Err(Refused::new(RefusalCode::Declined, why, "ask another admin"));
+        return Err(Refused::new(RefusalCode::Declined, why, "ask another admin").because("own_login"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let is_token = state.deps.config.api.tokens.iter().any(|token| token.name.eq_ignore_ascii_case(&name));

@@ -4,7 +4,7 @@
 use super::ApiState;
 use super::extract::{Id, Write};
 use super::refusal::{Answer, Refused};
-use super::shapes::{AddMember, DeclareRestore, Done, RefusalCode, RemoveMember};
+use super::shapes::{AddMember, DeclareRestore, Done, RemoveMember};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{MEMBERS_MAX, is_address};
 use crate::leader::after_restore::new_generation;
@@ -30,11 +30,11 @@ pub(super) async fn add(
     {
         let why = format!("node {id} is a member already: {} at {}", known.name, known.address);
         let what_to_do = "lay the new node out with an id that no member ever had";
-        return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
+        return Err(Refused::conflict("member_conflict", why, what_to_do));
     }
     if members.len() >= MEMBERS_MAX && members.iter().all(|member| member.id != id) {
         let why = format!("a cluster has at most {MEMBERS_MAX} members");
-        return Err(Refused::new(RefusalCode::Declined, why, "remove one first"));
+        return Err(Refused::conflict("too_many_members", why, "remove one first"));
     }
     let (by, reason) = author_and_reason(&caller, by, reason)?;
     let place = MemberPlace { name: words("name", name)?, region, address, votes };
@@ -56,7 +56,7 @@ pub(super) async fn remove(
     let voters = state.deps.roster.voters();
     if voters.contains(&node) && voters.len() == 1 {
         let why = format!("node {node} is the only one that votes");
-        return Err(Refused::new(RefusalCode::Declined, why, "add another member first"));
+        return Err(Refused::conflict("last_voter", why, "add another member first"));
     }
     let (by, reason) = author_and_reason(&caller, remove.by, remove.reason)?;
     commit(&state, key, MemberRemoved { node, by, reason }.into()).await

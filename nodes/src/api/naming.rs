@@ -3,8 +3,12 @@
 use super::ApiState;
 use super::codes::digest;
 use super::extract::{Id, QueryParams, Write};
-use super::refusal::{Answer, Refused};
-use super::shapes::{DeviceLabel, Done, LabelUnits, PartialNaming, ReferToCodes, ReferToLicense};
+use super::refusal::{Answer, Refused, each_row};
+use super::rows::commit_rows;
+use super::shapes::{
+    DeviceLabel, Done, LabelUnits, PartialNaming, ROWS_MAX, ReferToCodes, ReferToLicense, ReferenceRow,
+    RowsDone, SetReferences,
+};
 use super::steering::name_unknown;
 use super::unknown_items;
 use super::write::{author, commit};
@@ -18,9 +22,6 @@ use events::vocabulary::{Event, ReferenceSet, UnitsLabelled, WriteKeyed};
 use projector::Decline;
 use serde::Deserialize;
 use utoipa::IntoParams;
-
-/// Codes of one request: their body is small.
-const CODES_MAX: usize = 1_000;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -39,7 +40,7 @@ pub(super) async fn label(
 ) -> Result<Response, Refused> {
     within("labels", body.labels.len(), LABELS_PER_EVENT_MAX)?;
     let label = |DeviceLabel { device, label }| Ok(UnitLabel { device, label: name("label", label)? });
-    let labels: Vec<_> = body.labels.into_iter().map(label).collect::<Result<_, Refused>>()?;
+    let labels = each_row(body.labels, label)?;
     let by = author(&caller, body.by)?;
     let devices: Vec<_> = labels.iter().map(|unit| unit.device).collect();
     let unknown = unknown_items::devices(&state, &devices).await;
@@ -59,16 +60,37 @@ pub(super) async fn refer_to_codes(
     QueryParams(query): QueryParams<NamingQuery>,
     Write { body, caller, key, .. }: Write<ReferToCodes>,
 ) -> Result<Response, Refused> {
-    within("codes", body.codes.len(), CODES_MAX)?;
+    within("codes", body.codes.len(), ROWS_MAX)?;
     let codes = body.codes.iter().enumerate().map(|(n, code)| digest(&state, code, Some(n)));
     let codes: Vec<_> = codes.collect::<Result<_, _>>()?;
     let (reference, by) = (name("reference", body.reference)?, author(&caller, body.by)?);
     let unknown = unknown_items::codes(&state, &codes).await;
     if !unknown.is_empty() && query.skip_unknown != Some(true) {
-        return Err(Refused::declined(Decline::UnknownCode));
+        return Err(Refused::declined(Decline::UnknownCode).in_rows(unknown));
     }
     let event = known(codes, &unknown).map(|codes| ReferenceSet { codes, reference, by }.into());
     commit_known(&state, key, event, unknown).await
+}
+
+/// Sets or erases the references of many codes or licenses, each its own.
+#[utoipa::path(post, path = "/v1/references", tag = "licenses", request_body = SetReferences,
+    responses((status = 200, body = RowsDone)))]
+pub(super) async fn set_references(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<SetReferences>,
+) -> Answer<RowsDone> {
+    within("references", body.references.len(), ROWS_MAX)?;
+    let by = author(&caller, body.by)?;
+    let rows = each_row(body.references, |ReferenceRow { code, license, reference }| {
+        let code = match (code, license) {
+            (Some(code), None) => digest(&state, &code, None)?,
+            (None, Some(license)) => CodeDigest::from_bytes(*license.as_bytes()),
+            _ => return Err(Refused::malformed("expected `code` or `license`, and not both")),
+        };
+        let reference = name("reference", reference)?;
+        Ok((code, vec![ReferenceSet { codes: vec![code], reference, by: by.clone() }.into()]))
+    })?;
+    commit_rows(&state, key, rows, Decline::UnknownCode).await.map(Json)
 }
 
 /// Sets or erases the reference of a license, such as an order number.

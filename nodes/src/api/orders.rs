@@ -45,6 +45,9 @@ pub struct OrderedDevice {
     /// None if the log refused it. A duplicate, too, if the device stood already as the order wants it.
     pub done: Option<OrderAnswer>,
     pub refused: Option<String>,
+    /// As `reason` of a refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// Orders an operation for a device; it obeys with its next verdict.
@@ -83,16 +86,21 @@ pub(super) async fn order_many(
     let results = devices.into_iter().zip(&outcomes);
     let answers = state.read(|fold| {
         let answers = results.map(|(device, outcome)| match answer(index, outcome) {
-            Ok(done) => OrderedDevice { device, done: Some(done), refused: None },
+            Ok(done) => OrderedDevice { device, done: Some(done), refused: None, reason: None },
             Err(Refused(refusal)) => {
                 let known = fold.slot_of(&device).and_then(|slot| fold.device(slot));
                 let stands = known.map(|known| known.legitimacy());
                 if *outcome == Outcome::Declined(Decline::NotApplicable) && stands_so(fold, &order, stands) {
                     let done = OrderAnswer { index, directive: None, duplicate: true };
-                    return OrderedDevice { device, done: Some(done), refused: None };
+                    return OrderedDevice { device, done: Some(done), refused: None, reason: None };
                 }
                 let stands = stands.map_or_else(String::new, |stands| format!("; it is {stands}"));
-                OrderedDevice { device, done: None, refused: Some(refusal.message + &stands) }
+                OrderedDevice {
+                    device,
+                    done: None,
+                    refused: Some(refusal.message + &stands),
+                    reason: Some(refusal.reason),
+                }
             }
         });
         answers.collect()

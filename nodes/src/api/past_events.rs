@@ -53,7 +53,7 @@ pub(super) async fn past_events(
         let read = changed.last().map(|last| last.index);
         changed.extend(subscribed.kept.into_iter().filter(|kept| Some(kept.index) > read));
     }
-    let events = changed.iter().filter_map(|changed| event(changed)).take(limit + 1).collect();
+    let events = changed.iter().filter_map(|changed| event(&state, changed)).take(limit + 1).collect();
     Ok(Json(PastEventPage { restored_at: restore.at, ..page(events, limit, is_all) }))
 }
 
@@ -86,10 +86,12 @@ impl Part {
     }
 }
 
-fn event(changed: &FeedEntry) -> Option<LiveEvent> {
+fn event(state: &ApiState, changed: &FeedEntry) -> Option<LiveEvent> {
     match &changed.content {
         FeedContent::Changes { stamp, changes } => {
-            Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes: changes.clone() })
+            let changes =
+                state.read(|fold| changes.iter().map(|change| fold.with_reference(change)).collect());
+            Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes })
         }
         FeedContent::Leadership { .. } | FeedContent::Replaced | FeedContent::Restored(_) => None,
     }

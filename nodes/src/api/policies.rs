@@ -56,7 +56,7 @@ pub(super) async fn adopt(
         let what_to_do = "look at the open flags first (`muster flag list`), or begin with simulate = true; with \
                           `beyond_breaker` (`muster policy adopt --beyond-breaker`) they are adopted all the same, and the \
                           breaker holds what is too much";
-        return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
+        return Err(Refused::conflict("beyond_breaker", why, what_to_do));
     }
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
     let event = PoliciesAdopted { text: body.text, by, reason }.into();

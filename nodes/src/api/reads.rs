@@ -4,10 +4,11 @@
 use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams};
+use super::listing::{LOOKED_AT_MAX, ListedPage, Listing, Of};
 use super::refusal::{Answer, Refused};
 use super::shapes::{
-    CodePage, Cursor, DeviceDetail, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicensePage, LicenseQuery,
-    LotPage, OperationPage, OperationQuery, PageQuery, SourcePage, Story,
+    CodePage, Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicenseOrder,
+    LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage, Story,
 };
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
@@ -15,19 +16,17 @@ use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
-use projector::names::same;
+use events::vocabulary::shared::Legitimacy;
+use projector::names::{same, unknown};
 use projector::view::{Charts, FlagSubject, LicenseView, OperationView, StationView};
 use projector::{DeviceView, Flag, Order, Projector};
 
-/// Items that one page looks at, matching or not, in one read of the fold.
-const LOOKED_AT_MAX: usize = 4_000;
-/// A page of devices or licenses reads the fold at most this often, and apply runs in between. So a rare condition is
-/// found among a quarter of a million.
-const PARTS_OF_A_PAGE: usize = 64;
 /// Devices per read of the fold, where only their rows (what heartbeats touch) are looked at.
 const ROWS_AT_ONCE: u32 = 16_384;
 /// Orders of one device in its detail; the list of operations has them all.
 const OPERATIONS_SHOWN: usize = 100;
+const NOBODY_IS_RETIRED: &str =
+    "this version retires no device; `muster license list --cancelled` shows the customers who left";
 
 /// Devices, narrowed by any conditions, page by page.
 #[utoipa::path(get, path = "/v1/devices", tag = "devices", params(DeviceQuery),
@@ -37,44 +36,79 @@ pub(super) async fn devices(
     QueryParams(query): QueryParams<DeviceQuery>,
 ) -> Answer<DevicePage> {
     let DeviceQuery { legitimacy, lot, source, flag, license, silent, region, .. } = &query;
+    let DeviceQuery {
+        label,
+        reference,
+        firmware,
+        firmware_below,
+        may_play,
+        changed_since,
+        order,
+        descending,
+        ..
+    } = &query;
     let name =
         format!("devices {legitimacy:?} {lot:?} {source:?} {flag:?} {license:?} {silent:?} {region:?}");
-    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
-    let part = |fold: &Projector, ask: &PageRequest| {
-        let all = ask.numbers().map_while(|slot| fold.device(slot));
-        page(ask, all.map(|device| wanted(fold, &query, &device).then(|| device.summary())))
+    let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
+    let ask = PageRequest::ordered(&state, name + &if_given(later), query.after.as_ref(), query.limit)?;
+    let changed_at: Of<_> = |fold, slot| fold.device(slot)?.changed_at();
+    let key: Option<Of<u64>> = match order {
+        None | Some(DeviceOrder::Imported) => None,
+        Some(DeviceOrder::Changed) => {
+            Some(|fold, slot| millis(fold.device(slot).and_then(|it| it.changed_at())))
+        }
+        Some(DeviceOrder::LastHeard) => {
+            Some(|fold, slot| millis(fold.device(slot).map(|it| it.last_heard())))
+        }
+        Some(DeviceOrder::Firmware) => {
+            Some(|fold, slot| fold.device(slot).map_or(0, |it| it.firmware().into()))
+        }
     };
-    let (devices, next) = in_parts(&state, ask, part).await;
+    let listing = state.read(|fold| {
+        let among = match (label, reference) {
+            (Some(label), _) => Some(fold.devices_with_label(label).collect()),
+            (None, Some(reference)) => {
+                Some(fold.licenses_with_reference(reference).map(|(_, slot)| slot).collect())
+            }
+            (None, None) => None,
+        };
+        let (stamp, count, descending) = (fold.stamp(), fold.counts().burned, *descending == Some(true));
+        Listing { ask, stamp, count, among, key, descending, changed_since: *changed_since, changed_at }
+    });
+    let device = |fold: &Projector, slot| {
+        fold.device(slot).filter(|it| wanted(fold, &query, it)).map(|it| it.summary())
+    };
+    let ListedPage { items: devices, next, as_of } = listing.page(&state, device).await;
+    let unknown_reference = unknown_reference(&state, reference.as_deref(), (&devices, &query.after)).await;
     let warning = of_empty_page(&state, (&devices, &query.after), |fold| {
+        let is_unknown = |label: &&String| fold.devices_with_label(label).next().is_none();
         [
             lot.and_then(|lot| fold.unknown_name(&FlagSubject::Lot(lot))),
             source.as_ref().and_then(|source| fold.unknown_source(source)),
             region.as_ref().and_then(|region| unknown_names::region(&state, fold, region)),
+            label.as_ref().filter(is_unknown).and_then(|label| unknown("label", label, [])),
+            unknown_reference,
+            (*legitimacy == Some(Legitimacy::Retired)).then(|| NOBODY_IS_RETIRED.to_owned()),
         ]
     });
-    Ok(Json(DevicePage { devices, next, warning }))
+    Ok(Json(DevicePage { devices, next, as_of, warning }))
 }
 
-/// Fills a page from several reads of the fold, each of which gives a [`page`].
-async fn in_parts<T>(
+/// Conditions that earlier versions lack, as a part of a query's name. Without them their nodes and these share cursors.
+fn if_given(conditions: impl std::fmt::Debug) -> String {
+    Some(format!(" {conditions:?}")).filter(|text| text.contains("Some")).unwrap_or_default()
+}
+
+fn millis(time: Option<Timestamp>) -> u64 {
+    time.map_or(0, Timestamp::as_millis)
+}
+
+async fn unknown_reference<T>(
     state: &ApiState,
-    mut ask: PageRequest,
-    part: impl Fn(&Projector, &PageRequest) -> (Vec<T>, Option<Cursor>),
-) -> (Vec<T>, Option<Cursor>) {
-    let (mut items, mut next) = (Vec::new(), None);
-    for _ in 0..PARTS_OF_A_PAGE {
-        let (some, after_them) = state.read(|fold| part(fold, &ask));
-        ask.limit -= some.len();
-        items.extend(some);
-        next = after_them;
-        if next.is_none() || ask.limit == 0 {
-            break;
-        }
-        // The page is not full, so nothing was left out.
-        ask.from += LOOKED_AT_MAX as u64;
-        tokio::task::yield_now().await;
-    }
-    (items, next)
+    reference: Option<&str>,
+    (items, after): (&[T], &Option<Cursor>),
+) -> Option<String> {
+    unknown_names::reference(state, reference.filter(|_| items.is_empty() && after.is_none())?).await
 }
 
 fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> bool {
@@ -91,6 +125,15 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
         && query.license.is_none_or(|wanted| license() == Some(wanted))
         && query.silent.is_none_or(|wanted| device.is_silent() == wanted)
         && query.region.as_ref().is_none_or(|wanted| device.region() == Some(wanted.as_str()))
+        && query
+            .reference
+            .as_ref()
+            .is_none_or(|wanted| device.reference().is_some_and(|own| same(own, wanted)))
+        && query.firmware.is_none_or(|wanted| device.firmware() == wanted)
+        && query
+            .firmware_below
+            .is_none_or(|limit| device.last_heard() != Timestamp::ZERO && device.firmware() < limit)
+        && query.may_play.is_none_or(|wanted| device.service().may_play == wanted)
 }
 
 /// One device as it stands: session, license, flags, its latest orders.
@@ -219,7 +262,7 @@ pub(super) async fn operations(
     Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
 }
 
-/// Licenses in the order in which they were created.
+/// Licenses, narrowed by any conditions, page by page.
 #[utoipa::path(get, path = "/v1/licenses", tag = "licenses", params(LicenseQuery),
     responses((status = 200, body = LicensePage)))]
 pub(super) async fn licenses(
@@ -228,7 +271,9 @@ pub(super) async fn licenses(
 ) -> Answer<LicensePage> {
     let LicenseQuery { state: wanted, reseller, device, batch, reference, ends_before, .. } = &query;
     let name = format!("licenses {wanted:?} {reseller:?} {device:?} {batch:?} {reference:?} {ends_before:?}");
-    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
+    let LicenseQuery { cancelled, changed_since, order, descending, .. } = &query;
+    let name = name + &if_given((cancelled, changed_since, order, descending));
+    let ask = PageRequest::ordered(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |license: &LicenseView| {
         wanted.is_none_or(|wanted| license.state == wanted)
             && reseller.as_ref().is_none_or(|wanted| same(&license.reseller, wanted))
@@ -237,23 +282,30 @@ pub(super) async fn licenses(
                 .as_ref()
                 .is_none_or(|wanted| license.reference.as_ref().is_some_and(|own| same(own, wanted)))
             && ends_before.is_none_or(|end| license.expires != Timestamp::ZERO && license.expires < end)
+            && cancelled.is_none_or(|wanted| license.cancellation.is_some() == wanted)
     };
-    let part = |fold: &Projector, ask: &PageRequest| {
-        if let Some(device) = device {
-            let own = fold.slot_of(device).and_then(|slot| fold.device(slot)).and_then(|view| view.license());
-            let own = own.and_then(|license| fold.license(&license)).filter(is_wanted);
-            return (own.into_iter().collect(), None);
-        }
-        let all = ask.numbers().map_while(|at| fold.license_numbered(at));
-        page(ask, all.map(|license| is_wanted(&license).then_some(license)))
+    let key: Option<Of<u64>> = match order {
+        None | Some(LicenseOrder::Created) => None,
+        Some(LicenseOrder::Changed) => Some(|fold, at| millis(fold.license_changed_at(at))),
+        // Zero, which is without end, becomes the highest number.
+        Some(LicenseOrder::Expires) => Some(|fold, at| fold.license_expires(at).as_millis().wrapping_sub(1)),
     };
-    let (licenses, next) = in_parts(&state, ask, part).await;
-    let unknown_reference = match reference {
-        Some(reference) if licenses.is_empty() && query.after.is_none() => {
-            unknown_names::reference(&state, reference).await
-        }
-        Some(_) | None => None,
-    };
+    let listing = state.read(|fold| {
+        let of_device = |device| fold.license_number(&fold.device(fold.slot_of(device)?)?.license()?);
+        let among = match (device, reference) {
+            (Some(device), _) => Some(Vec::from_iter(of_device(device))),
+            (None, Some(reference)) => {
+                Some(fold.licenses_with_reference(reference).map(|(at, _)| at).collect())
+            }
+            (None, None) => None,
+        };
+        let (stamp, count, descending) = (fold.stamp(), fold.license_count(), *descending == Some(true));
+        let (changed_since, changed_at) = (*changed_since, Projector::license_changed_at);
+        Listing { ask, stamp, count, among, key, descending, changed_since, changed_at }
+    });
+    let ListedPage { items: licenses, next, as_of } =
+        listing.page(&state, |fold, at| fold.license_numbered(at).filter(is_wanted)).await;
+    let unknown_reference = unknown_reference(&state, reference.as_deref(), (&licenses, &query.after)).await;
     let warning = of_empty_page(&state, (&licenses, &query.after), |fold| {
         [
             unknown_names::device(fold, *device),
@@ -262,7 +314,7 @@ pub(super) async fn licenses(
             unknown_reference,
         ]
     });
-    Ok(Json(LicensePage { licenses, next, warning }))
+    Ok(Json(LicensePage { licenses, next, as_of, warning }))
 }
 
 /// Lots and their stations.

@@ -1,4 +1,4 @@
-//! Why a request was refused, as it goes out: a status, a code, what happened, and what to do.
+//! Why a request was refused, as it goes out: a status, a code, a reason, what happened, and what to do.
 
 use super::shapes::{Refusal, RefusalCode};
 use crate::proposer::ProposeError;
@@ -17,7 +17,23 @@ pub struct Refused(pub Refusal);
 
 impl Refused {
     pub(super) fn new(code: RefusalCode, message: impl Into<String>, what_to_do: impl Into<String>) -> Self {
-        Refused(Refusal { code, message: message.into(), what_to_do: what_to_do.into() })
+        let (reason, rows) = (name_of(code).to_ascii_lowercase(), Vec::new());
+        Refused(Refusal { code, reason, rows, message: message.into(), what_to_do: what_to_do.into() })
+    }
+
+    /// The state does not allow it, for a reason that the node finds without the log.
+    pub(super) fn conflict(reason: &str, message: impl Into<String>, what_to_do: impl Into<String>) -> Self {
+        Refused::new(RefusalCode::Declined, message, what_to_do).because(reason)
+    }
+
+    /// With a reason that says more than the code. `docs/api.md` lists those that a shop meets.
+    pub(super) fn because(self, reason: &str) -> Self {
+        Refused(Refusal { reason: reason.to_owned(), ..self.0 })
+    }
+
+    /// With the places of the items at fault.
+    pub(super) fn in_rows(self, rows: impl IntoIterator<Item = usize>) -> Self {
+        Refused(Refusal { rows: rows.into_iter().collect(), ..self.0 })
     }
 
     pub(super) fn malformed(message: impl Into<String>) -> Self {
@@ -87,7 +103,11 @@ impl Refused {
             Decline::UnknownLicense => "check the id: `muster license show --device …`",
             Decline::LicenseElsewhere => "look who has it: `muster license show …`",
             Decline::LicenseEnded => "renew it first: `muster license renew …`",
-            Decline::EndsLater => "give an end that is not before the present one",
+            Decline::EndsLater => "give an end that is not before the present one, or cancel the license",
+            Decline::EndsEarlier => "give an end that is not after the present one, or renew the license",
+            Decline::CodeVoid => {
+                "look at what else was sold under its reference: `muster code list --reference …`"
+            }
             Decline::DeviceLicensed => "choose a device without a license that holds",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::UnknownFlag => "check the id: `muster flag list`",
@@ -100,7 +120,7 @@ impl Refused {
             _ => "look at the present state; nothing was changed",
         };
         let code = if decline == Decline::KeyReused { RefusalCode::KeyReused } else { RefusalCode::Declined };
-        Refused::new(code, decline.to_string(), what_to_do)
+        Refused::new(code, decline.to_string(), what_to_do).because(&name_of(decline))
     }
 
     fn status(&self) -> StatusCode {
@@ -118,6 +138,20 @@ impl Refused {
             RefusalCode::Unknown => StatusCode::GATEWAY_TIMEOUT,
         }
     }
+}
+
+/// The name of a variant in JSON.
+fn name_of(variant: impl serde::Serialize) -> String {
+    serde_json::to_value(variant).unwrap_or_default().as_str().unwrap_or_default().to_owned()
+}
+
+/// Reads each item of a request's list. A refusal names the item's row.
+pub(super) fn each_row<T, U>(
+    items: impl IntoIterator<Item = T>,
+    mut read: impl FnMut(T) -> Result<U, Refused>,
+) -> Result<Vec<U>, Refused> {
+    let read = |(row, item)| read(item).map_err(|refused| refused.in_rows([row]));
+    items.into_iter().enumerate().map(read).collect()
 }
 
 impl IntoResponse for Refused {

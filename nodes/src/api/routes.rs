@@ -6,8 +6,8 @@ use super::shapes::RefusalCode;
 use super::{
     ApiState, access, audit, bans, breaker, cases, clock_times, cluster, codes, connections, evidence,
     factory, findings, freshness, health, held_steps, import, licenses, live, logins, members, metrics,
-    naming, openapi, orders, own_writes, past_events, policies, reads, report, scenarios, search, status,
-    steering, unread_body, updates, whole_story,
+    naming, openapi, orders, own_writes, past_events, policies, reads, report, sales, scenarios, search,
+    status, steering, unread_body, updates, whole_story,
 };
 use crate::config::Right;
 use axum::Router;
@@ -90,7 +90,15 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (
             Right::Support,
             Bounds::Small,
-            group![search::search, reads::device, reads::story, cases::list, cases::show, bans::list],
+            group![
+                search::search,
+                reads::device,
+                reads::story,
+                cases::list,
+                cases::show,
+                bans::list,
+                sales::list
+            ],
         ),
         (
             Right::Look,
@@ -117,7 +125,10 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 licenses::renew,
                 licenses::suspend,
                 licenses::resume,
-                licenses::reissue
+                licenses::reissue,
+                licenses::cancel,
+                sales::replace,
+                sales::void
             ],
         ),
         (
@@ -159,6 +170,9 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         ),
         (Right::Void, Bounds::Small, group![codes::void]),
         (Right::Name, Bounds::Small, group![naming::label, naming::refer_to_codes, naming::refer_to_license]),
+        (Right::Name, Bounds::BySize, group![naming::set_references]),
+        (Right::Void, Bounds::BySize, group![codes::void_codes]),
+        (Right::License, Bounds::BySize, group![licenses::change_licenses]),
         (Right::Provision, Bounds::Large, group![import::manifest]),
         (Right::Sell, Bounds::BySize, group![codes::issue]),
         // They may list thousands of devices.

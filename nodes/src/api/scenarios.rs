@@ -161,8 +161,8 @@ fn judge(
 fn not_tested(error: HistoryError) -> Refused {
     let Refused(refusal) = error.into();
     let (why, what_to_do) = (refusal.message, refusal.what_to_do);
-    Refused::new(
-        RefusalCode::Declined,
+    Refused::conflict(
+        "not_tested",
         format!("nothing was tested: {why}"),
         format!("{what_to_do}; or {UNTESTED}"),
     )
@@ -181,7 +181,7 @@ pub(super) async fn allow(
     let unknown = allow.until.and_then(|_| state.read(|fold| fold.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as flags and `muster device explain` show it";
-        return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
+        return Err(Refused::conflict("unknown_subject", why, what_to_do));
     }
     let subject = subject.to_string();
     let (by, reason) = author_and_reason(&caller, Some(allow.by), allow.reason)?;

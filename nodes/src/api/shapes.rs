@@ -24,6 +24,7 @@ mod naming;
 mod pages;
 mod reaction;
 mod regions;
+mod sales;
 mod scenarios;
 mod search;
 mod troubles;
@@ -44,6 +45,7 @@ pub use naming::*;
 pub use pages::*;
 pub use reaction::*;
 pub use regions::*;
+pub use sales::*;
 pub use scenarios::*;
 pub use search::*;
 pub use troubles::*;
@@ -64,6 +66,12 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
     pub code: RefusalCode,
+    /// More exactly than `code`, such as `license_ended`. Later versions may add reasons; earlier ones give none.
+    #[serde(default)]
+    pub reason: String,
+    /// The places of the items at fault in the request's list, counted from 0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rows: Vec<usize>,
     pub message: String,
     pub what_to_do: String,
 }

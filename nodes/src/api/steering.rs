@@ -93,7 +93,7 @@ pub(super) async fn push(
         }
         let what_to_do =
             "nothing is left to begin; `muster update retry …` offers it again to those that failed";
-        Refused::new(RefusalCode::Declined, "the rollout is in its last phase", what_to_do)
+        Refused::conflict("last_phase", "the rollout is in its last phase", what_to_do)
     })
 }
 
@@ -199,8 +199,9 @@ pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refu
     if !refused.is(Decline::UnknownDevice) {
         return refused;
     }
-    let unknown: Vec<_> = state.read(|fold| {
-        devices.iter().filter(|device| fold.slot_of(device).is_none()).map(ToString::to_string).collect()
+    let (rows, unknown): (Vec<_>, Vec<_>) = state.read(|fold| {
+        let unknown = devices.iter().enumerate().filter(|(_, device)| fold.slot_of(device).is_none());
+        unknown.map(|(row, device)| (row, device.to_string())).unzip()
     });
     if unknown.is_empty() {
         return refused;
@@ -209,5 +210,5 @@ pub(super) fn name_unknown(state: &ApiState, devices: &[DeviceId], refused: Refu
     let more = if unknown.len() > UNKNOWN_NAMED_MAX { ", …" } else { "" };
     let why = format!("{} of {} devices are unknown: {named}{more}", unknown.len(), devices.len());
     let what_to_do = "nothing was changed; correct these ids, or import the manifest of these devices first";
-    Refused::new(RefusalCode::Declined, why, what_to_do)
+    Refused::conflict("unknown_device", why, what_to_do).in_rows(rows)
 }

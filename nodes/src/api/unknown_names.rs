@@ -35,6 +35,9 @@ pub(super) fn region(state: &ApiState, fold: &Projector, region: &RegionName) ->
 
 /// Nothing if a code has this reference, redeemed or not.
 pub(super) async fn reference(state: &ApiState, reference: &str) -> Option<String> {
+    if state.read(|fold| fold.codes_with_reference(reference, 0).next().is_some()) {
+        return None;
+    }
     let sought = SearchWords::new(reference)?;
     let alike = |fold: &Projector, from, count| {
         let hits = fold.references_almost_like(&sought, from, count)?;

@@ -1,6 +1,8 @@
 //! Requests that are answered before their body was read. On HTTP/1 the connection cannot be used any more, and the
-//! answer must say so: otherwise the client's next request fails with "server disconnected".
+//! answer must say so: otherwise the client's next request fails with "server disconnected". On HTTP/2 the
+//! stream is reset, which RFC 9113, 8.1 allows, but curl then drops the answer. So the stream stays open for a while.
 
+use super::routes::LARGE_BODY_BYTES_MAX;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{CONNECTION, EXPECT};
@@ -20,21 +22,34 @@ use std::time::Duration;
 /// arrived already.
 const REST_BYTES_MAX: usize = 1024 * 1024;
 const REST_WITHIN: Duration = Duration::from_millis(100);
+/// On HTTP/2 a larger or slower body may go on for this long after the answer.
+const STREAM_KEPT: Duration = Duration::from_secs(2);
 
 /// Discards the rest of a refused request, or announces that the connection ends.
 pub(super) async fn read_away_or_close(request: Request, next: Next) -> Response {
-    if request.version() > Version::HTTP_11 || request.body().is_end_stream() {
+    if request.body().is_end_stream() {
         return next.run(request).await;
     }
     // Reading would tell a client that sent `Expect: 100-continue` to send its body.
     let waits = request.headers().contains_key(EXPECT);
+    let has_streams = request.version() > Version::HTTP_11;
     let left = Arc::new(Mutex::new(None));
     let lent = left.clone();
     let response =
         next.run(request.map(|body| Body::new(BorrowedBody { body: Some(body), left: lent }))).await;
-    let Some(rest) = left.lock().take() else { return response };
-    let is_read = !waits && tokio::time::timeout(REST_WITHIN, read_away(rest)).await.unwrap_or(false);
-    if is_read { response } else { closing(response) }
+    let Some(mut rest) = left.lock().take() else { return response };
+    let is_read = !waits
+        && tokio::time::timeout(REST_WITHIN, read_away(&mut rest, REST_BYTES_MAX)).await.unwrap_or(false);
+    if is_read {
+        return response;
+    }
+    if !has_streams {
+        return closing(response);
+    }
+    tokio::spawn(tokio::time::timeout(STREAM_KEPT, async move {
+        read_away(&mut rest, LARGE_BODY_BYTES_MAX).await
+    }));
+    response
 }
 
 fn closing(mut response: Response) -> Response {
@@ -43,10 +58,10 @@ fn closing(mut response: Response) -> Response {
 }
 
 /// True if all of it arrived.
-async fn read_away(mut rest: Body) -> bool {
+async fn read_away(rest: &mut Body, bytes_max: usize) -> bool {
     let mut bytes = 0;
-    while bytes <= REST_BYTES_MAX {
-        match poll_fn(|cx| Pin::new(&mut rest).poll_frame(cx)).await {
+    while bytes <= bytes_max {
+        match poll_fn(|cx| Pin::new(&mut *rest).poll_frame(cx)).await {
             None => return true,
             Some(Ok(frame)) => bytes += frame.data_ref().map_or(0, Bytes::len),
             Some(Err(_)) => return false,

@@ -111,7 +111,7 @@ fn name_one_outside(state: &ApiState, offer: &Offer, chosen: &[DeviceId], refuse
     };
     let Some((device, lot)) = state.read(outside) else { return refused };
     let why = format!("{device} of the first phase is of {lot}, and the offer is for {}", offer.scope);
-    Refused::new(RefusalCode::Declined, why, "choose first devices that the offer is for")
+    Refused::conflict("outside_of_offer", why, "choose first devices that the offer is for")
 }
 
 fn plan_of(state: &ApiState, plan: PlanUpdate) -> Result<RolloutPlan, Refused> {

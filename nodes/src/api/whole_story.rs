@@ -6,7 +6,7 @@ use super::extract::Id;
 use super::history::with_history;
 use super::limits::LargePlace;
 use super::refusal::{Answer, Refused};
-use super::shapes::{RefusalCode, Story};
+use super::shapes::Story;
 use crate::history::{HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
@@ -38,7 +38,7 @@ pub(super) fn refuse_large_fold(state: &ApiState, what_to_do: &str) -> Result<()
         let why = format!(
             "this node folds its log a second time for no more than `api.whole_story_devices_max`: there are {devices}"
         );
-        return Err(Refused::new(RefusalCode::Declined, why, what_to_do));
+        return Err(Refused::conflict("too_many_devices", why, what_to_do));
     }
     Ok(())
 }

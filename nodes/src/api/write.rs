@@ -5,7 +5,7 @@ use super::access::{Caller, limit_reach};
 use super::extract::UnchangedSince;
 use super::levels::{all_know, require_known};
 use super::refusal::{Answer, Refused};
-use super::shapes::{Base64, Done, RefusalCode};
+use super::shapes::{Base64, Done};
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
@@ -162,5 +162,5 @@ pub(super) fn trusted_key(
     if listed.is_empty() || listed.contains(&key) {
         return Ok(key);
     }
-    Err(Refused::new(RefusalCode::Declined, why, what_to_do))
+    Err(Refused::conflict("untrusted_key", why, what_to_do))
 }

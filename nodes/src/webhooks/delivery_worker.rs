@@ -125,7 +125,8 @@ impl DeliveryWorker {
         for (ordinal, change) in changes.iter().enumerate() {
             if self.hook.wants(EventKind::of(change)) {
                 let place = (self.generation(), changed.index, ordinal);
-                outbox.send(&CloudEvent::of(self.to.cluster, place, *stamp, change)).await;
+                let change = self.projector.read(|fold| fold.with_reference(change));
+                outbox.send(&CloudEvent::of(self.to.cluster, place, *stamp, &change)).await;
             }
         }
         outbox.came_to(changed.index);

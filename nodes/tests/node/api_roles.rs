@@ -44,10 +44,14 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/licenses/{id}/renew"
             | "/v1/licenses/{id}/suspend"
             | "/v1/licenses/{id}/resume"
-            | "/v1/licenses/{id}/reissue",
+            | "/v1/licenses/{id}/reissue"
+            | "/v1/licenses/{id}/cancel"
+            | "/v1/license-changes"
+            | "/v1/codes/replace"
+            | "/v1/sales/void",
         ) => Right::License,
         ("post", "/v1/codes") => Right::Sell,
-        ("post", "/v1/codes/void") => Right::Void,
+        ("post", "/v1/codes/void" | "/v1/codes/void-many") => Right::Void,
         (
             "post",
             "/v1/codes/find" | "/v1/policies/check" | "/v1/scenarios/check" | "/v1/scenarios/back-test",
@@ -57,6 +61,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "/v1/cases"
             | "/v1/cases/{number}"
             | "/v1/search"
+            | "/v1/sales"
             | "/v1/devices/{id}"
             | "/v1/devices/{id}/story"
             | "/v1/bans",
@@ -81,7 +86,9 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/sources/{id}/ban"
             | "/v1/checkpoints",
         ) => Right::Operate,
-        ("post", "/v1/labels" | "/v1/codes/reference" | "/v1/licenses/{id}/reference") => Right::Name,
+        ("post", "/v1/labels" | "/v1/references" | "/v1/codes/reference" | "/v1/licenses/{id}/reference") => {
+            Right::Name
+        }
         (
             "get",
             "/v1/devices"

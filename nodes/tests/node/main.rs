@@ -20,6 +20,7 @@ mod api_pages;
 mod api_people;
 mod api_roles;
 mod api_rules;
+mod api_shop;
 mod api_story;
 mod api_updates;
 mod automation;

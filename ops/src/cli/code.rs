@@ -1,5 +1,6 @@
 //! `muster code`: activation codes.
 
+mod sale;
 mod unsent;
 
 use super::Global;
@@ -10,14 +11,17 @@ use super::lists::{Consent, send_in_parts};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use control::api::uploads::register_codes;
-use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, usage};
+use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, refusal_of, usage};
 use control::listing::pages;
 use control::output::{Table, counted};
 use control::times::{self, Unit};
 use events::license::code::{ActivationCode, CodeError};
 use events::text::trim;
 use events::vocabulary::license::Plan;
-use nodes::api::shapes::{CodeFate, CodeFound, CodePage, Done, FindCode, PlainCode, VoidCode};
+use nodes::api::shapes::{
+    CodeFate, CodeFound, CodePage, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone,
+    VoidCode, VoidCodes,
+};
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, VoidOrder, read_void_list};
 use serde::Serialize;
@@ -37,11 +41,24 @@ pub(crate) enum CodeCommand {
     /// Show what happened to a code: type it, or give it on standard input; on the command line it would stay in the
     /// shell's history
     Find,
-    /// Void codes that must not be redeemed any more
+    /// List the codes with a reference, and what became of each
+    List {
+        /// The whole reference of an order or a customer
+        #[arg(long, value_name = "TEXT")]
+        reference: String,
+    },
+    Replace(sale::ReplaceArguments),
+    /// Void codes that must not be redeemed any more: those of a list, or all that an order bought
     Void {
         /// CSV file (mode 0600) with the columns code,reason
-        #[arg(long, value_name = "FILE")]
-        list: PathBuf,
+        #[arg(long, value_name = "FILE", required_unless_present = "reference")]
+        list: Option<PathBuf>,
+        /// The whole reference of an order: its unused codes become void, and its licenses end now
+        #[arg(long, value_name = "TEXT", conflicts_with = "list", requires = "reason")]
+        reference: Option<String>,
+        /// Why the order is voided; the log keeps it
+        #[arg(long, value_name = "TEXT", conflicts_with = "list")]
+        reason: Option<String>,
         #[command(flatten)]
         consent: Consent,
     },
@@ -144,7 +161,13 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
             global.print(&CodePage { batches, next: None }, human_list)
         }
         CodeCommand::Find => find(global).await,
-        CodeCommand::Void { list, consent } => void(global, &list, consent).await,
+        CodeCommand::List { reference } => sale::list(global, reference).await,
+        CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
+        CodeCommand::Void { list: Some(list), consent, .. } => void(global, &list, consent).await,
+        CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
+            sale::void(global, reference, reason, consent).await
+        }
+        CodeCommand::Void { .. } => Err(usage("give --list, or --reference and --reason")),
         CodeCommand::Reference { list, consent } => {
             super::naming::refer_to_codes(global, &list, consent).await
         }
@@ -228,6 +251,17 @@ struct VoidResult {
     refused: Option<String>,
 }
 
+impl VoidResult {
+    fn of(line: usize, index: u64, RowDone { duplicate, refused }: RowDone) -> Self {
+        let done = refused.is_none().then_some(Done { index, duplicate, warning: None });
+        VoidResult {
+            line,
+            done,
+            refused: refused.map(|refusal| format!("DECLINED: {}; {}", refusal.message, refusal.what_to_do)),
+        }
+    }
+}
+
 async fn find(global: &Global) -> Result<()> {
     let mut text = Zeroizing::new(Vec::with_capacity(CODE_BYTES_MAX as usize));
     let mut input = std::io::stdin().lock().take(CODE_BYTES_MAX);
@@ -264,18 +298,46 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let count = counted(orders.len(), "code");
     consent.ask(global, &format!("{} lists {count}. Void each, for ever?", list.display()))?;
     let mut results = Vec::with_capacity(orders.len());
+    let mut has_lists = true;
     let send = async |some: &[VoidOrder]| {
-        for VoidOrder { line, code, reason } in some {
-            let request =
-                VoidCode { code: PlainCode(Zeroizing::new(code.to_string())), reason: reason.clone() };
-            let done: Result<Done> = api.post("/v1/codes/void", &request).await;
+        let request = |order: &VoidOrder| VoidCode {
+            code: PlainCode(Zeroizing::new(order.code.to_string())),
+            reason: order.reason.clone(),
+        };
+        if has_lists {
+            let codes = some.iter().map(request).collect();
+            match api.post::<_, RowsDone>("/v1/codes/void-many", &VoidCodes { codes }).await {
+                Ok(RowsDone { index, rows }) => {
+                    results.extend(
+                        some.iter().zip(rows).map(|(order, row)| VoidResult::of(order.line, index, row)),
+                    );
+                    return Ok(());
+                }
+                // A node of an earlier version takes one code at a time, and so the lines that are wrong are found.
+                Err(error) => match refusal_of(&error) {
+                    Some(RefusalCode::NotFound) => has_lists = false,
+                    Some(RefusalCode::Malformed) => {}
+                    _ => {
+                        let refused = |order: &VoidOrder| VoidResult {
+                            line: order.line,
+                            done: None,
+                            refused: Some(in_words(&error)),
+                        };
+                        results.extend(some.iter().map(refused));
+                        return Err(error);
+                    }
+                },
+            }
+        }
+        for order in some {
+            let done: Result<Done> = api.post("/v1/codes/void", &request(order)).await;
             let refused = done.as_ref().err().map(in_words);
-            results.push(VoidResult { line: *line, done: done.as_ref().ok().cloned(), refused });
+            results.push(VoidResult { line: order.line, done: done.as_ref().ok().cloned(), refused });
             let _ = catch_refusal(done)?;
         }
         Ok(())
     };
-    let sent = send_in_parts(global, (orders.len(), "code"), orders.chunks(1), send).await;
+    let sent = send_in_parts(global, (orders.len(), "code"), orders.chunks(ROWS_MAX), send).await;
     let code = sent.as_ref().err().map_or(REFUSED, code_of);
     let why = if code == INTERRUPTED { "not tried: interrupted" } else { "not tried: no node could answer" };
     let left = orders.iter().skip(results.len());

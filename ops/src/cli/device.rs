@@ -75,6 +75,26 @@ pub(crate) struct ListArguments {
     /// Only devices whose last message came through this region
     #[arg(long, value_name = "NAME")]
     region: Option<RegionName>,
+    /// Only devices with this whole label
+    #[arg(long, value_name = "LABEL")]
+    label: Option<String>,
+    /// Only devices whose license has this whole reference
+    #[arg(long, value_name = "REFERENCE")]
+    reference: Option<String>,
+    /// Only devices that run this version
+    #[arg(long, value_name = "VERSION")]
+    firmware: Option<u32>,
+    /// Only devices that were heard, and run a lower version
+    #[arg(long, value_name = "VERSION")]
+    firmware_below: Option<u32>,
+    /// Only devices that may play, or only those that may not
+    #[arg(long, value_name = "true|false")]
+    may_play: Option<bool>,
+    /// Order by this [default: imported]
+    #[arg(long, value_name = "FIELD", value_parser = ["imported", "changed", "last_heard", "firmware"])]
+    order: Option<String>,
+    #[command(flatten)]
+    changed: super::lists::Changed,
     /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
@@ -160,8 +180,14 @@ impl ListArguments {
             self.license.as_ref().map(|state| ("license", state.clone())),
             self.silent.then(|| ("silent", "true".to_owned())),
             self.region.as_ref().map(|region| ("region", region.to_string())),
+            self.label.clone().map(|label| ("label", label)),
+            self.reference.clone().map(|reference| ("reference", reference)),
+            self.firmware.map(|version| ("firmware", version.to_string())),
+            self.firmware_below.map(|version| ("firmware_below", version.to_string())),
+            self.may_play.map(|may| ("may_play", may.to_string())),
+            self.order.clone().map(|order| ("order", order)),
         ];
-        conditions.into_iter().flatten().collect()
+        conditions.into_iter().flatten().chain(self.changed.conditions()).collect()
     }
 }
 

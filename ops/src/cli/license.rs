@@ -1,7 +1,10 @@
 //! `muster license`: licenses after they were redeemed.
 
+mod change_list;
+
 use super::device::when;
 use super::interrupt::Interrupt;
+use super::lists::Changed;
 use super::naming::LicenseReferenceArguments;
 use super::{Global, Signature};
 use anyhow::Result;
@@ -15,8 +18,8 @@ use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
 use nodes::api::shapes::{
-    DeviceDetail, LicenseDone, LicensePage, PlainCode, ReissueLicense, RenewLicense, SwitchLicense,
-    TokenLeft, TransferLicense,
+    CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, ReissueLicense, RenewLicense,
+    SwitchLicense, TokenLeft, TransferLicense,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
@@ -39,14 +42,16 @@ pub(crate) enum LicenseCommand {
         device: Option<DeviceId>,
     },
     Transfer(TransferArguments),
-    /// Set another end date; an expired license becomes active again
+    /// Set a later end date; an expired license becomes active again, and a cancellation is undone
     Renew(RenewArguments),
+    Cancel(CancelArguments),
     /// Issue no license tokens until the license is resumed
     Suspend(SwitchArguments),
     /// End a suspension
     Resume(SwitchArguments),
     Reissue(ReissueArguments),
     Reference(LicenseReferenceArguments),
+    Change(change_list::ChangeArguments),
 }
 
 #[derive(Args)]
@@ -66,6 +71,14 @@ pub(crate) struct ListArguments {
     /// Only licenses that end within this time, such as 30d; a plain number is days
     #[arg(long, value_name = "TIME", value_parser = super::span(Unit::Days))]
     ends_within: Option<u64>,
+    /// Only licenses that were cancelled, ended or not
+    #[arg(long)]
+    cancelled: bool,
+    /// Order by this [default: created]
+    #[arg(long, value_name = "FIELD", value_parser = ["created", "changed", "expires"])]
+    order: Option<String>,
+    #[command(flatten)]
+    changed: Changed,
     /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
     limit: usize,
@@ -117,6 +130,23 @@ pub(crate) struct End {
     endless: bool,
 }
 
+/// End a license on a date, or now
+///
+/// The terminal stops then, and can redeem another code afterwards. `muster license renew` undoes it.
+#[derive(Args)]
+pub(crate) struct CancelArguments {
+    /// The license's id (lic_…)
+    license: LicenseId,
+    /// Its last day, or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
+    #[arg(long, value_name = "TIME", required_unless_present = "now")]
+    on: Option<String>,
+    /// End it at once
+    #[arg(long, conflicts_with = "on")]
+    now: bool,
+    #[command(flatten)]
+    signature: Signature,
+}
+
 #[derive(Args)]
 pub(crate) struct SwitchArguments {
     /// The license's id (lic_…)
@@ -125,7 +155,7 @@ pub(crate) struct SwitchArguments {
     signature: Signature,
 }
 
-/// Create another code for a license, if the device lost its state and the owner lost the code
+/// Create another code for a license, if its owner lost the card
 ///
 /// The device that has the license activates with it, and the earlier code becomes invalid. The code is only in the file,
 /// because the cluster stores a keyed digest. If the file exists, its code is sent again, so that an interrupted reissue
@@ -155,6 +185,8 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
         }
         LicenseCommand::Transfer(arguments) => transfer(global, &api, arguments).await,
         LicenseCommand::Renew(arguments) => renew(global, &api, arguments).await,
+        LicenseCommand::Cancel(arguments) => cancel(global, &api, arguments).await,
+        LicenseCommand::Change(arguments) => change_list::run(global, &api, arguments).await,
         LicenseCommand::Suspend(arguments) => switch(global, &api, "suspend", arguments).await,
         LicenseCommand::Resume(arguments) => switch(global, &api, "resume", arguments).await,
         LicenseCommand::Reissue(arguments) => reissue(global, &api, arguments).await,
@@ -192,8 +224,10 @@ async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<(
             let end = super::now().plus_millis(seconds.saturating_mul(1_000));
             ("ends_before", end.as_millis().to_string())
         }),
+        arguments.cancelled.then(|| ("cancelled", "true".to_owned())),
+        arguments.order.clone().map(|order| ("order", order)),
     ];
-    let query: Vec<_> = conditions.into_iter().flatten().collect();
+    let query: Vec<_> = conditions.into_iter().flatten().chain(arguments.changed.conditions()).collect();
     let listing = Listing::new(global.format(), COLUMNS);
     listing.print::<LicensePage>(api, "/v1/licenses", &query, arguments.limit, "license").await
 }
@@ -301,11 +335,22 @@ fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
             LicenseMove::Renewed { expires } if moved.index == done.index => {
                 return expires.millis_since(before);
             }
+            // What came before a cancellation does not count any more.
+            LicenseMove::Renewed { .. } if moved.cancelled => before = from,
             LicenseMove::Renewed { expires } => before = before.max(expires),
             _ => {}
         }
     }
     0
+}
+
+async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Result<()> {
+    let CancelArguments { license, on, signature: Signature { reason, by }, .. } = arguments;
+    let ends = on.map(|text| times::end(&text, super::now(), false)).transpose();
+    let ends = ends.map_err(|why| usage(format!("--on: {why}")))?;
+    let done = change(api, license, "cancel", &CancelLicense { ends, by: Some(by), reason }).await?;
+    let verb = if done.license.state == LicenseState::Expired { "ended" } else { "ends" };
+    global.print(&done, |done| human_done(done, &format!("{license} {verb} {}", when(done.license.expires))))
 }
 
 async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArguments) -> Result<()> {
@@ -341,7 +386,7 @@ async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Res
 }
 
 /// The code is on disk before the cluster knows it, so that a valid code is never lost.
-fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
+pub(super) fn code_in(file: &Path, sold: SaleTerms) -> Result<ActivationCode> {
     let codes = if file.exists() {
         read_codes(file)?
     } else {
@@ -412,6 +457,9 @@ fn human_license(license: &LicenseView) -> String {
     for done in &license.moves {
         let what = match done.what {
             LicenseMove::Transferred { from, to } => format!("transferred from {from} to {to}"),
+            LicenseMove::Renewed { expires } if done.cancelled => {
+                format!("cancelled as of {}", when(expires))
+            }
             LicenseMove::Renewed { expires } => format!("renewed, ends {}", when(expires)),
             LicenseMove::Suspended => "suspended".to_owned(),
             LicenseMove::Resumed => "resumed".to_owned(),

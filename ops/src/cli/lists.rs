@@ -5,13 +5,16 @@ use super::interrupt::Interrupt;
 use super::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{FAILED, REFUSED, answered, code_of, coded};
+use control::exit::{FAILED, REFUSED, answered, code_of, coded, usage};
 use control::output::{agrees, counted, joined, lines_in_words, thousands};
 use events::ids::FlagId;
+use events::time::Timestamp;
 use nodes::api::shapes::RefusedStep;
+use provisioning::table::{self, Row};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
+use std::path::Path;
 
 /// A list with more rows is large.
 pub(super) const ROWS_UNASKED_MAX: usize = 100;
@@ -36,6 +39,33 @@ impl Consent {
             false => Err(coded(FAILED, "nothing was changed")),
         }
     }
+}
+
+// What the lists of devices and licenses share.
+#[derive(Args)]
+pub(crate) struct Changed {
+    /// Only what changed since this time, such as yesterday or 2h
+    #[arg(long, value_name = "TIME", value_parser = changed_since)]
+    changed_since: Option<Timestamp>,
+    /// The other way round
+    #[arg(long)]
+    descending: bool,
+}
+
+fn changed_since(text: &str) -> Result<Timestamp, control::times::TimeError> {
+    control::times::time(text, super::now(), control::times::TimeRole::Since)
+}
+
+impl Changed {
+    pub(super) fn conditions(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let since = self.changed_since.map(|since| ("changed_since", since.as_millis().to_string()));
+        since.into_iter().chain(self.descending.then(|| ("descending", "true".to_owned())))
+    }
+}
+
+pub(super) fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
+    let rows = table::read(&control::files::read_list(list)?, columns);
+    rows.map_err(|error| usage(format!("{}: {error}", list.display())))
 }
 
 /// Sends a list of `rows` of the kind `noun`, one part after the other, and shows the progress. It ends at the first error, or

@@ -1,27 +1,27 @@
 //! Sets labels and references of units, codes and licenses, from the command line or a list.
 
 use super::Global;
-use super::lists::{Consent, ROWS_UNASKED_MAX, by_reason, send_in_parts};
+use super::lists::{Consent, ROWS_UNASKED_MAX, by_reason, read_rows, send_in_parts};
 use anyhow::Result;
 use clap::Args;
-use control::exit::{REFUSED, answered, code_of, in_words, usage};
+use control::api::Api;
+use control::exit::{REFUSED, answered, code_of, in_words, refusal_of, usage};
 use control::output::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
 use nodes::api::shapes::{
-    DeviceLabel, Done, LabelUnits, PartialNaming, PlainCode, ReferToCodes, ReferToLicense,
+    DeviceLabel, Done, LabelUnits, PartialNaming, PlainCode, ROWS_MAX, ReferToCodes, ReferToLicense,
+    ReferenceRow, RefusalCode, RowsDone, SetReferences,
 };
 use projector::Decline;
 use provisioning::codes::UniqueCodeReader;
-use provisioning::table::{self, Row};
+use provisioning::table::Row;
 use serde::Serialize;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
-
-/// Codes per request.
-const CODES_AT_ONCE: usize = 1_000;
 
 /// Set the label that is printed on a unit's case, so that `muster find` finds the unit by it.
 ///
@@ -156,11 +156,6 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
     totals.finish(global, "unit")
 }
 
-fn read_rows(list: &Path, columns: &[&str]) -> Result<Vec<Row>> {
-    let rows = table::read(&control::files::read_list(list)?, columns);
-    rows.map_err(|error| usage(format!("{}: {error}", list.display())))
-}
-
 /// Labels with their lines.
 fn read_labels(list: &Path) -> Result<Vec<(usize, DeviceLabel)>> {
     let wrong = |line: usize, why: String| usage(format!("{}, line {line}: {why}", list.display()));
@@ -212,17 +207,44 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
     }
     let (mut totals, count) = (NamingTotals::default(), rows.len());
     rows.retain(|row| totals.takes(row.line, row.cell(1)));
+    let has_lists = Cell::new(true);
     let send = async |some: &[Row]| {
-        let line = |row: &Row| (row.line, PlainCode(Zeroizing::new(row.cell(0).to_owned())));
-        let lines: Vec<_> = some.iter().map(line).collect();
-        let reference = some.first().map(|row| row.one_line(1)).filter(|text| !text.is_empty());
-        let send = async |codes| {
-            let body = ReferToCodes { codes, reference: reference.clone(), by: None };
-            api.post("/v1/codes/reference?skip_unknown=true", &body).await
+        let reference = |row: &Row| Some(row.one_line(1)).filter(|text| !text.is_empty());
+        let code = |row: &Row| PlainCode(Zeroizing::new(row.cell(0).to_owned()));
+        let line = |row: &Row| {
+            (row.line, ReferenceRow { code: Some(code(row)), license: None, reference: reference(row) })
         };
-        totals.send((&lines, Decline::UnknownCode), send).await
+        let lines: Vec<_> = some.iter().map(line).collect();
+        totals
+            .send((&lines, Decline::UnknownCode), async |rows| set_references(&api, rows, &has_lists).await)
+            .await
     };
-    let alike = rows.chunk_by(|one, other| one.cell(1) == other.cell(1));
-    send_in_parts(global, (count, "code"), alike.flat_map(|same| same.chunks(CODES_AT_ONCE)), send).await?;
+    send_in_parts(global, (count, "code"), rows.chunks(ROWS_MAX), send).await?;
     totals.finish(global, "code")
+}
+
+/// In one request while the node `has_lists`. One of an earlier version takes a request for each reference.
+async fn set_references(api: &Api, rows: Vec<ReferenceRow>, has_lists: &Cell<bool>) -> Result<PartialNaming> {
+    let body = SetReferences { references: rows, by: None };
+    let mut all = PartialNaming { index: 0, duplicate: false, unknown: Vec::new() };
+    if has_lists.get() {
+        match api.post::<_, RowsDone>("/v1/references", &body).await {
+            Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => has_lists.set(false),
+            done => {
+                let RowsDone { index, rows } = done?;
+                all.unknown
+                    .extend(rows.into_iter().filter_map(|row| row.refused).flat_map(|refusal| refusal.rows));
+                return Ok(PartialNaming { index, ..all });
+            }
+        }
+    }
+    let mut first = 0;
+    for alike in body.references.chunk_by(|one, other| one.reference == other.reference) {
+        let codes = alike.iter().filter_map(|row| row.code.clone()).collect();
+        let body = ReferToCodes { codes, reference: alike[0].reference.clone(), by: None };
+        let done: PartialNaming = api.post("/v1/codes/reference?skip_unknown=true", &body).await?;
+        all.unknown.extend(done.unknown.iter().map(|place| first + place));
+        (all.index, first) = (done.index, first + alike.len());
+    }
+    Ok(all)
 }

@@ -192,6 +192,7 @@ impl Step<'_> {
             0 => Timestamp::ZERO,
             seconds => self.now.plus_millis(seconds.saturating_mul(1000)),
         };
+        self.withdraw_recall(slot);
         let source = self.state.has_level(11).then_some(source);
         let license = self.state.licenses.push(License {
             code: at,
@@ -213,7 +214,13 @@ impl Step<'_> {
             self.set_legitimacy(slot, Legitimacy::Legitimate);
         }
         let (license, device) = (license_id(digest), self.state.records.get(slot)?.factory.device);
-        self.changed(Change::LicenseActivated { license, device, batch: batch_id, reseller });
+        self.changed(Change::LicenseActivated {
+            license,
+            device,
+            batch: batch_id,
+            reseller,
+            reference: None,
+        });
         Some(license)
     }
 }

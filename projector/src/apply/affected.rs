@@ -33,6 +33,8 @@ impl WorkingState {
             Event::LicenseSuspended(event) => of_license(&event.license),
             Event::LicenseResumed(event) => of_license(&event.license),
             Event::LicenseReissued(event) => of_license(&event.license),
+            Event::LicenseCancelled(event) => of_license(&event.license),
+            Event::SaleVoided(event) => event.codes.iter().filter_map(of_code).collect(),
             Event::ReferenceSet(event) => event.codes.iter().filter_map(of_code).collect(),
             Event::FlagCleared(event) => of_flag(&event.flag),
             Event::FlagConfirmed(event) => of_flag(&event.flag),

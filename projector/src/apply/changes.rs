@@ -51,6 +51,9 @@ pub enum Change {
         device: DeviceId,
         from: LicenseState,
         to: LicenseState,
+        /// The reference that the license has when this is sent.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reference: Option<String>,
     },
     LicenseMoved(LicenseMoveView),
     /// A code was redeemed, which created a license.
@@ -59,6 +62,9 @@ pub enum Change {
         device: DeviceId,
         batch: CodeBatchId,
         reseller: String,
+        /// The reference that the license has when this is sent.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reference: Option<String>,
     },
     /// A rollout of software update began, reached its next phase, or ended; `phase` counts from 1.
     Update {
@@ -168,6 +174,18 @@ pub enum Change {
     },
 }
 
+impl Change {
+    /// The license that it is about.
+    pub(crate) fn license(&self) -> Option<LicenseId> {
+        match self {
+            Change::License { license, .. }
+            | Change::LicenseActivated { license, .. }
+            | Change::LicenseMoved(LicenseMoveView { license, .. }) => Some(*license),
+            _ => None,
+        }
+    }
+}
+
 /// One thing that a person did to a license.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -178,11 +196,18 @@ pub struct LicenseMoveView {
     pub what: LicenseMove,
     pub by: String,
     pub reason: String,
+    /// `what` is `renewed`, with an end that is not later than before: the license was cancelled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cancelled: bool,
+    /// In events: the reference that the license has when this is sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
 }
 
 impl From<&LicenseChange> for LicenseMoveView {
     fn from(change: &LicenseChange) -> Self {
-        let LicenseChange { index, stamp, license, what, by, reason } = change.clone();
-        LicenseMoveView { index, stamp, license, what, by, reason }
+        let LicenseChange { index, stamp, license, what, by, reason, cancelled_from } = change.clone();
+        let cancelled = cancelled_from.is_some();
+        LicenseMoveView { index, stamp, license, what, by, reason, cancelled, reference: None }
     }
 }

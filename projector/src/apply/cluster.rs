@@ -23,6 +23,7 @@ impl Step<'_> {
                 self.state.quiet_until = self.now.plus_millis(QUIET_AFTER_RESTORE_MILLIS);
                 self.state.buckets.empty_all();
                 self.state.detection.empty_all();
+                self.all_changed();
                 self.note(|| Note::Restored);
             }
             Some(known) if known == event.cluster && self.state.generation == event.generation => {
@@ -44,6 +45,7 @@ impl Step<'_> {
             self.state.fill_in_level_11();
         }
         self.state.additions.raised_level = event.level;
+        self.all_changed();
         self.note(|| Note::LevelRaised(event.level));
         self.review_rollouts();
         Outcome::Accepted

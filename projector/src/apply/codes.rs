@@ -1,11 +1,11 @@
-//! Activation codes: issued and voided.
+//! Activation codes: issued, replaced and voided.
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use crate::state::license::{Code, CodeBatch, CodeStatus};
 use events::limits::CODES_PER_EVENT_MAX;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{CodeVoided, CodesIssued};
+use events::vocabulary::{CodeReplaced, CodeVoided, CodesIssued};
 
 const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
@@ -59,10 +59,38 @@ impl Step<'_> {
     }
 
     pub(crate) fn code_voided(&mut self, event: &CodeVoided) -> Outcome {
-        let at = self.state.code_at(&event.code);
-        let Some(code) = at.and_then(|at| self.state.codes.get_mut(at)) else {
+        self.state.code_at(&event.code).map_or(Outcome::Declined(Decline::UnknownCode), |at| self.void(at))
+    }
+
+    pub(crate) fn code_replaced(&mut self, event: &CodeReplaced) -> Outcome {
+        let old = self.state.code_at(&event.code).and_then(|at| Some((at, *self.state.codes.get(at)?)));
+        let Some((at, Code { batch, status, .. })) = old else {
             return Outcome::Declined(Decline::UnknownCode);
         };
+        match (status, self.state.code(&event.new)) {
+            (CodeStatus::Unused, None) => {}
+            (CodeStatus::Unused, Some(_)) if event.new == event.code => return Outcome::Duplicate,
+            (CodeStatus::Void, Some(new)) if new.batch == batch && new.status != CodeStatus::Void => {
+                return Outcome::Duplicate;
+            }
+            (CodeStatus::Unused, Some(_)) => return Outcome::Declined(Decline::CodeConflict),
+            (CodeStatus::Void, _) => return Outcome::Declined(Decline::CodeVoid),
+            (CodeStatus::Used(_) | CodeStatus::Replaced(_), _) => {
+                return Outcome::Declined(Decline::CodeUsed);
+            }
+        }
+        let new = self.state.codes.push(Code { digest: event.new, batch, status: CodeStatus::Unused });
+        self.state.index.add_code(&self.state.stored.codes, new);
+        if let Some(batch) = self.state.code_batches.get_mut(batch) {
+            batch.issued += 1;
+        }
+        let reference = self.state.references.get(at).unwrap_or_default().to_owned();
+        self.refer(new, &reference);
+        self.void(at)
+    }
+
+    pub(crate) fn void(&mut self, at: u32) -> Outcome {
+        let Some(code) = self.state.codes.get_mut(at) else { return Outcome::Declined(Decline::UnknownCode) };
         match code.status {
             CodeStatus::Void | CodeStatus::Replaced(_) => Outcome::Duplicate,
             CodeStatus::Used(_) => Outcome::Declined(Decline::CodeUsed),

@@ -80,6 +80,9 @@ impl Step<'_> {
         let firmware_before = std::mem::replace(&mut row.firmware, firmware);
         let condition_before = std::mem::replace(&mut row.condition, condition);
         let lease_is_due = row.has(marks::LICENSED) && row.lease_due <= self.now;
+        if (source_before, firmware_before) != (source, firmware) {
+            self.device_changed(slot);
+        }
         if self.is_new_body(slot, event, highest) {
             self.count_heartbeat(slot, source);
         }

@@ -181,6 +181,7 @@ impl Step<'_> {
 
     /// From now on this terminal is in the device's row.
     pub(crate) fn give_place_to(&mut self, slot: Slot, at: usize) {
+        self.device_changed(slot);
         self.state.exchange(slot, at);
         if let Some((row, record)) = self.state.device_mut(slot) {
             record.keep_directives(row, at);

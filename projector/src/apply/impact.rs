@@ -74,6 +74,20 @@ impl WorkingState {
                 let hit = self.hit_by_license(&event.license, Harm::LosesService);
                 targets.terminals.extend(hit.filter(|(slot, _)| self.device_at(*slot) == Some(event.from)));
             }
+            Event::LicenseCancelled(event) => {
+                let at = self.license_by_id(&event.license);
+                targets.terminals.extend(at.and_then(|at| self.hit_by_end(at, event.ends)));
+            }
+            Event::SaleVoided(event) => {
+                for digest in &event.codes {
+                    match self.code(digest).map(|code| code.status) {
+                        Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
+                            targets.terminals.extend(self.hit_by_end(at, Timestamp::ZERO));
+                        }
+                        _ => _ = targets.codes.insert(digest),
+                    }
+                }
+            }
             Event::CodeVoided(event) => _ = targets.codes.insert(&event.code),
             Event::StationRevoked(event) => _ = targets.stations.insert(&event.station),
             Event::HeldStepAllowed(event) => {
@@ -135,6 +149,13 @@ impl WorkingState {
         let at = self.license_by_id(license)?;
         let slot = self.licenses.get(at)?.slot;
         (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot)).then_some((slot, harm))
+    }
+
+    /// A cancellation to the end of the term takes nothing.
+    fn hit_by_end(&self, at: u32, ends: Timestamp) -> Option<(Slot, Harm)> {
+        let license = self.licenses.get(at).filter(|license| !license.has_ended())?;
+        let harm = if ends > self.stamp { Harm::LosesServiceLater } else { Harm::LosesService };
+        (license.expires == Timestamp::ZERO || ends < license.expires).then_some((license.slot, harm))
     }
 
     /// Whether the device's license is active, or only automation suspended it for a while.

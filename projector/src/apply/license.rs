@@ -74,6 +74,7 @@ impl Step<'_> {
             return Err(Outcome::Declined(Decline::LicenseEnded));
         }
         self.may_take(to)?;
+        self.withdraw_recall(to);
         if self.let_license_go(from) {
             // Automation suspended it because of the former device.
             self.set_license_state(at, LicenseState::Active);
@@ -135,7 +136,7 @@ impl Step<'_> {
     fn renew(&mut self, event: &LicenseRenewed) -> MoveResult {
         let at = self.license_at(&event.license)?;
         let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
-        if license.expires == event.expires && !license.has_ended() {
+        if license.expires == event.expires && !license.has_ended() && self.state.cancellation(at).is_none() {
             return Err(Outcome::Duplicate);
         }
         let endless = Timestamp::ZERO;
@@ -150,6 +151,7 @@ impl Step<'_> {
         if !owns {
             self.may_take(slot)?;
         }
+        self.withdraw_recall(slot);
         if let Some(license) = self.state.licenses.get_mut(at) {
             license.expires = event.expires;
         }
@@ -261,12 +263,23 @@ impl Step<'_> {
         if let Err(outcome) = moved {
             return outcome;
         }
-        let (by, reason) = (clip(by), clip(reason));
-        let change = LicenseChange { index: self.index, stamp: self.now, license, what, by, reason };
+        self.record_move(license, what, None, by, reason);
+        Outcome::Accepted
+    }
+
+    pub(crate) fn record_move(
+        &mut self,
+        license: LicenseId,
+        what: LicenseMove,
+        cancelled_from: Option<Timestamp>,
+        by: &str,
+        reason: &str,
+    ) {
+        let (index, stamp, by, reason) = (self.index, self.now, clip(by), clip(reason));
+        let change = LicenseChange { index, stamp, license, what, by, reason, cancelled_from };
         let at = self.state.moves.push(change.clone());
         self.state.index.add_move(at, &change);
         self.changed(Change::LicenseMoved((&change).into()));
-        Outcome::Accepted
     }
 
     fn license_at(&self, id: &LicenseId) -> Result<u32, Outcome> {

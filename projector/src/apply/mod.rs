@@ -11,6 +11,7 @@ mod affected;
 mod approval;
 mod audit;
 mod ban;
+mod cancel;
 mod case;
 mod challenge;
 pub(crate) mod changes;
@@ -30,6 +31,7 @@ mod holder;
 mod impact;
 pub(crate) mod judgement;
 mod large_change;
+mod last_changes;
 mod license;
 pub(crate) mod lookup;
 mod members;
@@ -117,6 +119,7 @@ pub(crate) fn entry(
     if let Some(write) = write {
         step.record_write(write, &events);
     }
+    step.recall_cancelled();
     step.judge_signals();
     if step.state.has_level(11) {
         step.state.additions.log_times.note(index, step.now);
@@ -165,6 +168,9 @@ impl Step<'_> {
             Event::UnitsLabelled(event) => self.units_labelled(&event),
             Event::CodesIssued(event) => self.codes_issued(event),
             Event::CodeVoided(event) => self.code_voided(&event),
+            Event::CodeReplaced(event) => self.code_replaced(&event),
+            Event::SaleVoided(event) => self.sale_voided(&event),
+            Event::LicenseCancelled(event) => self.license_cancelled(&event),
             Event::LicenseTransferred(event) => self.license_transferred(&event),
             Event::LicenseRenewed(event) => self.license_renewed(&event),
             Event::LicenseSuspended(event) => self.license_suspended(&event),

@@ -2,7 +2,8 @@
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::state::names::Names;
+use crate::state::license::CodeStatus;
+use events::ids::Slot;
 use events::limits::{CODES_PER_EVENT_MAX, LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::vocabulary::{ReferenceSet, UnitsLabelled};
 
@@ -14,8 +15,7 @@ impl Step<'_> {
         }
         let slots: Option<Vec<_>> = labels.iter().map(|unit| self.state.slot_of(&unit.device)).collect();
         let Some(slots) = slots else { return Outcome::Declined(Decline::UnknownDevice) };
-        let named = slots.into_iter().zip(labels.iter().map(|unit| unit.label.as_str()));
-        name_all(&mut self.state.labels, named)
+        outcome_of(slots.into_iter().zip(labels).map(|(slot, unit)| self.label(slot, &unit.label)))
     }
 
     pub(crate) fn reference_set(&mut self, event: &ReferenceSet) -> Outcome {
@@ -25,9 +25,26 @@ impl Step<'_> {
         let codes: Option<Vec<_>> = event.codes.iter().map(|code| self.state.code_at(code)).collect();
         let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
         // A license keeps the reference of the code that created it, whatever code opens it now.
-        let sold = codes.into_iter().map(|code| self.state.code_sold(code));
-        let sold: Vec<_> = sold.map(|code| (code, event.reference.as_str())).collect();
-        name_all(&mut self.state.references, sold)
+        outcome_of(codes.into_iter().map(|code| self.refer(self.state.code_sold(code), &event.reference)))
+    }
+
+    /// False if that changes nothing.
+    fn label(&mut self, slot: Slot, label: &str) -> bool {
+        let is_new = self.state.index.labels.rename(&mut self.state.stored.labels, slot, label);
+        if is_new {
+            self.device_changed(slot);
+        }
+        is_new
+    }
+
+    /// False if that changes nothing.
+    pub(crate) fn refer(&mut self, code: u32, reference: &str) -> bool {
+        let is_new = self.state.index.references.rename(&mut self.state.stored.references, code, reference);
+        let status = self.state.codes.get(code).map(|code| code.status);
+        if is_new && let Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) = status {
+            self.license_changed(at);
+        }
+        is_new
     }
 }
 
@@ -35,8 +52,6 @@ fn fits(text: &str) -> bool {
     text.chars().count() <= NAMING_CHARS_MAX
 }
 
-/// The caller checked that all are known.
-fn name_all<'a>(names: &mut Names, named: impl IntoIterator<Item = (u32, &'a str)>) -> Outcome {
-    let changed = named.into_iter().fold(false, |changed, (at, text)| names.set(at, text) | changed);
-    if changed { Outcome::Accepted } else { Outcome::Duplicate }
+fn outcome_of(changed: impl Iterator<Item = bool>) -> Outcome {
+    if changed.filter(|is_new| *is_new).count() > 0 { Outcome::Accepted } else { Outcome::Duplicate }
 }

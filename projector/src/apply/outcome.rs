@@ -163,6 +163,10 @@ pub enum Decline {
     NothingToUndo,
     #[error("somebody changed it after it was read")]
     ChangedMeanwhile,
+    #[error("the license ends earlier already")]
+    EndsEarlier,
+    #[error("the code is void")]
+    CodeVoid,
 }
 
 /// A granted session, with everything that the answer needs.

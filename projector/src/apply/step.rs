@@ -33,6 +33,8 @@ pub(crate) struct Step<'a> {
     pub signals: Vec<Signal>,
     /// Decisions of people, for folds that keep signals.
     pub noted: Vec<Note>,
+    /// Cancelled licenses that ended, whose tokens are recalled at the end.
+    pub recalls: Vec<u32>,
     /// What the batch's key says about its events.
     pub keyed: RequestStatus,
     pub guarded: GuardedWrite,
@@ -58,6 +60,7 @@ impl<'a> Step<'a> {
             changes: Vec::new(),
             signals: Vec::new(),
             noted: Vec::new(),
+            recalls: Vec::new(),
             keyed: RequestStatus::No,
             guarded: GuardedWrite::default(),
             seen: None,
@@ -73,10 +76,14 @@ impl<'a> Step<'a> {
     }
 
     pub(crate) fn changed(&mut self, change: Change) {
+        self.remember_change(&change);
         self.changes.push(change);
     }
 
     pub(crate) fn add_history(&mut self, slot: Slot, what: HistoryEvent) {
+        if !what.is_routine() {
+            self.device_changed(slot);
+        }
         if let Some(record) = self.state.records.get_mut(slot) {
             record.story.add_history(self.index, self.now, what);
         }
@@ -149,7 +156,7 @@ impl<'a> Step<'a> {
         };
         self.add_history(slot, what);
         if let Some(device) = self.state.device_at(slot) {
-            self.changed(Change::License { license, device, from, to });
+            self.changed(Change::License { license, device, from, to, reference: None });
         }
     }
 

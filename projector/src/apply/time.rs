@@ -9,7 +9,6 @@ use super::step::Step;
 use crate::state::breaker::PeriodCount;
 use crate::state::row::marks;
 use crate::state::timers::Timer;
-use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
 use events::time::Timestamp;
@@ -29,6 +28,7 @@ impl Step<'_> {
             }
         }
         for ban in self.state.bans.pass_time(self.now) {
+            self.ban_changed(&ban.source);
             if let Cause::Flag(flag) = ban.cause {
                 self.close_answered(flag, OperationKind::BanSource);
             }
@@ -179,7 +179,7 @@ impl Step<'_> {
         let Some(at) = self.state.records.get(slot).and_then(|record| record.license) else { return };
         let is_over = |expires: Timestamp| expires > Timestamp::ZERO && expires <= self.now;
         if self.state.licenses.get(at).is_some_and(|license| is_over(license.expires)) {
-            self.set_license_state(at, LicenseState::Expired);
+            self.end_license(at);
         }
     }
 }

@@ -119,12 +119,16 @@ fn digest(state: &mut State) -> Result<[u8; 32], postcard::Error> {
         requests,
         checkpoints,
     ))?);
+    // These are many, so they are hashed page by page, and not with the other additions.
+    all.update(state.additions.last_changes.digest()?);
+    let last_changes = std::mem::take(&mut state.additions.last_changes);
     let mut audit = std::mem::take(&mut state.additions.audit);
     let State { members, detection, reactions, groups, bans, moves_seen, round, additions, .. } = &*state;
     let rest =
         postcard::to_stdvec(&(members, detection, reactions, groups, bans, moves_seen, round, additions));
     let audited = audit.digest();
     state.additions.audit = audit;
+    state.additions.last_changes = last_changes;
     all.update(rest?);
     audited?.into_iter().for_each(|digest| all.update(digest));
     Ok(all.finalize().into())

@@ -6,6 +6,7 @@ use super::device::Records;
 use super::hash_index::HashIndex;
 use super::keyed_writes::KnownWrites;
 use super::license::{Code, CodeStatus, LicenseChange, license_id};
+use super::names::NameIndex;
 use super::order::Order;
 use super::pages::Pages;
 use super::places::Network;
@@ -29,6 +30,8 @@ pub(crate) struct Index {
     pub records: HashIndex<RecordDigest>,
     pub units: HashIndex<(StationId, u32)>,
     pub codes: HashIndex<CodeDigest>,
+    pub labels: NameIndex,
+    pub references: NameIndex,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
     pub sources: BTreeMap<SourceId, u32>,
     /// How many devices connected from each network last.
@@ -66,15 +69,28 @@ impl Index {
     /// Builds the index; equal to the one that is updated with each entry.
     pub(crate) fn of(state: &State, do_all: DoAll<'_>) -> Self {
         let (mut devices, mut records, mut units, mut codes, mut addresses) = Default::default();
+        let (mut labels, mut references) = Default::default();
         do_all(vec![
             Box::new(|| devices = HashIndex::of(state.records.len(), |slot| state.device_at(slot))),
             Box::new(|| records = HashIndex::of(state.records.len(), |slot| state.record_at(slot))),
             Box::new(|| units = HashIndex::of(state.records.len(), |slot| state.unit_at(slot))),
             Box::new(|| codes = HashIndex::of(state.codes.len(), |at| state.code_digest_at(at))),
             Box::new(|| addresses = state.count_addresses()),
+            Box::new(|| labels = NameIndex::of(&state.labels)),
+            Box::new(|| references = NameIndex::of(&state.references)),
         ]);
         let reactions = ReactionIndex::of(state);
-        let mut index = Index { devices, records, units, codes, addresses, reactions, ..Index::default() };
+        let mut index = Index {
+            devices,
+            records,
+            units,
+            codes,
+            labels,
+            references,
+            addresses,
+            reactions,
+            ..Index::default()
+        };
         index.keyed_writes = state.keyed_writes.known();
         for row in state.rows.iter() {
             *index.legitimacy.entry(row.legitimacy).or_default() += 1;

@@ -65,6 +65,10 @@ pub(crate) struct LicenseChange {
     pub what: LicenseMove,
     pub by: String,
     pub reason: String,
+    /// The end that the license had before it was cancelled. A cancellation is stored as `Renewed` with an earlier end, since
+    /// released clients know no other move.
+    #[serde(with = "Since::<11>")]
+    pub cancelled_from: Option<Timestamp>,
 }
 
 /// A license is named by the code that created it.

@@ -31,6 +31,7 @@ pub(crate) mod index;
 mod inline_list;
 mod keyed_writes;
 pub(crate) mod large_change;
+pub(crate) mod last_changes;
 pub(crate) mod level;
 pub(crate) mod license;
 mod log_times;
@@ -78,6 +79,7 @@ use flag::Flag;
 use holder::Challenge;
 use keyed_writes::KeyedWrites;
 use large_change::LargeChanges;
+use last_changes::LastChanges;
 use level::Since;
 use license::{Code, CodeBatch, License, LicenseChange};
 use log_times::LogTimes;
@@ -156,6 +158,8 @@ pub(crate) struct Additions {
     /// Who did what. It is large, so it has a digest of its own.
     #[serde(with = "Since::<11>")]
     pub audit: AuditTrail,
+    #[serde(with = "Since::<11>")]
+    pub last_changes: LastChanges,
     /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,

@@ -1,8 +1,10 @@
-//! Labels of units and references of codes, by slot and by the code's index. They have no index for searches, and an
-//! unnamed item costs one pointer.
+//! Labels of units and references of codes, by slot and by the code's index. An unnamed item costs one pointer.
 
 use super::pages::Pages;
+use crate::text::names::{key, same};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Invariant: no text is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +42,45 @@ impl Names {
     pub(crate) fn is_sound(&self) -> bool {
         self.texts.iter().flatten().all(|text| !text.is_empty())
     }
+}
+
+/// Finds items by their whole name, however it is spelled. Only views ask it, since the fold must not depend on tables of Unicode.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NameIndex(BTreeSet<(u64, u32)>);
+
+impl NameIndex {
+    pub(crate) fn of(names: &Names) -> Self {
+        NameIndex(
+            names.texts.numbered().filter_map(|(at, text)| Some((hash(text.as_deref()?), at))).collect(),
+        )
+    }
+
+    /// As [`Names::set`], and keeps this index right.
+    pub(crate) fn rename(&mut self, names: &mut Names, at: u32, text: &str) -> bool {
+        if let Some(former) = names.get(at) {
+            self.0.remove(&(hash(former), at));
+        }
+        self.0.extend((!text.is_empty()).then(|| (hash(text), at)));
+        names.set(at, text)
+    }
+
+    /// The items of this name, ascending from `from` on.
+    pub(crate) fn find<'a>(
+        &'a self,
+        names: &'a Names,
+        name: &'a str,
+        from: u32,
+    ) -> impl Iterator<Item = u32> + 'a {
+        let hash = hash(name);
+        let alike = self.0.range((hash, from)..=(hash, u32::MAX)).map(|(_, at)| *at);
+        alike.filter(move |at| names.get(*at).is_some_and(|own| same(own, name)))
+    }
+}
+
+fn hash(name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    key(name).hash(&mut hasher);
+    hasher.finish()
 }
 
 #[cfg(test)]

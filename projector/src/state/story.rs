@@ -149,6 +149,21 @@ pub(crate) enum HistoryEvent {
         until: Timestamp,
     },
     SourceUnbanned,
+    /// Since level 11.
+    LicenseCancelled {
+        license: LicenseId,
+        ends: Timestamp,
+    },
+}
+
+impl HistoryEvent {
+    /// Whether it belongs to the life of every device.
+    pub(crate) const fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            HistoryEvent::Rekeyed { .. } | HistoryEvent::Resumed { .. } | HistoryEvent::Confirmed { .. }
+        )
+    }
 }
 
 /// Heartbeat bodies from a spool. The times are the terminal's claim.

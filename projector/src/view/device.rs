@@ -3,6 +3,7 @@
 mod explain;
 mod holders;
 mod order_in_force;
+pub(super) mod service;
 
 use super::shapes::DeviceSummary;
 use crate::apply::judgement::epoch_after;
@@ -263,6 +264,23 @@ impl<'a> DeviceView<'a> {
         self.state.labels.get(self.slot)
     }
 
+    /// When its legitimacy, license, service, flags, label, source or firmware changed last; not known before level 11.
+    #[must_use]
+    pub fn changed_at(&self) -> Option<Timestamp> {
+        let changes = &self.state.additions.last_changes;
+        let changed = changes.all.max(changes.devices.get(self.slot)).max(changes.bans.get(self.row.source));
+        // A ban at the gate stops counting when the device is heard through another connection.
+        let is_elsewhere = self.source().is_some_and(|source| source.at_gate().is_none());
+        let bans = &self.state.bans;
+        let has_got_past =
+            is_elsewhere && bans.iter().next().is_some() && bans.has_at_gate(&self.id().to_string());
+        self.state.has_level(11).then_some(if has_got_past {
+            changed.max(self.last_heard())
+        } else {
+            changed
+        })
+    }
+
     /// Flags of this device, cleared ones included.
     pub fn flags(&self) -> impl Iterator<Item = &'a Flag> + use<'a> {
         self.state.flags_of(&FlagSubject::Device(self.id()))
@@ -296,6 +314,8 @@ impl<'a> DeviceView<'a> {
             directive: self.directive(),
             flags: self.flags().filter(|flag| flag.cleared.is_none()).map(|flag| flag.id).collect(),
             label: self.label().map(ToOwned::to_owned),
+            service: Some(self.service()),
+            changed_at: self.changed_at(),
         }
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod hits;
 mod impact;
 pub(crate) mod ladder;
 mod large_change;
+mod licenses;
 mod month_report;
 pub(crate) mod preview;
 pub(crate) mod reactions;
@@ -43,6 +44,7 @@ pub use crate::vocabulary::{
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar};
+pub use device::service::{CustomerAction, Service, ServiceReason};
 pub use explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate};
 pub use impact::{Impact, ImpactEffect};
 pub use large_change::{LargeChangeStep, LargeChangeView};

@@ -344,28 +344,6 @@ impl Projector {
         written.or_else(|| self.state.requests.find(key).map(|(_, first)| first))
     }
 
-    fn license_view(&self, at: u32) -> Option<LicenseView> {
-        let license = self.state.licenses.get(at)?;
-        let code = self.state.codes.get(license.code)?;
-        let batch = self.state.code_batches.get(code.batch)?;
-        let id = self.state.id_of_license(at)?;
-        let moves = self.state.index.moves_of.get(&id).into_iter().flatten();
-        Some(LicenseView {
-            license: id,
-            device: self.state.records.get(license.slot)?.factory.device,
-            state: license.state,
-            plan: batch.plan.clone(),
-            reseller: batch.reseller.clone(),
-            batch: batch.batch,
-            created: license.created,
-            created_at: license.created_at,
-            expires: license.expires,
-            leases: license.leases,
-            moves: moves.filter_map(|&at| self.state.moves.get(at)).map(Into::into).collect(),
-            reference: self.state.references.get(license.code).map(ToOwned::to_owned),
-        })
-    }
-
     /// What policies can select now.
     #[must_use]
     pub fn selectable(&self) -> PolicyTargets {

@@ -1,5 +1,6 @@
 //! Views of the state for operators, as JSON. Server and clients of the operators' API share them.
 
+use super::device::service::Service;
 use super::scenario::ScenarioFinding;
 use crate::apply::changes::LicenseMoveView;
 use crate::vocabulary::subject::FlagSubject;
@@ -53,6 +54,12 @@ pub struct DeviceSummary {
     /// The label on its case, as a person entered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
+    /// Missing from nodes of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<Service>,
+    /// When its legitimacy, license, service, flags, label, source or firmware changed last; missing before state level 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_at: Option<Timestamp>,
 }
 
 /// A finding with its evidence.
@@ -133,6 +140,26 @@ pub struct LicenseView {
     /// Its reference, such as an order number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
+    /// It was cancelled, and not renewed since. It ends, or ended, at `expires`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancellation: Option<Cancellation>,
+    /// When anything but `leases` changed last; missing before state level 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_at: Option<Timestamp>,
+}
+
+/// Who cancelled a license, when and why.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Cancellation {
+    pub index: LogIndex,
+    pub stamp: Timestamp,
+    pub by: String,
+    pub reason: String,
+    /// The end that the license had before; zero is without end. A renewal to it undoes the cancellation.
+    pub former_expires: Timestamp,
+    /// A device that hears nothing after the cancellation can go on until then at the latest.
+    pub offline_until: Timestamp,
 }
 
 /// When, how and by whom a rollout was ended.

@@ -42,13 +42,6 @@ pub(crate) enum ReasonIn {
 }
 
 impl HistoryEvent {
-    const fn is_routine(&self) -> bool {
-        matches!(
-            self,
-            HistoryEvent::Rekeyed { .. } | HistoryEvent::Resumed { .. } | HistoryEvent::Confirmed { .. }
-        )
-    }
-
     fn reason(&self) -> Option<ReasonIn> {
         match *self {
             HistoryEvent::Flagged { flag, .. } => Some(ReasonIn::Flag(flag)),
@@ -59,6 +52,7 @@ impl HistoryEvent {
             | HistoryEvent::LicenseGone { license, .. }
             | HistoryEvent::LicenseCame { license, .. }
             | HistoryEvent::LicenseRenewed { license, .. }
+            | HistoryEvent::LicenseCancelled { license, .. }
             | HistoryEvent::LicenseReissued { license } => Some(ReasonIn::License(license)),
             _ => None,
         }
@@ -101,6 +95,9 @@ impl std::fmt::Display for HistoryEvent {
             }
             HistoryEvent::LicenseRenewed { license, expires } => {
                 write!(f, "license {license} renewed until {expires}")
+            }
+            HistoryEvent::LicenseCancelled { license, ends } => {
+                write!(f, "license {license} cancelled as of {ends}")
             }
             HistoryEvent::LicenseReissued { license } => {
                 write!(f, "license {license} reissued: another code opens it")

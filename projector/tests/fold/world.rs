@@ -90,7 +90,9 @@ impl World {
         self.now += 10;
         let payload = stamped(self.now(), &batch.encode().unwrap());
         let index = self.applied() + 1;
+        let before = crate::last_changes::Reading::of(&self.fold);
         let applied = self.fold.apply(index, &payload).unwrap();
+        before.assert_changes_are_noted(&self.fold);
         assert_eq!(applied.outcomes.events.len(), batch.events.len());
         assert_eq!(applied.outcomes.heartbeats.len(), batch.heartbeats.len());
         projector::invariants::check(&self.fold).unwrap();

@@ -3,7 +3,11 @@
 
 use crate::support::{CommandOutput, muster, muster_json};
 use serde_json::Value;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Duration;
 use testbed::cluster::sales::import;
 use testbed::factory::burn_lot;
 
@@ -110,4 +114,62 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     assert_eq!(desk.done(&["operation", "list", "--kind", "notify"]).as_array().unwrap().len(), 1);
     let none = desk.done(&["flag", "list", "--all", "--kind", "clone", "--device", taken]);
     assert_eq!(none.as_array().unwrap().len(), 0, "{none}");
+}
+
+/// Waits until the agent at this socket tells its player what `holds` wants.
+async fn until_player_hears(socket: &Path, what: &str, holds: impl Fn(&Value) -> bool) {
+    let state = || -> anyhow::Result<Value> {
+        let (mut stream, mut line) = (UnixStream::connect(socket)?, String::new());
+        stream.write_all(b"{\"ask\":\"state\"}\n")?;
+        BufReader::new(stream).read_line(&mut line)?;
+        Ok(serde_json::from_str(&line)?)
+    };
+    let is_heard = || Ok(state().is_ok_and(|state| holds(&state)));
+    testbed::wait::until(what, Duration::from_secs(60), is_heard).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_plays_with_a_new_code() {
+    let mut staged = tests::staged(10).await;
+    let desk =
+        CommandLine { dir: staged.dir.path(), context: staged.stage.context_file.display().to_string() };
+    let (home, agent) = &mut staged.stage.agents[0];
+    agent.stop().await.unwrap();
+    let folder = desk.dir.join("socket");
+    std::fs::DirBuilder::new().mode(0o700).create(&folder).unwrap();
+    let (socket, user) = (folder.join("license"), folder.metadata().unwrap().uid());
+    let mut config = std::fs::OpenOptions::new().append(true).open(home.config()).unwrap();
+    writeln!(config, "[license]\nsocket = {socket:?}\napps = {{ player = [{user}] }}").unwrap();
+    *agent = home.run().unwrap();
+    let plays = async |play: bool| {
+        until_player_hears(&socket, &format!("play = {play}"), |state| state["play"] == play).await
+    };
+    let device = home.device.to_string();
+    let reason = || desk.done(&["device", "show", &device])["summary"]["service"]["reason"].take();
+    let license = desk.done(&["license", "show", "--device", &device]);
+    let id = license["license"].as_str().unwrap();
+    plays(true).await;
+
+    let ends = desk.license(&["cancel", id, "--on", "2h"])["license"]["expires"].as_u64().unwrap();
+    let ends_then = |state: &Value| state["until"].as_u64().is_some_and(|until| until.abs_diff(ends) < 1_000);
+    until_player_hears(&socket, "a token that ends with the license", ends_then).await;
+    desk.license(&["cancel", id, "--now"]);
+    plays(false).await;
+    assert_eq!(reason(), "cancelled");
+    std::fs::write(desk.dir.join("paid.csv"), format!("license;action;ends\n{id};Renew;never\n")).unwrap();
+    desk.license(&["change", "--list", "paid.csv"]);
+    plays(true).await;
+
+    desk.done(&["code", "issue", "--count", "1", "--out", "lost.csv", "--reference", "order 9"]);
+    let replace = ["code", "replace", "--reference", "order 9", "--out", "new.csv", "--reason", "lost"];
+    assert_eq!([&desk.done(&replace)["duplicate"], &desk.done(&replace)["duplicate"]], [false, true]);
+    desk.done(&["license", "reference", id, "order 8"]);
+    assert_eq!(desk.done(&["code", "void", "--reference", "order 8", "--reason", "refund"])["licenses"], 1);
+    plays(false).await;
+    let code = provisioning::codes::read_codes(&desk.dir.join("new.csv")).unwrap().remove(0);
+    home.activate(&code.to_string()).await.unwrap();
+    plays(true).await;
+    let sold = desk.done(&["code", "list", "--reference", "order 9"]);
+    assert_eq!([&sold[0]["fate"], &sold[1]["redeemed"]["device"]], ["void", &device]);
+    assert_eq!(reason(), Value::Null);
 }

@@ -405,6 +405,8 @@ mod tests {
             what,
             by: "kim".into(),
             reason: "asked for".into(),
+            cancelled: true,
+            reference: None,
         });
         assert_one_type_for_each_name([("moves", moves_of(&moves).unwrap())]);
     }

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 /// Names of handlers that say nothing without their part of the API.
-const BARE: [&str; 15] = [
+const BARE: [&str; 17] = [
     "show", "list", "create", "pause", "resume", "abort", "transfer", "renew", "suspend", "reissue", "add",
-    "remove", "issue", "void", "sign",
+    "remove", "issue", "void", "sign", "cancel", "replace",
 ];
 /// Requests by POST that look at no `Idempotency-Key`: they write nothing, or what they write twice does no harm.
 const WITHOUT_KEY: [&str; 8] = [
@@ -135,7 +135,7 @@ fn add_read_parameters(operation: &mut Value) {
 /// OpenAPI demands a description of each answer.
 fn describe_answers(operation: &mut Value) {
     for (status, answer) in members_of(&mut operation["responses"]) {
-        let words = if status == "default" { "Refused; `code` says why" } else { "Done" };
+        let words = if status == "default" { "Refused; `code` and `reason` say why" } else { "Done" };
         if let Some(answer) = answer.as_object_mut() {
             answer.entry("description").or_insert(words.into());
         }

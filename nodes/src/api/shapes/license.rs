@@ -1,7 +1,7 @@
 //! Changes of a license by a person. `by` is who asked for it; the caller if left out.
 
 use super::{PlainCode, moment};
-use events::ids::{DeviceId, LogIndex};
+use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use projector::view::LicenseView;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ pub struct LicenseDone {
     pub duplicate: bool,
     /// As the node that answers knows it.
     pub license: LicenseView,
-    /// After a transfer or a suspension: the token that a device still holds.
+    /// After a transfer, a suspension or a cancellation at once: the token that a device still holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TokenLeft>,
     /// After a reissue: the code, if the node made it. Nobody can ask for it later, except by the same `Idempotency-Key`.
@@ -59,6 +59,51 @@ pub struct RenewLicense {
     pub by: Option<String>,
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CancelLicense {
+    /// When it ends, in milliseconds since 1970 or RFC 3339, not after its present end. If this is left out or past, it ends now.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
+    pub ends: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+/// Changes of many licenses, such as those of a billing run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeLicenses {
+    #[schema(min_items = 1, max_items = 1000)]
+    pub changes: Vec<LicenseRow>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LicenseRow {
+    pub license: LicenseId,
+    pub action: LicenseAction,
+    /// For `renew` as `expires` of a renewal, and for `cancel` as `ends` of a cancellation.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
+    pub ends: Option<Timestamp>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LicenseAction {
+    Renew,
+    Cancel,
+    Suspend,
+    Resume,
 }
 
 /// Suspends, or ends a suspension.

@@ -1,7 +1,7 @@
 //! Labels and references of units, codes and licenses.
 
 use super::PlainCode;
-use events::ids::DeviceId;
+use events::ids::{DeviceId, LicenseId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -21,7 +21,7 @@ pub struct LabelUnits {
 #[schema(as = Labelled)]
 pub struct DeviceLabel {
     pub device: DeviceId,
-    /// Nothing erases it.
+    /// Leave it out, or send null, to erase it.
     #[schema(max_length = 64)]
     pub label: Option<String>,
 }
@@ -32,18 +32,41 @@ pub struct DeviceLabel {
 pub struct ReferToCodes {
     #[schema(min_items = 1, max_items = 1000)]
     pub codes: Vec<PlainCode>,
-    /// Nothing erases it.
+    /// Leave it out, or send null, to erase it.
     #[schema(max_length = 64)]
     pub reference: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
 
+/// Sets a reference of its own for each code or license.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetReferences {
+    #[schema(min_items = 1, max_items = 1000)]
+    pub references: Vec<ReferenceRow>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+}
+
+/// It has `code` or `license`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReferenceRow {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<PlainCode>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub license: Option<LicenseId>,
+    /// Leave it out, or send null, to erase it.
+    #[schema(max_length = 64)]
+    pub reference: Option<String>,
+}
+
 /// Sets the reference of a license.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReferToLicense {
-    /// Nothing erases it.
+    /// Leave it out, or send null, to erase it.
     #[schema(max_length = 64)]
     pub reference: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -45,7 +45,7 @@ macro_rules! page_query {
 pub(super) use page_query;
 
 page_query! {
-    /// Which devices: all conditions that are given must hold. In the order of their import.
+    /// Which devices: all conditions that are given must hold.
     DeviceQuery {
         legitimacy: Legitimacy,
         lot: LotId,
@@ -59,15 +59,43 @@ page_query! {
         silent: bool,
         /// The region that the device spoke in last.
         region: RegionName,
+        /// Devices with this whole label, in any case.
+        label: String,
+        /// Devices whose license has this whole reference, in any case.
+        reference: String,
+        /// Devices that run this version.
+        firmware: u32,
+        /// Devices that were heard, and run a lower version.
+        firmware_below: u32,
+        /// As `service.may_play`.
+        may_play: bool,
+        /// Only what changed at this time or later: `as_of` of the last reading, or 0 for the first one.
+        #[serde(deserialize_with = "moment::given")]
+        changed_since: Timestamp,
+        /// `imported` if left out.
+        order: DeviceOrder,
+        /// The other way round.
+        descending: bool,
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DeviceOrder {
+    Imported,
+    Changed,
+    LastHeard,
+    Firmware,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DevicePage {
-    /// Ascending by slot.
     pub devices: Vec<DeviceSummary>,
     /// Give this as `after` for the next page.
     pub next: Option<Cursor>,
+    /// With `changed_since`: give that of the last page as `changed_since` of the next reading, which then misses nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<Timestamp>,
     /// On an empty first page: a name in the conditions that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -111,7 +139,7 @@ pub struct FlagPage {
 }
 
 page_query! {
-    /// Which licenses. In the order in which they were created.
+    /// Which licenses.
     LicenseQuery {
         state: LicenseState,
         reseller: String,
@@ -124,13 +152,33 @@ page_query! {
         /// Licenses that end before this time, in milliseconds since 1970 or RFC 3339; none that are without end.
         #[serde(deserialize_with = "moment::given")]
         ends_before: Timestamp,
+        /// Licenses that were cancelled and not renewed since, ended or not; `false` for the others.
+        cancelled: bool,
+        /// Only what changed at this time or later: `as_of` of the last reading, or 0 for the first one.
+        #[serde(deserialize_with = "moment::given")]
+        changed_since: Timestamp,
+        /// `created` if left out. By `expires`, those without end come last.
+        order: LicenseOrder,
+        /// The other way round.
+        descending: bool,
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LicenseOrder {
+    Created,
+    Changed,
+    Expires,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LicensePage {
     pub licenses: Vec<LicenseView>,
     pub next: Option<Cursor>,
+    /// With `changed_since`: give that of the last page as `changed_since` of the next reading, which then misses nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<Timestamp>,
     /// On an empty first page: a name in the conditions that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,

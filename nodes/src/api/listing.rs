@@ -1,0 +1,120 @@
+//! Pages of the long lists, devices and licenses: narrowed, ordered, and only what changed.
+//!
+//! The fold is read in parts, and apply runs in between. In the order of their numbers a page begins where the last one ended.
+//! In any other order each page looks at all items, and keeps the first ones after its cursor.
+
+use super::ApiState;
+use super::cursor::{PageRequest, Place};
+use super::shapes::Cursor;
+use events::time::Timestamp;
+use projector::Projector;
+use std::collections::BTreeMap;
+
+/// Items that are looked at, matching or not, in one read of the fold.
+pub(super) const LOOKED_AT_MAX: usize = 4_000;
+/// A page in the order of numbers reads the fold at most this often. So a rare condition is found among a quarter of a million.
+const PARTS_OF_A_PAGE: usize = 64;
+
+/// Something of the item with this number.
+pub(super) type Of<T> = fn(&Projector, u32) -> T;
+
+pub(super) struct Listing {
+    pub(super) ask: PageRequest<Place>,
+    /// The time of the fold when `count` and `among` were read.
+    pub(super) stamp: Timestamp,
+    /// How many items there are.
+    pub(super) count: u32,
+    /// The only items that can match, if an index knows them.
+    pub(super) among: Option<Vec<u32>>,
+    /// What the list is ordered by; none for the items' numbers.
+    pub(super) key: Option<Of<u64>>,
+    pub(super) descending: bool,
+    pub(super) changed_since: Option<Timestamp>,
+    /// None if it is not known, which counts as changed.
+    pub(super) changed_at: Of<Option<Timestamp>>,
+}
+
+pub(super) struct ListedPage<T> {
+    pub(super) items: Vec<T>,
+    pub(super) next: Option<Cursor>,
+    pub(super) as_of: Option<Timestamp>,
+}
+
+impl Listing {
+    /// `wanted` gives the item of a number if it matches the other conditions.
+    pub(super) async fn page<T>(
+        mut self,
+        state: &ApiState,
+        wanted: impl Fn(&Projector, u32) -> Option<T>,
+    ) -> ListedPage<T> {
+        let (limit, is_sorted) = (self.ask.limit, self.key.is_some());
+        let mut numbers = self.numbers().peekable();
+        let mut found = BTreeMap::new();
+        for part in 1.. {
+            state.read(|fold| {
+                for at in numbers.by_ref().take(LOOKED_AT_MAX) {
+                    let rank = self.rank(fold, at);
+                    let is_beyond =
+                        found.len() > limit && found.last_key_value().is_some_and(|(last, _)| *last < rank);
+                    if rank >= self.ask.from.rank && !is_beyond && self.has_changed(fold, at) {
+                        found.extend(wanted(fold, at).map(|item| (rank, item)));
+                    }
+                    // One more than a page is kept: the next page begins with it.
+                    if found.len() > limit + 1 {
+                        found.pop_last();
+                    }
+                    if !is_sorted && found.len() == limit {
+                        break;
+                    }
+                }
+            });
+            if numbers.peek().is_none() || !is_sorted && (found.len() == limit || part == PARTS_OF_A_PAGE) {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        let next = match found.len() > limit {
+            true => found.pop_last().map(|(rank, _)| rank),
+            false => numbers.peek().map(|at| (0, self.turned(*at))),
+        };
+        let as_of = self.as_of();
+        let next = next.map(|rank| self.ask.next(Place { rank, as_of: as_of.unwrap_or(Timestamp::ZERO) }));
+        ListedPage { items: found.into_values().collect(), next, as_of }
+    }
+
+    /// Whatever these pages lack changes at this time or later, also if a node that lags gave one of them.
+    fn as_of(&self) -> Option<Timestamp> {
+        let earlier = Some(self.ask.from.as_of).filter(|earlier| *earlier != Timestamp::ZERO);
+        self.changed_since.map(|_| earlier.map_or(self.stamp, |earlier| earlier.min(self.stamp)))
+    }
+
+    /// The numbers to look at.
+    fn numbers(&mut self) -> Box<dyn Iterator<Item = u32> + Send> {
+        let first = if self.key.is_some() { 0 } else { self.ask.from.rank.1 };
+        match self.among.take() {
+            Some(mut among) => {
+                among.retain(|at| self.turned(*at) >= first);
+                among.sort_unstable_by_key(|at| self.turned(*at));
+                among.dedup();
+                Box::new(among.into_iter())
+            }
+            None if self.descending => Box::new((0..self.count.min((!first).saturating_add(1))).rev()),
+            None => Box::new(first..self.count),
+        }
+    }
+
+    fn rank(&self, fold: &Projector, at: u32) -> (u64, u32) {
+        let key = self.key.map(|key| key(fold, at));
+        (key.map_or(0, |key| self.turned(key)), self.turned(at))
+    }
+
+    /// A number that ascends along the list.
+    fn turned<N: std::ops::Not<Output = N>>(&self, number: N) -> N {
+        if self.descending { !number } else { number }
+    }
+
+    fn has_changed(&self, fold: &Projector, at: u32) -> bool {
+        self.changed_since
+            .is_none_or(|since| (self.changed_at)(fold, at).is_none_or(|changed| changed >= since))
+    }
+}

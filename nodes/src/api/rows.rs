@@ -1,0 +1,40 @@
+//! Writes of lists about codes and licenses: all rows are in one entry of the log, and each has a result of its own.
+
+use super::ApiState;
+use super::refusal::Refused;
+use super::shapes::{RowDone, RowsDone};
+use super::unknown_items;
+use super::write::{done, propose};
+use events::ids::CodeDigest;
+use events::vocabulary::{Event, WriteKeyed};
+use projector::{Decline, Outcome};
+
+/// A row is the code that it is about and its events, of which the first gives its result. A row with a code that the cluster
+/// does not know is declined as `unknown`, and is not logged.
+pub(super) async fn commit_rows(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    rows: Vec<(CodeDigest, Vec<Event>)>,
+    unknown: Decline,
+) -> Result<RowsDone, Refused> {
+    let (codes, mut rows): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+    for row in unknown_items::codes(state, &codes).await {
+        rows[row].clear();
+    }
+    let lengths: Vec<usize> = rows.iter().map(Vec::len).collect();
+    let events: Vec<_> = rows.into_iter().flatten().collect();
+    let (index, outcomes) = match events.is_empty() {
+        true => (state.read(|fold| fold.applied()), Vec::new()),
+        false => propose(state, key, events).await?,
+    };
+    let (mut first, unknown) = (0, Outcome::Declined(unknown));
+    let result = |(row, length): (usize, usize)| {
+        let outcome = outcomes.get(first).filter(|_| length > 0).unwrap_or(&unknown);
+        first += length;
+        match done(index, outcome) {
+            Ok(done) => RowDone { duplicate: done.duplicate, refused: None },
+            Err(refused) => RowDone { duplicate: false, refused: Some(refused.in_rows([row]).0) },
+        }
+    };
+    Ok(RowsDone { index, rows: lengths.into_iter().enumerate().map(result).collect() })
+}

@@ -1,0 +1,131 @@
+//! What was sold under the reference of an order or a customer: lists it, takes it back, and replaces a lost card.
+
+use super::ApiState;
+use super::cursor::PageRequest;
+use super::extract::{QueryParams, Write};
+use super::refusal::{Answer, Refused};
+use super::shapes::{
+    CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale,
+};
+use super::write::{author_and_reason, commit, done, propose};
+use super::{codes, freshness, unknown_names};
+use axum::Json;
+use events::ids::{CodeDigest, LicenseId};
+use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
+use events::vocabulary::{CodeReplaced, SaleVoided};
+use projector::view::{CodeBatchView, CodeState};
+use projector::{Decline, Projector};
+
+/// The codes with a reference, and what became of each.
+#[utoipa::path(get, path = "/v1/sales", tag = "licenses", params(SaleQuery),
+    responses((status = 200, body = SalePage)))]
+pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<SaleQuery>) -> Answer<SalePage> {
+    let reference = query.reference.ok_or_else(|| Refused::malformed("query: `reference` is missing"))?;
+    let ask = PageRequest::new(&state, format!("sales {reference:?}"), query.after.as_ref(), query.limit)?;
+    let (codes, next) = state.read(|fold| {
+        let mut all = fold.codes_with_reference(&reference, ask.numbers().start);
+        let codes: Vec<_> = all.by_ref().take(ask.limit).filter_map(|(_, code)| sold(fold, &code)).collect();
+        (codes, all.next().map(|(at, _)| ask.next(at.into())))
+    });
+    let warning = match codes.is_empty() && query.after.is_none() {
+        true => unknown_names::reference(&state, &reference).await,
+        false => None,
+    };
+    Ok(Json(SalePage { codes, next, warning }))
+}
+
+fn sold(fold: &Projector, code: &CodeDigest) -> Option<SoldCode> {
+    let (license, CodeBatchView { batch, plan, reseller, .. }) =
+        (license_of(code), fold.code_batch_of(code)?);
+    let redeemed = fold.license(&license);
+    let fate = match fold.code(code) {
+        // The first code of a license stands for those that were reissued.
+        _ if redeemed.is_some() => CodeFate::Used,
+        CodeState::Unused => CodeFate::Unused,
+        CodeState::Void | CodeState::Used { .. } | CodeState::Unknown => CodeFate::Void,
+    };
+    Some(SoldCode { license, fate, batch, plan, reseller, redeemed })
+}
+
+/// A license is named by the code that creates it.
+fn license_of(code: &CodeDigest) -> LicenseId {
+    LicenseId::from_bytes(*code.as_bytes())
+}
+
+/// Takes back all that was sold under a reference, as after a refund. Unused codes are void for ever, and licenses are cancelled
+/// at once.
+#[utoipa::path(post, path = "/v1/sales/void", tag = "licenses", request_body = VoidSale,
+    responses((status = 200, body = SaleDone)))]
+pub(super) async fn void(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<VoidSale>,
+) -> Answer<SaleDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    freshness::require_current(&state).await?;
+    let codes = codes_of(&state, &body.reference).await?;
+    let event = |some: &[CodeDigest]| {
+        SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
+    };
+    let (index, outcomes) =
+        propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await?;
+    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0 };
+    for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
+        answer.duplicate &= done(index, outcome)?.duplicate;
+        state.read(|fold| {
+            for code in some {
+                match fold.license_number(&license_of(code)) {
+                    Some(_) => answer.licenses += 1,
+                    None => answer.codes += 1,
+                }
+            }
+        });
+    }
+    Ok(Json(answer))
+}
+
+/// Read in parts, so that apply waits for one part at a time.
+async fn codes_of(state: &ApiState, reference: &str) -> Result<Vec<CodeDigest>, Refused> {
+    let (mut codes, mut from) = (Vec::new(), 0);
+    while codes.len() <= CODES_PER_ISSUE_MAX {
+        let some: Vec<_> =
+            state.read(|fold| fold.codes_with_reference(reference, from).take(CODES_PER_EVENT_MAX).collect());
+        match some.last() {
+            Some((last, _)) => from = last + 1,
+            None if codes.is_empty() => {
+                return Err(Refused::not_found("this reference").because("unknown_reference"));
+            }
+            None => return Ok(codes),
+        }
+        codes.extend(some.into_iter().map(|(_, code)| code));
+        tokio::task::yield_now().await;
+    }
+    let why = format!("more than {CODES_PER_ISSUE_MAX} codes have this reference");
+    Err(Refused::conflict("too_many_codes", why, "void the codes and cancel the licenses by lists"))
+}
+
+/// A new code for one whose card was lost before it was redeemed. It has the same plan and reference, and the lost one is void.
+#[utoipa::path(post, path = "/v1/codes/replace", tag = "licenses", request_body = ReplaceCode,
+    responses((status = 200, body = CodeReplacement)))]
+pub(super) async fn replace(
+    state: ApiState,
+    Write { body, caller, key, seed, .. }: Write<ReplaceCode>,
+) -> Answer<CodeReplacement> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (new, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
+    let event = CodeReplaced { code: CodeDigest::from_bytes(*body.license.as_bytes()), new, by, reason };
+    let Json(done) =
+        commit(&state, key, event.into()).await.map_err(|refused| match refused.is(Decline::CodeUsed) {
+            true => Refused::conflict(
+                "code_used",
+                "the code was redeemed",
+                "reissue its license: `muster license reissue …`",
+            ),
+            false => refused,
+        })?;
+    Ok(Json(CodeReplacement {
+        index: done.index,
+        duplicate: done.duplicate,
+        license: license_of(&new),
+        code: made,
+    }))
+}

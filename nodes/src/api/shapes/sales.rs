@@ -1,0 +1,119 @@
+//! What was sold under a reference, and lists of changes.
+
+use super::pages::page_query;
+use super::{CodeFate, Cursor, PlainCode, Refusal, VoidCode};
+use events::ids::{CodeBatchId, LicenseId, LogIndex};
+use events::vocabulary::license::Plan;
+use projector::view::LicenseView;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// Rows of a list in one request.
+pub const ROWS_MAX: usize = 1_000;
+
+page_query! {
+    /// Which codes. In the order of their issue.
+    SaleQuery {
+        /// The whole reference of an order or a customer, in any case.
+        #[param(required = true)]
+        reference: String,
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SalePage {
+    pub codes: Vec<SoldCode>,
+    pub next: Option<Cursor>,
+    /// On an empty first page: the cluster does not know this reference.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// A code without its text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SoldCode {
+    /// The id of the license that it created, or will create.
+    pub license: LicenseId,
+    pub fate: CodeFate,
+    pub batch: CodeBatchId,
+    pub plan: Plan,
+    pub reseller: String,
+    pub redeemed: Option<LicenseView>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VoidSale {
+    /// The whole reference, in any case.
+    #[schema(min_length = 1, max_length = 64)]
+    pub reference: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SaleDone {
+    /// As in `Done`.
+    pub index: LogIndex,
+    /// It was so already: nothing was changed.
+    pub duplicate: bool,
+    /// How many of its codes are void now without having been redeemed.
+    pub codes: u32,
+    /// How many of its licenses have ended now.
+    pub licenses: u32,
+}
+
+/// The card of a code was lost before the code was redeemed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplaceCode {
+    /// `license` of the lost code, as `GET /v1/sales` gives it.
+    pub license: LicenseId,
+    /// The new code; the node makes one if it is left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<PlainCode>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CodeReplacement {
+    /// As in `Done`.
+    pub index: LogIndex,
+    /// It was so already: nothing was changed.
+    pub duplicate: bool,
+    /// The id of the license that the new code will create.
+    pub license: LicenseId,
+    /// The new code, if the node made it. Nobody can ask for it later, except by the same `Idempotency-Key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<PlainCode>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VoidCodes {
+    #[schema(min_items = 1, max_items = 1000)]
+    pub codes: Vec<VoidCode>,
+}
+
+/// A list was judged row by row: a refused row does not keep the others from being done.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RowsDone {
+    /// As in `Done`.
+    pub index: LogIndex,
+    /// In the order of the request.
+    pub rows: Vec<RowDone>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RowDone {
+    /// It was so already: nothing was changed.
+    pub duplicate: bool,
+    pub refused: Option<Refusal>,
+}

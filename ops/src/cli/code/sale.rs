@@ -1,0 +1,110 @@
+//! What was sold under the reference of an order or a customer.
+
+use crate::cli::answer::fields;
+use crate::cli::license::{code_in, state_text};
+use crate::cli::lists::Consent;
+use crate::cli::{Global, Signature};
+use anyhow::{Context as _, Result};
+use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, coded};
+use control::listing::{Listing, pages};
+use control::output::{Column, counted};
+use events::ids::LicenseId;
+use nodes::api::shapes::{
+    CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleDone, SalePage, SoldCode, VoidSale,
+};
+use provisioning::codes::SaleTerms;
+use std::path::PathBuf;
+use zeroize::Zeroizing;
+
+/// Create another code for one whose card was lost before it was redeemed
+///
+/// The new code has the same plan and reference, and the lost one becomes void. If the file exists, its code is sent again, so
+/// that an interrupted command can be repeated. For a code that was redeemed, see `muster license reissue`.
+#[derive(Args)]
+pub(crate) struct ReplaceArguments {
+    /// The whole reference of the order or the customer
+    #[arg(long, value_name = "TEXT")]
+    reference: String,
+    /// Which code, if several are unused: its id (lic_…) in `muster code list`
+    #[arg(long, value_name = "LICENSE")]
+    license: Option<LicenseId>,
+    /// File for the code (CSV, mode 0600)
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+const COLUMNS: &[Column<SoldCode>] = &[
+    ("license", |code| code.license.to_string()),
+    ("state", |code| match (&code.redeemed, code.fate) {
+        (Some(license), _) => state_text(license.state).to_owned(),
+        (None, CodeFate::Unused) => "unused".to_owned(),
+        (None, CodeFate::Void | CodeFate::Used) => "void".to_owned(),
+    }),
+    ("plan", |code| code.plan.name.clone()),
+    ("device", |code| code.redeemed.as_ref().map_or("-".to_owned(), |license| license.device.to_string())),
+    ("reseller", |code| code.reseller.clone()),
+];
+
+pub(super) async fn list(global: &Global, reference: String) -> Result<()> {
+    let (listing, query) = (Listing::new(global.format(), COLUMNS), [("reference", reference)]);
+    listing.print::<SalePage>(&global.api()?, "/v1/sales", &query, usize::MAX, "code").await
+}
+
+async fn sold(api: &Api, reference: &str) -> Result<Vec<SoldCode>> {
+    let codes = pages::all::<SalePage>(api, "/v1/sales", &[("reference", reference.to_owned())]).await?;
+    match codes.is_empty() {
+        true => Err(coded(REFUSED, format!("no code has the reference {reference}"))),
+        false => Ok(codes),
+    }
+}
+
+pub(super) async fn void(global: &Global, reference: String, reason: String, consent: Consent) -> Result<()> {
+    let api = global.api()?;
+    let sold = sold(&api, &reference).await?;
+    let count = |fate, noun| counted(sold.iter().filter(|code| code.fate == fate).count(), noun);
+    let (codes, licenses) = (count(CodeFate::Unused, "unused code"), count(CodeFate::Used, "license"));
+    consent.ask(
+        global,
+        &format!(
+            "{reference} has {codes} and {licenses}. Void the codes for ever, and end the licenses now?"
+        ),
+    )?;
+    let done: SaleDone = api.post("/v1/sales/void", &VoidSale { reference, by: None, reason }).await?;
+    global.print(&done, |done| {
+        let what =
+            format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));
+        match done.duplicate {
+            true => format!("{what}; this was already so, and nothing changed"),
+            false => format!("{what}; done at log index {}", done.index),
+        }
+    })
+}
+
+pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Result<()> {
+    let ReplaceArguments { reference, license, out: file, signature: Signature { reason, by } } = arguments;
+    let api = global.api()?;
+    let mut meant = sold(&api, &reference).await?;
+    meant.retain(|code| license.map_or(code.fate == CodeFate::Unused, |license| code.license == license));
+    let [SoldCode { license, plan, reseller, .. }] = <[_; 1]>::try_from(meant).map_err(|meant| {
+        let how = "`muster code list` shows all. Choose one with --license, or for a redeemed one use `muster license reissue`";
+        coded(REFUSED, format!("{} of {reference} could be meant; {how}", counted(meant.len(), "unused code")))
+    })?;
+    let code = PlainCode(Zeroizing::new(code_in(&file, SaleTerms { plan, reseller })?.to_string()));
+    let request = ReplaceCode { license, code: Some(code), by: Some(by), reason };
+    let done = api.post("/v1/codes/replace", &request).await;
+    let CodeReplacement { index, duplicate, license, .. } = done.with_context(|| {
+        format!("the code in {} may not be valid yet; give the same --out to try again", file.display())
+    })?;
+    let text = match duplicate {
+        true => format!("the code in {} was valid already, and nothing changed", file.display()),
+        false => format!(
+            "the code in {} is valid, and the lost one is void; done at log index {index}",
+            file.display()
+        ),
+    };
+    global.answer(fields! { license, file, index, duplicate }, &text)
+}

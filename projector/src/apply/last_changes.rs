@@ -1,0 +1,44 @@
+//! Notes when devices and licenses change. What each heartbeat or lease changes does not count.
+
+use super::changes::Change;
+use super::step::Step;
+use crate::state::last_changes::LastChanges;
+use events::ids::{Slot, SourceId};
+
+impl Step<'_> {
+    pub(crate) fn remember_change(&mut self, change: &Change) {
+        if let Change::SourceBanned { source, .. } | Change::SourceUnbanned { source, .. } = change {
+            self.ban_changed(source);
+        }
+        if let Some(at) = change.license().and_then(|license| self.state.license_by_id(&license)) {
+            self.license_changed(at);
+        }
+    }
+
+    pub(crate) fn device_changed(&mut self, slot: Slot) {
+        self.note_time(|changes, now| changes.devices.set(slot, now));
+    }
+
+    pub(crate) fn license_changed(&mut self, at: u32) {
+        self.note_time(|changes, now| changes.licenses.set(at, now));
+    }
+
+    pub(crate) fn ban_changed(&mut self, source: &SourceId) {
+        // A terminal at the gate is banned in all regions, under several names.
+        if let Some(slot) = source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
+            self.device_changed(slot);
+        } else if let Some(&at) = self.state.index.sources.get(source) {
+            self.note_time(|changes, now| changes.bans.set(at, now));
+        }
+    }
+
+    pub(crate) fn all_changed(&mut self) {
+        self.note_time(|changes, now| changes.all = now);
+    }
+
+    fn note_time(&mut self, note: impl FnOnce(&mut LastChanges, events::time::Timestamp)) {
+        if self.state.has_level(11) {
+            note(&mut self.state.additions.last_changes, self.now);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! When each device and each license changed last, so that a reader can ask for only what changed.
+
+use super::pages::Pages;
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastChanges {
+    /// Everything counts as changed then: when level 11 came into force, or the cluster was restored from a backup.
+    pub all: Timestamp,
+    pub devices: Times,
+    pub licenses: Times,
+    /// When a ban of the source began or ended, which changes all of its devices at once.
+    pub bans: Times,
+}
+
+/// A time for each item of another list; zero if none was set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Times(Pages<Timestamp>);
+
+impl Times {
+    pub(crate) fn get(&self, at: u32) -> Timestamp {
+        self.0.get(at).copied().unwrap_or(Timestamp::ZERO)
+    }
+
+    pub(crate) fn set(&mut self, at: u32, time: Timestamp) {
+        while self.0.len() <= at as usize {
+            self.0.push(Timestamp::ZERO);
+        }
+        if let Some(place) = self.0.get_mut(at) {
+            *place = time;
+        }
+    }
+}
+
+impl LastChanges {
+    /// Empty before level 11.
+    pub(crate) fn digest(&mut self) -> Result<Vec<u8>, postcard::Error> {
+        if self.all == Timestamp::ZERO {
+            return Ok(Vec::new());
+        }
+        postcard::to_stdvec(&(
+            self.all,
+            self.devices.0.digest()?,
+            self.licenses.0.digest()?,
+            self.bans.0.digest()?,
+        ))
+    }
+}

@@ -1,0 +1,65 @@
+//! Whoever reads what changed since some time misses nothing. Each entry of each story is checked for that.
+
+use crate::terminal::{COMMITTED, Terminal};
+use crate::world::{CLUSTER, HOUR, INTERVAL, World};
+use events::time::Timestamp;
+use events::vocabulary::{ClusterCreated, LevelRaised};
+use projector::Projector;
+use projector::view::LicenseView;
+
+/// So many devices and licenses of a story are watched.
+const WATCHED: usize = 6;
+
+/// What `changed_at` is about, and its value, of the first devices and then of the first licenses.
+pub(crate) struct Reading([Vec<(String, Option<Timestamp>)>; 2]);
+
+impl Reading {
+    pub(crate) fn of(fold: &Projector) -> Self {
+        let devices = fold.devices().take(WATCHED).map(|device| device.summary()).map(|it| {
+            let facts = (it.legitimacy, it.license, it.service, it.flags, it.label, it.source, it.firmware);
+            (format!("{facts:?}"), it.changed_at)
+        });
+        let licenses = fold.licenses().take(WATCHED).map(|it| {
+            let changed_at = it.changed_at;
+            (format!("{:?}", LicenseView { leases: 0, changed_at: None, ..it }), changed_at)
+        });
+        Reading([devices.collect(), licenses.collect()])
+    }
+
+    pub(crate) fn assert_changes_are_noted(self, fold: &Projector) {
+        for (before, after) in self.0.iter().zip(Reading::of(fold).0) {
+            for (at, (facts, changed_at)) in after.iter().enumerate() {
+                let was = before.get(at).map(|(facts, _)| facts);
+                let is_noted = changed_at.is_none_or(|changed| changed == fold.stamp());
+                assert!(was == Some(facts) || is_noted, "a change is not noted:\n{was:?}\n{facts}");
+            }
+        }
+    }
+}
+
+fn changed(world: &World) -> [Option<Timestamp>; 2] {
+    [world.fold.device(0).unwrap().changed_at(), world.fold.license_changed_at(0)]
+}
+
+#[test]
+fn heartbeats_leases_and_restarts_change_nothing() {
+    let mut world = World::new();
+    let mut terminal = Terminal::alive(&mut world, 1);
+    let before = changed(&world);
+    world.wait(40 * HOUR);
+    assert!(terminal.resume(&mut world));
+    assert_eq!([terminal.beat(&mut world), terminal.beat(&mut world)], [COMMITTED; 2]);
+    assert!(world.fold.license_numbered(0).unwrap().leases > 1);
+    assert_eq!(changed(&world), before);
+}
+
+#[test]
+fn everything_counts_as_changed_when_the_level_is_raised_and_after_a_restore() {
+    let mut world = World::of_level(10);
+    Terminal::alive(&mut world, 1);
+    assert_eq!(changed(&world), [None; 2]);
+    world.accept(LevelRaised { level: 11 });
+    assert_eq!(changed(&world), [Some(world.now()); 2]);
+    world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
+    assert_eq!(changed(&world), [Some(world.now()); 2]);
+}
