@@ -146,10 +146,21 @@ impl DeviceView<'_> {
                     Some(format!("`muster license resume {id}` ends it")),
                 ),
             },
-            Some((LicenseState::Expired, at)) => (
-                format!("legitimate, but its license ended {at}"),
-                Some(format!("renew it: `muster license renew {id}`")),
-            ),
+            Some((LicenseState::Expired, at)) => {
+                match self.record.license.and_then(|at| self.state.cancellation(at)) {
+                    Some(done) => (
+                        format!(
+                            "legitimate, but its license ended {at}: {} cancelled it, {}",
+                            done.by, done.reason
+                        ),
+                        Some(format!("only if the customer pays again: `muster license renew {id}`")),
+                    ),
+                    None => (
+                        format!("legitimate, but its license ended {at}"),
+                        Some(format!("renew it: `muster license renew {id}`")),
+                    ),
+                }
+            }
             Some((LicenseState::Active, _)) | None if self.is_silent() && self.ban().is_none() => (
                 format!("legitimate, and silent: nothing was heard since {}", self.last_heard()),
                 Some(
