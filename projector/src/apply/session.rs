@@ -209,6 +209,9 @@ impl Step<'_> {
         let source_before = std::mem::replace(&mut row.source, source);
         row.boot_count = link.boot_count;
         let firmware_before = std::mem::replace(&mut row.firmware, firmware);
+        if (source_before, firmware_before) != (source, firmware) {
+            self.device_changed(slot);
+        }
         self.add_history(slot, HistoryEvent::Confirmed { epoch });
         self.keep_other_starts(slot, others);
         self.note_source(slot, source_before, source, heard);
