@@ -270,7 +270,8 @@ impl<'a> DeviceView<'a> {
         let changes = &self.state.additions.last_changes;
         let changed = changes.all.max(changes.devices.get(self.slot)).max(changes.bans.get(self.row.source));
         // A ban at the gate stops counting when the device is heard through another connection.
-        let is_elsewhere = self.source().is_some_and(|source| source.at_gate().is_none());
+        let is_elsewhere =
+            self.source().is_some_and(|source| !source.is_gate() && source.at_gate().is_none());
         let bans = &self.state.bans;
         let has_got_past =
             is_elsewhere && bans.iter().next().is_some() && bans.has_at_gate(&self.id().to_string());

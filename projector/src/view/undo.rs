@@ -11,8 +11,8 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    CaseDecided, Event, FlagCleared, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
-    LicenseTransferred, OperationOrdered, SourceUnbanned, UpdateAborted,
+    CaseDecided, Event, FlagCleared, LicenseCancelled, LicenseRenewed, LicenseResumed, LicenseSuspended,
+    LicenseTokenRecalled, LicenseTransferred, OperationOrdered, SourceUnbanned, UpdateAborted,
 };
 
 /// Makes the events in the name of one person.
@@ -161,8 +161,35 @@ impl<'a> Undo<'a> {
                 LicenseTransferred { license, from: to, to: from, by, reason }.into(),
                 self.recall(license, to),
             ]),
+            LicenseMove::Renewed { .. } => self.cancellation(done, now.has_ended()),
             _ => None,
         }
+    }
+
+    /// A renewal also ends an earlier cancellation, and the suspension of a license that has ended. So both are made again.
+    fn cancellation(self, done: &LicenseChange, has_ended: bool) -> Option<Vec<Event>> {
+        let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
+        let expires = done.cancelled_from.filter(|end| *end == Timestamp::ZERO || *end > state.stamp)?;
+        let mut events =
+            vec![LicenseRenewed { license, expires, by: by.clone(), reason: reason.clone() }.into()];
+        let moves = state.index.moves_of.get(&license)?.iter().rev().filter_map(|at| state.moves.get(*at));
+        let mut switches =
+            moves.clone().filter(|it| matches!(it.what, LicenseMove::Suspended | LicenseMove::Resumed));
+        if has_ended && switches.next().is_some_and(|last| last.what == LicenseMove::Suspended) {
+            events.push(LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into());
+            events.push(self.recall(license, self.fold.license(&license)?.device));
+        }
+        let mut ends =
+            moves.filter(|it| it.index < done.index && matches!(it.what, LicenseMove::Renewed { .. }));
+        if let Some(&LicenseChange {
+            what: LicenseMove::Renewed { expires: ends },
+            cancelled_from: Some(_),
+            ..
+        }) = ends.next()
+        {
+            events.push(LicenseCancelled { license, ends, by, reason }.into());
+        }
+        Some(events)
     }
 
     /// The orders of these kinds since the device was last reinstated, the latest first.

@@ -5,7 +5,8 @@ use crate::world::{DAY, HOUR, World, code};
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
-    CodeReplaced, Event, LicenseCancelled, LicenseReissued, LicenseRenewed, ReferenceSet, SaleVoided,
+    CodeReplaced, Event, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseSuspended, ReferenceSet,
+    SaleVoided, WriteGuarded,
 };
 use projector::view::{CodeState, LicenseState, LicenseView};
 use projector::{Decline, Outcome};
@@ -127,4 +128,37 @@ fn the_code_of_a_lost_card_is_replaced_once_and_its_reference_goes_along() {
     assert_eq!(license(&world).reference.as_deref(), Some("Order 7"));
     assert_eq!(world.fold.codes_with_reference("ORDER  7", 0).count(), 2);
     assert_eq!(world.tell(replace(5_000, 5_002)), Outcome::Declined(Decline::CodeUsed));
+}
+
+#[test]
+fn a_voided_sale_counts_as_a_large_change_whose_undo_leaves_each_license_as_it_was() {
+    let mut world = World::new();
+    let terminals = [1, 2, 3].map(|unit| Terminal::alive(&mut world, unit));
+    let (by, reason) = ("kim".to_owned(), "refund".to_owned());
+    world.accept(cancel(&world, world.now().plus_millis(30 * DAY)));
+    let unpaid = world.fold.device(terminals[1].slot).unwrap().license().unwrap();
+    world.accept(LicenseSuspended { license: unpaid, by: by.clone(), reason: "unpaid".into() });
+    let standing = |world: &World| -> Vec<_> {
+        world.fold.licenses().map(|it| (it.state, it.expires, it.cancellation.is_some())).collect()
+    };
+    let before = standing(&world);
+    let guard = WriteGuarded {
+        guarded: 1,
+        author: by.clone(),
+        is_person: true,
+        right: "license".into(),
+        what: "void a sale".into(),
+        hit_by_rules: 0,
+        alone_max: None,
+        by: by.clone(),
+        reason: reason.clone(),
+    };
+    let void = Event::from(SaleVoided { codes: [1, 2, 3, 7].map(code).into(), by, reason });
+    let says = world.fold.impact_of(&guard, std::slice::from_ref(&void)).says;
+    assert!(says.starts_with("3 of 3 terminals lose their service now, and 1 code"), "{says}");
+    world.commit(&[guard.into(), void]);
+    let undo: Vec<_> = world.fold.undo_of(world.applied(), "ada", "the wrong order").flatten().collect();
+    let outcomes = world.commit(&undo);
+    assert!(!outcomes.iter().any(|outcome| matches!(outcome, Outcome::Declined(_))), "{outcomes:?}");
+    assert_eq!(standing(&world), before);
 }

@@ -71,11 +71,13 @@ fn a_ban_of_its_connection_counts_and_its_end_promises_nothing_if_the_license_en
         let mut world = World::new();
         let mut terminal = Terminal::alive(&mut world, 1);
         if at_gate {
-            terminal.source = SourceId::of_terminal(terminal.id);
+            terminal.source = crate::world::source("eu.gate");
             assert_eq!(terminal.beat(&mut world), COMMITTED);
         }
         let until = world.now().plus_millis(2 * HOUR);
-        world.accept(ban(terminal.source.clone(), until));
+        let source = if at_gate { SourceId::of_terminal(terminal.id) } else { terminal.source.clone() };
+        world.accept(ban(source, until));
+        assert_eq!(terminal.beat(&mut world), COMMITTED, "it was under way");
         assert_eq!(why_not(&world), (Banned, Wait, Some(until)));
         world.accept(cancel(&world, world.now().plus_millis(HOUR)));
         assert_eq!(why_not(&world), (Banned, Wait, None));

@@ -74,9 +74,9 @@ impl<'a> DeviceView<'a> {
         let bans = &self.state.bans;
         // Before its first message at the gate the device has no source, or that of an earlier connection.
         let at_gate = || bans.get(&SourceId::of_terminal(self.id()));
-        self.source()
-            .and_then(|source| bans.get(source))
-            .or_else(|| at_gate().filter(|ban| ban.at >= self.last_heard()))
+        // A heartbeat that was under way at the gate may be logged after the ban.
+        let counts = |ban: &&Ban| self.source().is_some_and(SourceId::is_gate) || ban.at >= self.last_heard();
+        self.source().and_then(|source| bans.get(source)).or_else(|| at_gate().filter(counts))
     }
 
     /// The cases of the device's connection: all of its own one at the gate; of one that others use too only the case
