@@ -4,20 +4,18 @@
 use super::form::Form;
 use super::pages::cases::SHOWN;
 use super::pages::parts::address;
-use super::{Console, Shared};
+use super::{Console, Notice, Shared, license_actions};
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
 use control::exit::{REFUSED, code_of};
-use control::times;
 use control::views::cases::undecided_items;
 use control::views::scenarios::{adopted_at, in_force};
-use control::views::search::{only_device, search};
 use events::ids::{DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use nodes::api::shapes::{
-    DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, LicenseDone, OrderAnswer, ReferToLicense,
-    RefusedStep, ReleaseHeld, SearchAnswer, UpdateDone,
+    DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, OrderAnswer, RefusedStep, ReleaseHeld,
+    UpdateDone,
 };
 use projector::view::RolloutView;
 use projector::{CaseStanding, CaseView};
@@ -31,41 +29,57 @@ const CASES_AT_ONCE: usize = 1000;
 pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: Bytes) -> Redirect {
     let form = Form::read(&body);
     let done = match what.as_str() {
-        "order" => order(&console, &form).await,
-        "label" => label(&console, &form).await,
-        "license-move" => license(&console, &form, "transfer").await,
-        "license-suspend" => license(&console, &form, "suspend").await,
-        "license-resume" => license(&console, &form, "resume").await,
-        "license-renew" => license(&console, &form, "renew").await,
-        "license-reference" => reference(&console, &form).await,
-        "decide" => decide(&console, &form).await,
-        "held" => held(&console, &form).await,
-        "update" => update(&console, &form).await,
-        "scenarios" => match scenarios(&console, &form).await.transpose() {
-            Some(done) => done,
+        "order" => order(&console, &form).await.map(Notice::from),
+        "label" => label(&console, &form).await.map(Notice::from),
+        "license-transfer" => license_actions::change(&console, &form, "transfer").await,
+        "license-suspend" => license_actions::change(&console, &form, "suspend").await,
+        "license-resume" => license_actions::change(&console, &form, "resume").await,
+        "license-renew" => license_actions::change(&console, &form, "renew").await,
+        "license-cancel" => license_actions::change(&console, &form, "cancel").await,
+        "license-reissue" => license_actions::change(&console, &form, "reissue").await,
+        "license-fetch" => license_actions::fetch(&console, &form).await,
+        "license-reference" => license_actions::reference(&console, &form).await,
+        "code-replace" => license_actions::replace_code(&console, &form).await,
+        "sale-void" => license_actions::void_sale(&console, &form).await,
+        "decide" => decide(&console, &form).await.map(Notice::from),
+        "held" => held(&console, &form).await.map(Notice::from),
+        "update" => update(&console, &form).await.map(Notice::from),
+        "scenarios" => match scenarios(&console, &form).await {
+            Ok(Some(done)) => Ok(done.into()),
             // The browser sends the same form there, so the edited text is kept and tested again.
-            None => return Redirect::temporary("/scenarios"),
+            Ok(None) => return Redirect::temporary("/scenarios"),
+            Err(error) => {
+                console.answer(Err(error), Some(form));
+                return Redirect::temporary("/scenarios");
+            }
         },
-        "automation" => automation(&console, &form).await,
-        "source" => source(&console, &form).await,
+        "automation" => automation(&console, &form).await.map(Notice::from),
+        "source" => source(&console, &form).await.map(Notice::from),
         _ => Err(anyhow::anyhow!("there is no such action")),
     };
-    console.say(done);
-    Redirect::to(&back(&what, &form))
+    let page = back(&what, &form, done.is_ok());
+    console.answer(done, Some(form));
+    Redirect::to(&page)
 }
 
-/// The page of a form.
-fn back(what: &str, form: &Form) -> String {
-    match (what, form.get("device").parse::<DeviceId>()) {
-        ("decide", Err(_)) | ("held", _) => "/cases".to_owned(),
+/// The page of a form. After the decision about a flag, the list shows the next ones.
+fn back(what: &str, form: &Form, is_done: bool) -> String {
+    if let Ok(device) = form.get("device").parse::<DeviceId>() {
+        return format!("/device/{device}");
+    }
+    if let Ok(code) = form.get("sale").parse::<LicenseId>() {
+        return format!("/sale/{code}");
+    }
+    match (what, form.get("form").parse::<FlagId>()) {
+        (_, Ok(flag)) if !is_done => format!("/flag/{flag}"),
+        ("decide" | "held", _) => "/cases".to_owned(),
         ("update", _) => match form.get("rollout").parse::<RolloutId>() {
             Ok(rollout) => format!("/rollouts/{rollout}"),
             Err(_) => "/rollouts".to_owned(),
         },
         ("scenarios", _) => "/scenarios".to_owned(),
         ("source", _) => address("/device", [("source", form.get("source"))]),
-        (_, Ok(device)) => format!("/device/{device}"),
-        (_, Err(_)) => "/".to_owned(),
+        _ => "/".to_owned(),
     }
 }
 
@@ -93,52 +107,6 @@ async fn label(console: &Console, form: &Form) -> Result<String> {
     let _: Done =
         console.api.post("/v1/labels", &LabelUnits { labels, by: Some(console.by.clone()) }).await?;
     Ok("The label is saved.".to_owned())
-}
-
-async fn license(console: &Console, form: &Form, what: &str) -> Result<String> {
-    let license: LicenseId = form.get("license").parse()?;
-    let mut body = signature(console, form);
-    match what {
-        "transfer" => {
-            body["from"] = json!(device(form)?);
-            body["to"] = json!(meant(console, form.get("to")).await?);
-        }
-        "renew" => body["expires"] = json!(times::end(form.get("until"), control::times::now(), true)?),
-        _ => {}
-    }
-    let done: LicenseDone = console.api.post(&format!("/v1/licenses/{license}/{what}"), &body).await?;
-    let still = done.token.map_or_else(String::new, |token| {
-        format!(" The device can use it until {} if it does not hear from the cluster before.", token.until)
-    });
-    Ok(match what {
-        "transfer" => format!("The license belongs to {} now.{still}", done.license.device),
-        "suspend" => format!("The license is suspended.{still}"),
-        "renew" => format!("The license is valid until {}.", done.license.expires),
-        _ => "The license is active again.".to_owned(),
-    })
-}
-
-/// The device that a person named by its id, its label or anything else that is only its own. A part of a name is not
-/// enough: it may find another device than the person means.
-async fn meant(console: &Console, words: &str) -> Result<DeviceId> {
-    if let Ok(device) = words.parse() {
-        return Ok(device);
-    }
-    let mut found = search(&console.api, words).await?.found;
-    found.retain(|found| found.whole);
-    let count = found.len();
-    only_device(&SearchAnswer { found, ..SearchAnswer::default() }).with_context(|| match count {
-        0 => format!("no device is called “{words}”; enter the whole label or the id"),
-        _ => format!("“{words}” finds {count} results; enter the id"),
-    })
-}
-
-async fn reference(console: &Console, form: &Form) -> Result<String> {
-    let license: LicenseId = form.get("license").parse()?;
-    let reference = Some(form.get("reference")).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
-    let body = ReferToLicense { reference, by: Some(console.by.clone()) };
-    let _: Done = console.api.post(&format!("/v1/licenses/{license}/reference"), &body).await?;
-    Ok("The reference is saved.".to_owned())
 }
 
 async fn decide(console: &Console, form: &Form) -> Result<String> {
@@ -321,11 +289,11 @@ async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
     Ok(done.map(|done| format!("The scenarios are active from log index {}.", done.index)))
 }
 
-fn device(form: &Form) -> Result<DeviceId> {
+pub(super) fn device(form: &Form) -> Result<DeviceId> {
     form.get("device").parse().context("the form names no device")
 }
 
 /// Who does it, and why: the body of a request, or its beginning.
-fn signature(console: &Console, form: &Form) -> Value {
+pub(super) fn signature(console: &Console, form: &Form) -> Value {
     json!({ "by": console.by, "reason": form.get("reason") })
 }

@@ -2,6 +2,8 @@
 "use strict";
 
 const part = () => document.querySelector("[data-live]");
+// The console says every few seconds that the page is to be read again. If it is silent for longer, or does not answer, it hangs.
+const PATIENCE = 10000;
 let waiting = false;
 let newest = new Date();
 const isError = () => "error" in part().dataset;
@@ -10,7 +12,7 @@ const isError = () => "error" in part().dataset;
 const busy = () => {
   const live = part();
   const typed = [...live.querySelectorAll("input:not([type=hidden]):not([type=checkbox])")].some((field) => field.value !== field.defaultValue);
-  return typed || live.querySelector(":focus-visible, input:checked, details[open], .slot:hover") !== null || String(getSelection()) !== "";
+  return typed || live.querySelector(":focus-visible, input:checked, details[open], [data-typed], .slot:hover") !== null || String(getSelection()) !== "";
 };
 
 // Old numbers must not look like new ones.
@@ -24,6 +26,7 @@ const old = (isOld) => {
 const refresh = async () => {
   if (waiting || !part() || document.hidden) return;
   waiting = true;
+  const slow = setTimeout(() => old(true), PATIENCE);
   try {
     const answer = await fetch(location.href, { headers: { "X-Refresh": "yes" }, signal: AbortSignal.timeout(20000) });
     if (answer.headers.has("X-Session-Ended")) return location.reload();
@@ -39,6 +42,7 @@ const refresh = async () => {
   } catch {
     old(true);
   } finally {
+    clearTimeout(slow);
     waiting = false;
   }
 };
@@ -59,13 +63,21 @@ const watch = () => {
     return new Promise(() => {});
   };
   if (navigator.locks) navigator.locks.request("live", listen);
-  else setInterval(refresh, 5000);
+  setInterval(() => new Date() - newest > PATIENCE && refresh(), PATIENCE / 4);
 };
 
 if (part()) {
   watch();
   document.addEventListener("visibilitychange", refresh);
 }
+
+// A double click sends a form once. Else it would make two codes, and show one.
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  if (event.timeStamp - form.sentAt < PATIENCE) event.preventDefault();
+  else form.sentAt = event.timeStamp;
+});
+addEventListener("pageshow", () => [...document.forms].forEach((form) => delete form.sentAt));
 
 // What a bar stands for is said above it, in the place of the newest value.
 document.addEventListener("pointerover", (event) => {

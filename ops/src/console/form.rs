@@ -19,12 +19,19 @@ pub(super) async fn refuse_too_large(request: Request) -> Result<Request, (Statu
 }
 
 /// Fields and their values, in the order of the page; a field may come several times.
+#[derive(Clone)]
 pub(super) struct Form(Vec<(String, String)>);
+
+impl FromIterator<(String, String)> for Form {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(fields: I) -> Self {
+        Form(fields.into_iter().collect())
+    }
+}
 
 impl Form {
     #[must_use]
     pub(super) fn read(body: &[u8]) -> Self {
-        Form(form_urlencoded::parse(body).into_owned().collect())
+        form_urlencoded::parse(body).into_owned().collect()
     }
 
     /// The trimmed value of a field; empty if it is missing.

@@ -11,6 +11,7 @@
 mod actions;
 mod form;
 mod guard;
+mod license_actions;
 mod live;
 mod pages;
 mod start_rollout;
@@ -54,6 +55,16 @@ pub struct Console {
 struct Notice {
     text: String,
     is_error: bool,
+    /// A new activation code, which nobody can read again.
+    code: Option<nodes::api::shapes::PlainCode>,
+    /// The form that was refused, so that its page shows again what was typed.
+    refused: Option<form::Form>,
+}
+
+impl From<String> for Notice {
+    fn from(text: String) -> Self {
+        Notice { text, is_error: false, code: None, refused: None }
+    }
 }
 
 type Shared = State<Arc<Console>>;
@@ -84,11 +95,14 @@ impl Console {
 
     /// Keeps the result of a form for the next page.
     fn say(&self, done: Result<String>) {
-        let said = match done {
-            Ok(text) => Notice { text, is_error: false },
-            Err(error) => Notice { text: format!("{error:#}"), is_error: true },
-        };
-        *self.said.lock() = Some(said);
+        self.answer(done.map(Notice::from), None);
+    }
+
+    /// The same, and keeps `form` if it was refused.
+    fn answer(&self, done: Result<Notice>, form: Option<form::Form>) {
+        let refusal =
+            |error: anyhow::Error| Notice { is_error: true, refused: form, ..format!("{error:#}").into() };
+        *self.said.lock() = Some(done.unwrap_or_else(refusal));
     }
 
     /// Serves until the task is dropped.
@@ -106,6 +120,7 @@ impl Console {
             .route("/device/{id}", get(pages::device::show))
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))
+            .route("/sale/{id}", get(pages::sale::show))
             .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
             .route("/report", get(pages::report::show))
             .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))

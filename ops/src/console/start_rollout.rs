@@ -1,5 +1,6 @@
 //! Starts a rollout from the files that a person chose in the browser: a signed offer and the key of its signature.
 
+use super::form::Form;
 use super::{Console, Shared};
 use crate::rollouts::windows::read_windows;
 use crate::rollouts::{SignedFiles, parse_time, start, usual_rules};
@@ -20,12 +21,15 @@ const FIRST_SECONDS: u32 = 86_400;
 struct Fields(BTreeMap<String, Bytes>);
 
 pub(super) async fn submit(State(console): Shared, parts: Multipart) -> Redirect {
-    let started = async { start_as_asked(&console, &Fields::read(parts).await?).await }.await;
+    let (started, typed) = match Fields::read(parts).await {
+        Ok(fields) => (start_as_asked(&console, &fields).await, Some(fields.typed())),
+        Err(error) => (Err(error), None),
+    };
     let page = match &started {
         Ok((rollout, _)) => format!("/rollouts/{rollout}"),
         Err(_) => "/rollouts".to_owned(),
     };
-    console.say(started.map(|(_, said)| said));
+    console.answer(started.map(|(_, said)| said.into()), typed);
     Redirect::to(&page)
 }
 
@@ -65,6 +69,12 @@ impl Fields {
             fields.insert(name, part.bytes().await.context("reading the form")?);
         }
         Ok(Fields(fields))
+    }
+
+    /// All but the files, which a page cannot fill in.
+    fn typed(&self) -> Form {
+        let names = self.0.keys().filter(|name| !["offer", "key"].contains(&name.as_str()));
+        names.filter_map(|name| Some((name.clone(), self.text(name).ok()?.to_owned()))).collect()
     }
 
     /// The contents of a chosen file.

@@ -2,12 +2,12 @@
 
 use super::bulk::{self, overview};
 use super::finding::{attack, title};
+use super::forms::{Fields, Forms};
 use super::held::{held_form, read_held};
 use super::labels::{Labels, named};
 use super::lanes::lanes;
 use super::parts::{
-    address, brief, event_text, participant, prose, reason, sentence, since, standing, table, time, times,
-    words,
+    address, brief, event_text, participant, prose, sentence, since, standing, table, time, times, words,
 };
 use super::{Page, page};
 use crate::console::Shared;
@@ -20,6 +20,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::HeldPage;
+use nodes::config::Right;
 use projector::view::{FlagSubject, FlagView};
 use projector::{AskView, CaseStanding, CaseView};
 use serde::Deserialize;
@@ -54,7 +55,7 @@ pub(in crate::console) async fn show(State(console): Shared, Query(conditions): 
         let unnamed = unnamed.filter_map(FlagSubject::device).collect();
         let (overview, labels) =
             tokio::join!(overview(&console.api, &waiting, kind), Labels::of(&console.api, unnamed));
-        html! { div.live data-live="" { (head(kind, false)) (overview) (open(&waiting, &held, &labels, &conditions, now)) } }
+        html! { div.live data-live="" { (head(kind, false)) (overview) (open(&Forms::of(&console), &waiting, &held, &labels, &conditions, now)) } }
     } else {
         html! { (head(kind, true)) (history(&decided(&console.api, kind).await?, now)) }
     };
@@ -96,7 +97,30 @@ fn name_of(kind: &str) -> String {
     known.map_or_else(|| words(kind), |kind| attack(*kind).to_owned())
 }
 
+/// The boxes and buttons of one list. A reader without the right gets neither.
+pub(super) struct Choice<'a> {
+    pub(super) may: bool,
+    fields: Fields<'a>,
+    is_all: bool,
+}
+
+impl<'a> Choice<'a> {
+    pub(super) fn of(forms: &'a Forms, list: &'a str, right: Right, is_all: bool) -> Self {
+        Choice { may: forms.may(right), fields: forms.fields(list), is_all }
+    }
+
+    pub(super) fn tick(&self, name: &'static str, value: &str, id: &str) -> Markup {
+        let is_ticked = self.is_all || self.fields.has(name, value);
+        html! { @if self.may { input type="checkbox" name=(name) value=(value) id=(id) checked[is_ticked]; } @else { span {} } }
+    }
+
+    pub(super) fn bar(&self, every: &Markup, buttons: &Markup) -> Markup {
+        html! { @if self.may { div.bar { (every) (self.fields.reason()) (buttons) } } }
+    }
+}
+
 fn open(
+    forms: &Forms,
     waiting: &PendingDecisions,
     held: &HeldPage,
     labels: &Labels,
@@ -106,64 +130,62 @@ fn open(
     let (asking, taken): (Vec<_>, Vec<_>) =
         waiting.cases.iter().partition(|item| item.what.standing == CaseStanding::Asks);
     let is_chosen = |list: &str| conditions.all == list;
-    let choose = |list: &'static str, count: usize| {
+    let choice = |list, right| Choice::of(forms, list, right, is_chosen(list));
+    let (approvals, restrictions, flags) =
+        (choice("asking", Right::Operate), choice("taken", Right::Assist), choice("findings", Right::Detect));
+    let choose = |list: &'static str, may: bool, count: usize| {
         let query = [("kind", conditions.kind.as_str()), ("all", if is_chosen(list) { "" } else { list })];
         let words = if is_chosen(list) {
             "Select none".to_owned()
         } else {
             format!("Select all {}", bulk::count(count))
         };
-        html! { @if count > 1 { a href={ (address("/cases", query)) "#" (list) } { (words) } } }
+        html! { @if count > 1 && may { a href={ (address("/cases", query)) "#" (list) } { (words) } } }
     };
     let every = |list: &str, count: usize, newest: Option<LogIndex>| {
-        let all =
-            || bulk::every((list, is_chosen(list)), count, &conditions.kind, newest.unwrap_or_default());
-        (count > SHOWN).then(all)
+        let is_ticked = is_chosen(list) || forms.fields(list).has("every", list);
+        html! { @if count > SHOWN && forms.may(Right::Many) { (bulk::every((list, is_ticked), count, &conditions.kind, newest.unwrap_or_default())) } }
     };
     let newest_of = |cases: &[&WithHistory<CaseView>]| cases.iter().map(|item| item.what.opened).max();
+    // Restoring a copied device serves the copy too.
+    let has_copies = taken.iter().any(|item| item.what.kind == FlagKind::Clone);
     html! {
         @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() {
             div.nothing { h2 { "No open cases" } p.quiet { "Here you see devices that automation restricted, and steps that need your approval." } }
         }
         @if !asking.is_empty() {
             form.decide #asking method="post" action="/act/decide" {
-                (list_head("Approval needed", asking.len(), &choose("asking", asking.len())))
+                (list_head("Approval needed", asking.len(), &choose("asking", approvals.may, asking.len())))
                 (ways_back(&asking))
-                @for item in asking.iter().take(SHOWN) { (one(item, is_chosen("asking"), now)) }
-                div.bar {
-                    @if let Some(every) = every("asking", asking.len(), newest_of(&asking)) { (every) }
-                    (reason())
+                @for item in asking.iter().take(SHOWN) { (one(item, &approvals, now)) }
+                (approvals.bar(&every("asking", asking.len(), newest_of(&asking)), &html! {
                     button name="decision" value="approve" { "Approve" }
                     button.plain name="decision" value="reject" { "Reject" }
-                }
+                }))
             }
         }
-        (held_form(held, labels, is_chosen("held"), &choose("held", held.steps.len()), now))
+        (held_form(forms, held, labels, is_chosen("held"), &choose("held", true, held.steps.len()), now))
         @if !taken.is_empty() {
             form.decide #taken method="post" action="/act/decide" {
-                (list_head("Restrictions to review", taken.len(), &choose("taken", taken.len())))
+                (list_head("Restrictions to review", taken.len(), &choose("taken", restrictions.may, taken.len())))
                 (ways_back(&taken))
-                p.ways { (CONFIRM) " To keep a device restricted, open its page and use “Restrict without end”." }
-                @for item in taken.iter().take(SHOWN) { (one(item, is_chosen("taken"), now)) }
-                div.bar {
-                    @if let Some(every) = every("taken", taken.len(), newest_of(&taken)) { (every) }
-                    (reason())
-                    button name="decision" value="reversed" { "Restore service" }
+                @if restrictions.may { p.ways { (CONFIRM) @if forms.may(Right::Operate) { " To keep a device restricted, open its page and use “Restrict without end”." } } }
+                @for item in taken.iter().take(SHOWN) { (one(item, &restrictions, now)) }
+                (restrictions.bar(&every("taken", taken.len(), newest_of(&taken)), &html! {
+                    button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Restore service" }
                     button.plain name="decision" value="upheld" { "Confirm" }
-                }
+                }))
             }
         }
         @if !waiting.findings.is_empty() {
             form.decide #findings method="post" action="/act/decide" {
-                (list_head("Other open flags", waiting.findings.len(), &choose("findings", waiting.findings.len())))
-                p.ways { "Confirm what is right and close what is over: automation stops then. “Close as wrong” counts against the rule." }
-                @for item in waiting.findings.iter().take(SHOWN) { (finding(item, labels, is_chosen("findings"), now)) }
-                div.bar {
-                    @if let Some(every) = every("findings", waiting.findings.len(), waiting.findings.iter().map(|item| item.what.raised).max()) { (every) }
-                    (reason())
+                (list_head("Other open flags", waiting.findings.len(), &choose("findings", flags.may, waiting.findings.len())))
+                @if flags.may { p.ways { "Confirm what is right and close what is over: automation stops then. “Close as wrong” counts against the rule." } }
+                @for item in waiting.findings.iter().take(SHOWN) { (finding(item, labels, &flags, now)) }
+                (flags.bar(&every("findings", waiting.findings.len(), waiting.findings.iter().map(|item| item.what.raised).max()), &html! {
                     button name="decision" value="settle" { "Confirm and close" }
                     button.plain name="decision" value="clear" { "Close as wrong" }
-                }
+                }))
             }
         }
     }
@@ -190,12 +212,12 @@ fn ways_back(cases: &[&WithHistory<CaseView>]) -> Markup {
     }
 }
 
-fn one(item: &WithHistory<CaseView>, is_chosen: bool, now: Timestamp) -> Markup {
+fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup {
     let WithHistory { what: case, story } = item;
     let id = format!("case-{}", case.case);
     html! {
         article.case.asks[case.standing == CaseStanding::Asks] {
-            input type="checkbox" name="case" value=(case.case) id=(id) checked[is_chosen];
+            (choice.tick("case", &case.case.to_string(), &id))
             div {
                 h3 { label for=(id) { (case.reason) } }
                 p.facts {
@@ -256,7 +278,7 @@ pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
     }
 }
 
-fn finding(item: &WithHistory<FlagView>, labels: &Labels, is_chosen: bool, now: Timestamp) -> Markup {
+fn finding(item: &WithHistory<FlagView>, labels: &Labels, choice: &Choice, now: Timestamp) -> Markup {
     let flag = &item.what;
     let label = item.story.as_ref().and_then(|story| story.summary.label.as_deref());
     let label = label.or_else(|| labels.get(flag.subject.device()));
@@ -264,7 +286,7 @@ fn finding(item: &WithHistory<FlagView>, labels: &Labels, is_chosen: bool, now: 
     let found = flag.found.as_ref();
     html! {
         article.case {
-            input type="checkbox" name="flag" value=(flag.id) id=(id) checked[is_chosen];
+            (choice.tick("flag", &flag.id.to_string(), &id))
             div {
                 h3 { label for=(id) { (title(flag, label)) } }
                 p.facts {

@@ -1,11 +1,15 @@
 //! The page of one device: its state and the reasons, possible actions, its history, its license.
 
+use super::act::Act;
 use super::cases::{CONFIRM, ends, verdict};
-use super::device_acts::{acts, license};
+use super::device_acts::device_acts;
+use super::forms::{Forms, hidden};
 use super::lanes::lanes;
+use super::license::{LicenseActs, license_facts};
+use super::next_step::NextStep;
 use super::parts::{
-    cause, event_text, headline, list_panel, prose, reason, refusal, sentence, settlement, since,
-    source_link, standing, time, times, words,
+    cause, event_text, headline, list_panel, prose, refusal, sentence, settlement, since, source_link,
+    standing, time, times, with_times, words,
 };
 use super::{Page, page};
 use crate::console::Shared;
@@ -14,9 +18,13 @@ use control::output::{counted, joined, thousands};
 use control::views::series::DAY_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
+use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::{DeviceDetail, Story};
-use projector::view::{DeviceSummary, Explanation, FlagView, OperationView, RefusedView, StoryLine};
+use nodes::config::Right;
+use projector::view::{
+    DeviceSummary, Explanation, FlagView, OperationView, RefusedView, StoryLine, UnfinishedUpdate,
+};
 use projector::{CaseStanding, CaseView, DecisionView};
 
 /// The number of latest orders that are shown.
@@ -29,31 +37,44 @@ pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<
         tokio::join!(console.api.get::<DeviceDetail>(&detail_path), console.api.get::<Story>(&story_path));
     let (detail, story) = (detail?, story?);
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
-    Ok(page(&console, "/device", &title, &screen(&detail, &story, control::times::now())))
+    let main = screen(&Forms::of(&console), &detail, &story, control::times::now());
+    Ok(page(&console, "/device", &title, &main))
 }
 
-fn screen(detail: &DeviceDetail, story: &Story, now: Timestamp) -> Markup {
-    let summary = &detail.summary;
+fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, now: Timestamp) -> Markup {
+    let (summary, license) = (&detail.summary, detail.license.as_ref());
+    let device = summary.device;
     let open: Vec<_> = detail.cases.iter().filter(|case| case.standing != CaseStanding::Ended).collect();
     let ends = open.iter().any(|case| case.until > Timestamp::ZERO);
+    let next = detail.explanation.as_ref().and_then(|why| NextStep::of(forms, device, license, why));
+    let others = |mut acts: Vec<Act>| {
+        acts.retain(|act| forms.may(act.right) && !next.as_ref().is_some_and(|next| next.has(act)));
+        html! { @if !acts.is_empty() { div.acts { @for act in &acts { (act.folded(forms)) } } } }
+    };
     html! {
         div.live data-live="" {
             div.title {
                 h1 { @match &summary.label { Some(label) => (label), None => "Device" } }
                 (standing(summary.legitimacy))
-                code.whole { (summary.device) }
-                a.button.plain href="#actions" { "Actions" }
+                @if summary.service.as_ref().is_some_and(|service| !service.may_play) { span.state.restricted { "does not play" } }
+                code.whole { (device) }
+                @if forms.may(Right::Read) { a.aside href={ "/changes?device=" (device) } { "Who did what" } }
             }
-            @if let Some(why) = &detail.explanation { (explained(why, summary.last_heard, now)) }
-            @for case in open.into_iter().rev() { (open_case(summary.device, case)) }
+            @if let Some(why) = &detail.explanation { (explained(why, next.as_ref().map(|next| next.show(forms)), summary.last_heard, now)) }
+            @for case in open.into_iter().rev() { (open_case(forms, device, case)) }
             div.beside {
                 div {
+                    section.panel #license {
+                        h2 { "License" }
+                        @match license {
+                            Some(license) => { (license_facts(license)) (others(LicenseActs { forms, device, license: license.license }.all(license))) }
+                            None => p { "None." },
+                        }
+                    }
                     (history(story, &detail.flags))
-                    (acts(summary, ends))
                 }
                 div {
-                    (license(summary.device, detail.license.as_ref()))
-                    (facts(summary, now))
+                    section.panel #device { h2 { "Device" } (facts(summary, now)) (others(device_acts(forms, summary, ends))) }
                     (refusals(detail.explanation.as_ref(), now))
                     (ended_cases(&detail.cases))
                     (flags(&detail.flags, summary.label.as_deref()))
@@ -64,44 +85,58 @@ fn screen(detail: &DeviceDetail, story: &Story, now: Timestamp) -> Markup {
     }
 }
 
-fn explained(why: &Explanation, last_heard: Timestamp, now: Timestamp) -> Markup {
+fn explained(why: &Explanation, next: Option<Markup>, last_heard: Timestamp, now: Timestamp) -> Markup {
     // What was refused before the last accepted message does not matter any more.
     let matters =
         |refused: &&RefusedView| refused.last > last_heard && now.millis_since(refused.last) < DAY_MILLIS;
     let refused = why.refusals.first().filter(matters);
     html! {
-        section.why.bad[why.next_step.is_some()] {
-            p.lead { "This device is " (prose(&why.sentence)) "." }
+        section.why.bad[next.is_some()] #next {
+            p.lead { "This device is " (with_times(&why.sentence)) "." }
             @if let Some(refused) = refused {
                 p { strong { "Refused " (since(refused.last, now)) ": " } (refusal(&refused.reason)) "." }
             }
-            @if let Some(step) = &why.next_step { p { strong { "Next: " } (sentence(step)) } }
+            @if let Some(update) = &why.update { (unfinished(update, now)) }
+            @if let Some(next) = next { (next) }
             @if !why.holders.is_empty() { (lanes(&why.holders)) }
         }
     }
 }
 
-/// A case that is not over: what the customer notices, why, and until when. Buttons decide it.
-fn open_case(device: DeviceId, case: &CaseView) -> Markup {
-    let ask = case.asks.as_ref().filter(|ask| !ask.settled);
-    let buttons = match ask {
-        Some(_) => [("approve", "Approve"), ("reject", "Reject")],
-        None => [("reversed", "Restore service"), ("upheld", "Confirm")],
-    };
+fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Markup {
     html! {
-        section.panel.opencase id={ "case-" (case.case) } {
+        p {
+            strong { "Update to firmware " (update.firmware) ": " }
+            @match &update.failure { Some(failure) => (words(&failure.to_lowercase())), None => (super::rollout::named(update.state)) } "."
+            @if let (Some(_), Some(at)) = (&update.words, update.said_at) { " The device said " (since(at, now)) ":" }
+        }
+        @if let Some(said) = &update.words { p { samp { (said) } } }
+    }
+}
+
+/// A case that is not over: what the customer notices, why, and until when. Buttons decide it. The way back of a copied
+/// device is only in its next step, which asks the safe question first.
+fn open_case(forms: &Forms, device: DeviceId, case: &CaseView) -> Markup {
+    let (ask, is_copied) = (case.asks.as_ref().filter(|ask| !ask.settled), case.kind == FlagKind::Clone);
+    let (right, buttons): (_, &[_]) = match ask {
+        Some(_) => (Right::Operate, &[("approve", "Approve"), ("reject", "Reject")]),
+        None if is_copied => (Right::Assist, &[("upheld", "Confirm")]),
+        None => (Right::Assist, &[("reversed", "Restore service"), ("upheld", "Confirm")]),
+    };
+    let id = format!("case-{}", case.case);
+    html! {
+        section.panel.opencase id=(id) {
             h2 { "Case " (case.case) }
             p { strong { (case.reason) } }
             @if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
             @if let Some(ask) = ask { p { "Approval needed: " strong { (words(ask.kind.as_str())) } ". The request ends " (time(ask.until)) "." } }
-            @if !case.way_back.is_empty() { p { "To restore it: " (prose(&case.way_back)) "." } }
+            @if !case.way_back.is_empty() && !is_copied { p { "To restore it: " (prose(&case.way_back)) "." } }
             @if let Some(decision) = &case.decision { p { (decided(decision)) } }
-            @if ask.is_some() || case.decision.is_none() {
+            @if (ask.is_some() || case.decision.is_none()) && forms.may(right) {
                 form method="post" action="/act/decide" {
-                    input type="hidden" name="device" value=(device);
-                    input type="hidden" name="case" value=(case.case);
-                    (reason())
-                    @for (at, (value, words)) in buttons.into_iter().enumerate() { button.plain[at > 0] name="decision" value=(value) { (words) } }
+                    (hidden("device", device)) (hidden("case", case.case))
+                    (forms.fields(&id).reason())
+                    @for (value, words) in buttons { button.plain name="decision" value=(value) { (words) } }
                 }
                 @if ask.is_none() { p.quiet { (CONFIRM) } }
             }
@@ -167,18 +202,15 @@ fn history(story: &Story, flags: &[FlagView]) -> Markup {
 
 fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
     html! {
-        section.panel {
-            h2 { "Device" }
-            dl {
-                dt { "Last heard" } dd { (since(summary.last_heard, now)) }
-                dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
-                dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
-                dt { "Firmware" } dd { (summary.firmware) }
-                dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
-                dt { "Burned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
-                dt { "Lot" } dd { a href={ "/device?lot=" (summary.lot) } { (summary.lot) } }
-                dt { "Station" } dd { (summary.station) }
-            }
+        dl {
+            dt { "Last heard" } dd { (since(summary.last_heard, now)) }
+            dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
+            dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
+            dt { "Firmware" } dd { (summary.firmware) }
+            dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
+            dt { "Burned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
+            dt { "Lot" } dd { a href={ "/device?lot=" (summary.lot) } { (summary.lot) } }
+            dt { "Station" } dd { (summary.station) }
         }
     }
 }
@@ -234,7 +266,13 @@ mod tests {
     #[test]
     fn a_case_says_what_was_taken_until_when_and_what_its_buttons_do() {
         let device = DeviceId::from_bytes([1; 16]);
-        let open = open_case(device, &example_case(json!({}))).into_string();
+        let forms = Forms::example(&[Right::Assist], "");
+        let shown = |forms: &Forms, kind: &str| {
+            open_case(forms, device, &example_case(json!({ "kind": kind }))).into_string()
+        };
+        assert!(!shown(&forms, "clone").contains("value=\"reversed\""), "it would serve the copy too");
+        assert!(!shown(&Forms::example(&[], ""), "tamper").contains("<form"));
+        let open = shown(&forms, "tamper");
         assert!(open.contains("This ends <strong><time datetime=\"2026-09-22T14:13:20.000Z\""), "{open}");
         assert!(open.contains("The device takes software updates") && open.contains(CONFIRM), "{open}");
         assert!(open.contains("value=\"reversed\"") && open.contains("value=\"upheld\""), "{open}");
@@ -242,7 +280,7 @@ mod tests {
         let decision =
             json!({ "decision": "upheld", "index": 9, "at": 0, "by": "<b>kim</b>", "reason": "seen" });
         let endless = example_case(json!({ "decision": decision, "until": 0 }));
-        let decided = open_case(device, &endless).into_string();
+        let decided = open_case(&forms, device, &endless).into_string();
         assert!(decided.contains("This has no end.") && decided.contains("&lt;b&gt;kim"), "{decided}");
         assert!(!decided.contains("<button"), "a case is decided once: {decided}");
     }

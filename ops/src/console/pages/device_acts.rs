@@ -1,134 +1,130 @@
-//! The actions for one device and its license. Each needs a reason, which is stored in the log.
+//! What people can do with one device.
 
-use super::parts::{reason, time};
+use super::act::Act;
+use super::forms::{Forms, hidden};
 use events::ids::DeviceId;
-use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
-use projector::view::{DeviceSummary, LicenseState, LicenseView};
+use nodes::config::Right;
+use projector::view::DeviceSummary;
 
-/// Form value, name, and the effect on the customer.
-type Act = (&'static str, &'static str, &'static str);
+/// The kind in the form, the name, and what the customer notices.
+type Order = (&'static str, &'static str, &'static str);
 
-const REINSTATE: Act =
+pub(super) const REINSTATE: Order =
     ("reinstate", "Reinstate", "Restores its service. Automation does nothing to the device for an hour.");
-const CHALLENGE: Act = (
+pub(super) const REINSTATE_BOTH: Order = (
+    "reinstate",
+    "Reinstate both",
+    "Both terminals get their service back, also a pirate's copy. Use it only if you know that both are the customer's.",
+);
+pub(super) const ASK_FOR_CODE: Order = (
+    "challenge-code",
+    "Ask for the activation code",
+    "The screen of the device asks for it. Only the owner has the code, so this tells the real device from a full copy.",
+);
+pub(super) const RESTRICT: Order =
+    ("restrict", "Restrict", "Stops its service. The device accepts only software updates.");
+const CHALLENGE: Order = (
     "challenge",
     "Challenge",
     "The device must prove that it has its factory secrets. A genuine device answers by itself.",
 );
-const ASK_FOR_CODE: Act = (
-    "challenge-code",
-    "Ask for the activation code",
-    "The customer enters it again as proof of purchase. This tells the real device from a full copy.",
-);
-const REKEY: Act = (
+const REKEY: Order = (
     "rekey",
     "Renew keys",
     "Starts a new session, so a copy of the old one stops working. The customer notices nothing.",
 );
-const RESTRICT: Act =
-    ("restrict", "Restrict", "Stops its service. The device accepts only software updates.");
-const KEEP: Act =
+const KEEP: Order =
     ("restrict", "Restrict without end", "The restriction lasts until somebody reinstates the device.");
-const REVOKE: Act = ("revoke", "Revoke", "Stops all service until somebody reinstates the device.");
+const REVOKE: Order = ("revoke", "Revoke", "Stops all service until somebody reinstates the device.");
 
-/// The most likely action first. `ends`: the restriction ends by itself.
-fn acts_for(state: Legitimacy, ends: bool) -> Vec<Act> {
-    match state {
-        Legitimacy::Restricted if ends => vec![REINSTATE, ASK_FOR_CODE, KEEP, REVOKE],
-        Legitimacy::Restricted => vec![REINSTATE, ASK_FOR_CODE, REVOKE],
-        Legitimacy::Revoked | Legitimacy::Retired => vec![REINSTATE],
-        Legitimacy::Provisioned => vec![RESTRICT, REVOKE],
-        Legitimacy::Legitimate | Legitimacy::Suspect => {
-            vec![CHALLENGE, ASK_FOR_CODE, REKEY, RESTRICT, REVOKE]
-        }
-    }
-}
-
-pub(super) fn acts(summary: &DeviceSummary, ends: bool) -> Markup {
-    html! {
-        section.panel.acts #actions {
-            h2 { "Actions" }
-            form method="post" action="/act/order" {
-                (hidden(summary.device))
-                fieldset {
-                    legend { "Action" }
-                    @for (kind, words, what) in acts_for(summary.legitimacy, ends) {
-                        label.choice { input type="radio" name="kind" value=(kind) required; span { strong { (words) } " " (what) } }
-                    }
-                }
-                (reason())
-                button { "Apply" }
-            }
-            form method="post" action="/act/label" {
-                (hidden(summary.device))
-                label { "Label on the case" input name="label" value=[summary.label.as_ref()] maxlength="64" placeholder="leave empty to delete"; }
-                button.plain { "Save" }
-            }
-        }
-    }
-}
-
-pub(super) fn license(device: DeviceId, license: Option<&LicenseView>) -> Markup {
-    let Some(license) = license else {
-        return html! {
-            section.panel { h2 { "License" } p { "None. Activate the device with a code, or transfer a license to it." } }
-        };
+/// The most likely act first. `ends`: the restriction ends by itself.
+pub(super) fn device_acts(forms: &Forms, summary: &DeviceSummary, ends: bool) -> Vec<Act> {
+    let orders: &[Order] = match summary.legitimacy {
+        Legitimacy::Restricted if ends => &[REINSTATE, ASK_FOR_CODE, KEEP, REVOKE],
+        Legitimacy::Restricted => &[REINSTATE, ASK_FOR_CODE, REVOKE],
+        Legitimacy::Revoked | Legitimacy::Retired => &[REINSTATE],
+        Legitimacy::Provisioned => &[RESTRICT, REVOKE],
+        Legitimacy::Legitimate | Legitimacy::Suspect => &[CHALLENGE, ASK_FOR_CODE, REKEY, RESTRICT, REVOKE],
     };
-    let is_suspended = license.state == LicenseState::Suspended;
-    let (act, words) =
-        if is_suspended { ("license-resume", "Resume") } else { ("license-suspend", "Suspend") };
-    html! {
-        section.panel {
-            h2 { "License" }
-            dl {
-                dt { "Status" } dd { (state(license.state)) }
-                dt { "Expires" } dd { @if license.expires == Timestamp::ZERO { "never" } @else { (time(license.expires)) } }
-                dt { "Plan" } dd { (license.plan.name) }
-                dt { "Reseller" } dd { (license.reseller) }
-                dt { "Reference" } dd { @match &license.reference { Some(reference) => (reference), None => span.quiet { "none" } } }
-                dt { "License" } dd { code { (license.license) } }
-            }
-            details {
-                summary { "Transfer, renew, " @if is_suspended { "resume" } @else { "suspend" } ", change reference" }
-                form method="post" action="/act/license-move" {
-                    (hidden(device)) (named(license))
-                    label { "Transfer to device" input name="to" required placeholder="label or id" autocomplete="off"; }
-                    (reason()) button { "Transfer" }
-                }
-                form method="post" action="/act/license-renew" {
-                    (hidden(device)) (named(license))
-                    label { "Valid until" input type="date" name="until" required; }
-                    (reason()) button.plain { "Renew" }
-                }
-                form method="post" action={ "/act/" (act) } {
-                    (hidden(device)) (named(license)) (reason()) button.plain { (words) }
-                }
-                form method="post" action="/act/license-reference" {
-                    (hidden(device)) (named(license))
-                    label { "Reference (customer or order)" input name="reference" value=[license.reference.as_ref()] maxlength="64" placeholder="leave empty to delete"; }
-                    button.plain { "Save" }
-                }
-            }
-        }
+    orders.iter().map(|one| order(forms, summary.device, *one)).chain([label(forms, summary)]).collect()
+}
+
+pub(super) fn order(forms: &Forms, device: DeviceId, order @ (kind, name, effect): Order) -> Act {
+    Act {
+        id: kind,
+        action: "order",
+        name,
+        right: if [RESTRICT, KEEP, REVOKE].contains(&order) { Right::Operate } else { Right::Assist },
+        is_risky: [REINSTATE_BOTH, RESTRICT, KEEP, REVOKE].contains(&order),
+        effect: html! { (effect) },
+        fields: html! { (hidden("device", device)) (hidden("kind", kind)) (forms.fields(kind).reason()) },
     }
 }
 
-fn state(state: LicenseState) -> Markup {
-    html! {
-        @match state {
-            LicenseState::Active => span.state.legitimate { "active" },
-            LicenseState::Suspended => span.state.suspect { "suspended" },
-            LicenseState::Expired => span.state.restricted { "expired" },
-        }
+/// Ends the ban of a device's connection. `how` has the fields of the `action` that does it.
+pub(super) fn let_in(
+    forms: &Forms,
+    device: DeviceId,
+    (action, name): (&'static str, &'static str),
+    how: &Markup,
+) -> Act {
+    Act {
+        id: "let-in",
+        action,
+        name,
+        right: Right::Assist,
+        is_risky: false,
+        effect: html! { "Ends the ban for all devices on this connection. The device comes back by itself, or at once after a restart." },
+        fields: html! { (hidden("device", device)) (how) (forms.fields("let-in").reason()) },
     }
 }
 
-fn hidden(device: DeviceId) -> Markup {
-    html! { input type="hidden" name="device" value=(device); }
+/// Allows the step that a policy asks for.
+pub(super) fn approve(forms: &Forms, device: DeviceId, case: &str) -> Act {
+    Act {
+        id: "approve",
+        action: "decide",
+        name: "Approve",
+        right: Right::Operate,
+        is_risky: true,
+        effect: html! { "Automation takes the step that case " (case) " asks for." },
+        fields: html! {
+            (hidden("device", device)) (hidden("case", case)) (hidden("decision", "approve"))
+            (forms.fields("approve").reason())
+        },
+    }
 }
 
-fn named(license: &LicenseView) -> Markup {
-    html! { input type="hidden" name="license" value=(license.license); }
+pub(super) fn retry_update(forms: &Forms, device: DeviceId, rollout: &str) -> Act {
+    Act {
+        id: "retry",
+        action: "update",
+        name: "Retry the update",
+        right: Right::Operate,
+        is_risky: true,
+        effect: html! { "All devices on which " a href={ "/rollouts/" (rollout) } { "this rollout" } " failed get the offer again, also if it was aborted." },
+        fields: html! {
+            (hidden("device", device)) (hidden("rollout", rollout)) (hidden("do", "retry"))
+            (forms.fields("retry").reason())
+        },
+    }
+}
+
+fn label(forms: &Forms, summary: &DeviceSummary) -> Act {
+    let fields = forms.fields("label");
+    let label = fields.value("label", summary.label.as_deref().unwrap_or_default());
+    Act {
+        id: "label",
+        action: "label",
+        name: "Change the label",
+        right: Right::Name,
+        is_risky: false,
+        effect: html! { "The search finds the device by it." },
+        fields: html! {
+            (hidden("device", summary.device)) (fields.id())
+            label { "Label on the case" input name="label" value=(label) maxlength="64" placeholder="leave empty to delete"; }
+        },
+    }
 }

@@ -1,6 +1,8 @@
 //! The search for everything that a customer can read out. A single result is opened at once.
 
+use super::forms::Forms;
 use super::labels::named;
+use super::license::LicenseActs;
 use super::parts::{sentence, source_link, standing, table};
 use super::{Page, page_with_words};
 use crate::console::form::Form;
@@ -11,7 +13,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use control::views::search::{found_by, license_text, only_device, search};
 use events::ids::{DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
-use nodes::api::shapes::{SearchAnswer, SearchResult};
+use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
 
 /// The search uses a form, so that no code and no customer's name is in a URL.
 pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Response {
@@ -22,8 +24,13 @@ pub(in crate::console) async fn show(State(console): Shared, body: Bytes) -> Res
     }
     match search(&console.api, words).await {
         Ok(answer) => match only_device(&answer) {
+            // Who reads out a code asks what became of it.
+            _ if only_code(&answer).is_some() => screen(&console, words, &answer).into_response(),
             Some(device) => Redirect::to(&place(device, &answer)).into_response(),
-            None => screen(&console, words, &answer).into_response(),
+            None => match only_order(&answer) {
+                Some(page) => Redirect::to(&page).into_response(),
+                None => screen(&console, words, &answer).into_response(),
+            },
         },
         Err(error) => super::PageError::from(error).into_response(),
     }
@@ -43,7 +50,66 @@ fn place(device: DeviceId, answer: &SearchAnswer) -> String {
     case.map_or_else(|| format!("/device/{device}"), |case| format!("/device/{device}#case-{case}"))
 }
 
+/// The page of the order, if all results belong to one.
+fn only_order(answer: &SearchAnswer) -> Option<String> {
+    let reference = |found: &'_ SearchResult| found.license.as_ref()?.reference.clone();
+    let first = answer.found.first()?;
+    let is_one = answer
+        .found
+        .iter()
+        .all(|found| found.by == FoundBy::Reference && reference(found) == reference(first));
+    order_page(first.license.as_ref()?).filter(|_| is_one && (first.whole || !answer.more))
+}
+
+fn order_page(sold: &FoundLicense) -> Option<String> {
+    Some(format!("/sale/{}", sold.license.or(sold.code).filter(|_| sold.reference.is_some())?))
+}
+
+/// The code that the words are, perhaps with a typing error.
+fn only_code(answer: &SearchAnswer) -> Option<(&SearchResult, &FoundLicense)> {
+    let [found] = &(if answer.found.is_empty() { &answer.similar } else { &answer.found })[..] else {
+        return None;
+    };
+    Some((found, found.license.as_ref()?)).filter(|_| found.by == FoundBy::Code)
+}
+
+/// What became of a code, and what the customer can do.
+fn code(forms: &Forms, found: &SearchResult, sold: &FoundLicense, typing_error: Option<&str>) -> Markup {
+    let owner = found.device.as_ref().zip(sold.license);
+    html! {
+        div.title { h1 { "Activation code" } }
+        section.why.bad[sold.is_void || owner.is_some() || !found.whole] #next {
+            @if let Some(error) = typing_error { p.lead { (sentence(error)) } }
+            p.lead[typing_error.is_none()] {
+                @if found.whole { "This code " } @else { "The right code " }
+                @match (owner, sold.is_void) {
+                    (None, false) => "is valid, and nobody has used it.",
+                    (None, true) => "is void: it was voided, or a new code took its place.",
+                    (Some((device, _)), false) => { "is used: its license is on " (named(device.device, device.label.as_deref())) "." }
+                    (Some((device, _)), true) => { "has ended, because its license on " (named(device.device, device.label.as_deref())) " got a new code." }
+                }
+            }
+            p.quiet {
+                @if let Some(reseller) = &sold.reseller { "Sold by " bdi { (reseller) } ". " }
+                @if let (Some(page), Some(reference)) = (order_page(sold), &sold.reference) { "Order: " a href=(page) { (reference) } }
+            }
+            @match owner {
+                None if sold.is_void => {}
+                None => p { strong { "Next: " } "The customer types it at the terminal. If that fails, find the device by its label." },
+                Some((device, license)) => {
+                    p { strong { "Next: " } "Ask whether that device is the caller's. If not, somebody else has the license: check the proof of purchase before you move it." }
+                    (LicenseActs { forms, device: device.device, license }.transfer().open(forms, true))
+                }
+            }
+        }
+    }
+}
+
 fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
+    if let Some((found, sold)) = only_code(answer) {
+        let main = code(&Forms::of(console), found, sold, answer.why.as_deref());
+        return Ok(page_with_words(console, "", "Activation code", words, &main));
+    }
     let main = html! {
         div.title { h1 { "Results for “" (words) "”" } }
         @if !answer.found.is_empty() {
@@ -86,7 +152,7 @@ fn row(found: &SearchResult) -> Markup {
             }
             td { (found_by(found)) @if let Some(case) = found.case { " " strong { (case) } } }
             td { @if let Some(license) = &found.license { (license_text(license)) } }
-            td { @if let Some(reference) = found.license.as_ref().and_then(|sold| sold.reference.as_ref()) { (reference) } }
+            td { @if let Some(sold @ FoundLicense { reference: Some(reference), .. }) = &found.license { a href=[order_page(sold)] { (reference) } } }
             td { @if let Some(source) = &found.source { (source_link(source)) } }
         }
     }

@@ -2,8 +2,9 @@
 
 use super::cases::subject;
 use super::devices::first_cells;
+use super::forms::Forms;
 use super::labels::Labels;
-use super::parts::{headline, participant, prose, reason, sentence, since, table, time, times, words};
+use super::parts::{headline, participant, prose, sentence, since, table, time, times, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
@@ -13,6 +14,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use maud::{Markup, html};
 use nodes::api::shapes::FlagDetail;
+use nodes::config::Right;
 use projector::LadderView;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView};
 
@@ -27,7 +29,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<St
         &console,
         "/cases",
         &title(&detail.flag, labels.get(detail.flag.subject.device())),
-        &screen(&detail, &labels, control::times::now()),
+        &screen(&Forms::of(&console), &detail, &labels, control::times::now()),
     ))
 }
 
@@ -73,7 +75,7 @@ pub(super) fn standing_on(ladder: &LadderView) -> Markup {
     }
 }
 
-fn screen(detail: &FlagDetail, labels: &Labels, now: Timestamp) -> Markup {
+fn screen(forms: &Forms, detail: &FlagDetail, labels: &Labels, now: Timestamp) -> Markup {
     let FlagDetail { flag, right, members, devices, case, ladders, .. } = detail;
     html! {
         div.live data-live="" {
@@ -104,7 +106,7 @@ fn screen(detail: &FlagDetail, labels: &Labels, now: Timestamp) -> Markup {
                 div { (facts(flag, *right, labels, now)) }
             }
         }
-        (judge(flag, *right))
+        (judge(forms, flag, *right))
     }
 }
 
@@ -194,15 +196,15 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
 }
 
 /// Whether the flag is right. An open one can be closed, too.
-fn judge(flag: &FlagView, right: Option<bool>) -> Markup {
+fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
     let is_open = flag.cleared.is_none();
     html! {
-        @if is_open || right != Some(true) {
+        @if (is_open || right != Some(true)) && forms.may(Right::Detect) {
             section.panel {
                 h2 { "Was that right?" }
                 form method="post" action="/act/decide" {
                     input type="hidden" name="flag" value=(flag.id);
-                    (reason())
+                    (forms.fields(&flag.id.to_string()).reason())
                     @if right != Some(true) { button name="decision" value="confirm" { "Confirm" } }
                     @if is_open {
                         button.plain name="decision" value="settle" { "Confirm and close" }
@@ -247,6 +249,7 @@ mod tests {
     #[test]
     fn a_flag_says_what_muster_did_and_does_next_and_asks_whether_it_is_right() {
         let shown = screen(
+            &Forms::example(&[Right::Detect], ""),
             &detail(json!({ "lot": LotId::from_bytes([1; 4]) }), json!(null)),
             &Labels::default(),
             Timestamp::ZERO,

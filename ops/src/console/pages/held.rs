@@ -1,9 +1,10 @@
 //! Steps that automation would take if the breaker did not hold them. A person releases or drops those that the page shows.
 
-use super::cases::subject;
+use super::cases::{Choice, subject};
 use super::finding::attack;
+use super::forms::Forms;
 use super::labels::Labels;
-use super::parts::{reason, since, words};
+use super::parts::{since, words};
 use anyhow::Result;
 use control::api::Api;
 use control::exit::catch_refusal;
@@ -11,6 +12,7 @@ use control::output::thousands;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::HeldPage;
+use nodes::config::Right;
 use projector::HeldStep;
 
 /// The most steps on the page. After an answer the next ones are shown.
@@ -26,6 +28,7 @@ pub(super) async fn read_held(api: &Api, kind: Option<&str>) -> Result<HeldPage>
 
 /// Nothing if the breaker holds no step. `choose` is the link that selects all steps of the list.
 pub(super) fn held_form(
+    forms: &Forms,
     held: &HeldPage,
     labels: &Labels,
     is_chosen: bool,
@@ -33,31 +36,31 @@ pub(super) fn held_form(
     now: Timestamp,
 ) -> Markup {
     let shown = held.steps.len() as u64;
+    let choice = Choice::of(forms, "held", Right::Operate, is_chosen);
     html! {
         @if shown > 0 {
             form.decide #held method="post" action="/act/held" {
                 div.listhead {
                     h2 { "Held by the breaker " span.count { (thousands(held.count)) } }
                     @if u64::from(held.count) > shown { span.quiet { "showing the first " (thousands(shown)) } }
-                    (choose)
+                    @if choice.may { (choose) }
                 }
-                p.ways { "“Release” lets automation take the step now. “Drop” closes the flag as wrong, so that nothing follows." }
-                @for step in &held.steps { (one(step, labels, is_chosen, now)) }
-                div.bar {
-                    (reason())
+                @if choice.may { p.ways { "“Release” lets automation take the step now. “Drop” closes the flag as wrong, so that nothing follows." } }
+                @for step in &held.steps { (one(step, labels, &choice, now)) }
+                (choice.bar(&html! {}, &html! {
                     button name="do" value="release" { "Release" }
                     button.plain name="do" value="drop" { "Drop" }
-                }
+                }))
             }
         }
     }
 }
 
-fn one(held: &HeldStep, labels: &Labels, is_chosen: bool, now: Timestamp) -> Markup {
+fn one(held: &HeldStep, labels: &Labels, choice: &Choice, now: Timestamp) -> Markup {
     let id = format!("held-{}", held.flag);
     html! {
         article.case {
-            input type="checkbox" name="flag" value=(held.flag) id=(id) checked[is_chosen];
+            (choice.tick("flag", &held.flag.to_string(), &id))
             div {
                 h3 { label for=(id) { @if held.says.is_empty() { (attack(held.kind)) } @else { bdi { (held.says) } } } }
                 p.facts {
@@ -100,7 +103,8 @@ mod tests {
         let held = HeldPage { count: 70, steps: vec![step(1), step(2)], next: None, warning: None };
         let labels = Labels::example(DeviceId::from_bytes([1; 16]), "SN <b>1");
         let at = Timestamp::from_millis(601_000);
-        let form = |is_chosen| held_form(&held, &labels, is_chosen, &html! {}, at).into_string();
+        let forms = Forms::example(&[Right::Operate], "");
+        let form = |is_chosen| held_form(&forms, &held, &labels, is_chosen, &html! {}, at).into_string();
         let all = form(true);
         for held in &held.steps {
             assert!(all.contains(&format!("name=\"flag\" value=\"{}\"", held.flag)), "{all}");
@@ -111,11 +115,23 @@ mod tests {
         assert_eq!((count(&all, "has a license"), count(&all, "10 min ago")), (1, 2), "{all}");
         assert!(all.contains(">SN &lt;b&gt;1</a>"), "a device has the name that people know: {all}");
         assert!(all.contains("showing the first 2") && !all.contains("<b>"), "{all}");
+
+        let after = |rights, refused: &str| {
+            held_form(&Forms::example(rights, refused), &held, &labels, false, &html! {}, at).into_string()
+        };
+        let again =
+            after(&[Right::Operate], &format!("form=held&flag={}&reason=%22sold%22", held.steps[1].flag));
+        assert!(count(&again, " checked") == 1 && again.contains("value=\"&quot;sold&quot;\""), "{again}");
+        assert!(!after(&[], "").contains("<input"), "a reader decides nothing");
     }
 
     #[test]
     fn without_held_steps_there_is_no_form() {
         let none = HeldPage { count: 0, steps: Vec::new(), next: None, warning: None };
-        assert_eq!(held_form(&none, &Labels::default(), false, &html! {}, Timestamp::ZERO).into_string(), "");
+        assert_eq!(
+            held_form(&Forms::example(&[], ""), &none, &Labels::default(), false, &html! {}, Timestamp::ZERO)
+                .into_string(),
+            ""
+        );
     }
 }

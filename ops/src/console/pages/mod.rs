@@ -1,5 +1,6 @@
 //! The screens. This file has the parts that all of them share.
 
+mod act;
 mod attacks;
 mod bulk;
 pub(super) mod cases;
@@ -10,13 +11,16 @@ mod device_acts;
 pub(super) mod devices;
 pub(super) mod find;
 pub(super) mod finding;
+mod forms;
 mod held;
 mod icons;
 mod labels;
 mod lanes;
+mod license;
 pub(super) mod login;
 pub(super) mod logins;
 mod new_rollout;
+mod next_step;
 pub(super) mod now;
 pub(super) mod orders;
 pub(super) mod parts;
@@ -24,6 +28,7 @@ mod policies;
 pub(super) mod report;
 pub(super) mod rollout;
 pub(super) mod rollouts;
+pub(super) mod sale;
 pub(super) mod scenarios;
 mod source;
 
@@ -80,8 +85,11 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
         &navigation(path, words),
         &html! {
             (silent_nodes(console, path))
-            @if let Some(Notice { text, is_error }) = said {
-                p.said.bad[is_error] role=(if is_error { "alert" } else { "status" }) { (parts::sentence(&text)) }
+            @if let Some(Notice { text, is_error, code, .. }) = said {
+                div.said.bad[is_error] #said role=(if is_error { "alert" } else { "status" }) {
+                    p { (parts::sentence(&text)) }
+                    @if let Some(code) = code { p { code.newcode { (code.0.as_str()) } } }
+                }
             }
             (main)
         },

@@ -1,29 +1,29 @@
 //! The form that starts a rollout. The offer is signed elsewhere, where the update key is.
 
-use super::parts::reason;
+use super::forms::Fields;
 use control::output::thousands;
 use maud::{Markup, html};
 use nodes::api::shapes::DeviceGroup;
 
-pub(super) fn new_rollout(groups: &[DeviceGroup]) -> Markup {
+pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
     html! {
-        details.panel.edit #start {
+        details.panel.edit #start open[fields.is_refused()] {
             summary { "Start a rollout" }
             form method="post" action="/rollouts" enctype="multipart/form-data" {
                 div.columns {
                     label { "Signed offer" input type="file" name="offer" required; small { "from " code { "muster update sign" } } }
                     label { "Public update key" input type="file" name="key" required; small { "the one that the devices have" } }
-                    label { "Phases" input name="phases" value="1%:24h, 10%:24h, 50%:24h, 100%:0h" required maxlength="200"; small { "share of the devices, and how long" } }
+                    label { "Phases" input name="phases" value=(fields.value("phases", "1%:24h, 10%:24h, 50%:24h, 100%:0h")) required maxlength="200"; small { "share of the devices, and how long" } }
                     @if !groups.is_empty() {
                         label { "First, for a day" select name="group" {
                             option value="" { "no group" }
-                            @for group in groups { option value=(group.group) { (group.group) " (" (thousands(group.count)) " devices)" } }
+                            @for group in groups { option value=(group.group) selected[fields.has("group", &group.group)] { (group.group) " (" (thousands(group.count)) " devices)" } }
                         } }
                     }
-                    label { "Hours of installation" input name="window" placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the local time of the device" } }
-                    label { "Start" input name="start" placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in UTC" } }
+                    label { "Hours of installation" input name="window" value=(fields.value("window", "")) placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the local time of the device" } }
+                    label { "Start" input name="start" value=(fields.value("start", "")) placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in UTC" } }
                 }
-                (reason())
+                (fields.reason())
                 button { "Start" }
             }
         }

@@ -124,14 +124,17 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// The buttons that do the same as a command, and the screen that shows the same, with its place if that is on another page.
-const BUTTONS: [(&str, &str, &str); 15] = [
+const BUTTONS: [(&str, &str, &str); 18] = [
     ("muster case decide", "Restore service", ""),
     ("muster source unban", "Let it in again", ""),
+    ("muster device challenge", "Ask for the activation code", ""),
     ("muster device reinstate", "Reinstate", ""),
     ("muster device restrict", "Restrict", ""),
     ("muster case list", "Cases", "/cases"),
     ("muster device list --silent", "Devices", "/device?silent=true"),
-    ("muster license transfer", "Transfer", ""),
+    ("muster license transfer", "Move the license", ""),
+    ("muster license reissue", "Send a new code", ""),
+    ("muster update retry", "Retry the update", ""),
     ("muster license renew", "Renew", ""),
     ("muster license resume", "Resume", ""),
     ("muster license show", "History", ""),
@@ -157,7 +160,7 @@ pub(super) fn prose(text: &str) -> Markup {
             @else if let Some((_, button, place)) = button(part) {
                 @let device = part.split(' ').find_map(|word| word.parse::<DeviceId>().ok());
                 strong {
-                    @if let Some(device) = device { a href={ "/device/" (device) "#actions" } { (button) } }
+                    @if let Some(device) = device { a href={ "/device/" (device) "#next" } { (button) } }
                     @else if place.is_empty() { (button) }
                     @else { a href=(place) { (button) } }
                 }
@@ -172,7 +175,7 @@ pub(super) fn prose(text: &str) -> Markup {
 pub(super) fn event_text(what: &str) -> Markup {
     let ends = [", evidence at log index", " (fla_", ", because of flag fla_"];
     let end = ends.iter().filter_map(|words| what.find(words)).min().unwrap_or(what.len());
-    prose(&what[..end])
+    with_times(&what[..end])
 }
 
 /// Who or what caused an order.
@@ -204,8 +207,9 @@ pub(super) fn refusal(reason: &str) -> &str {
     }
 }
 
-/// Writes `2026-11-22T14:34:00.123Z` as `2026-11-22 14:34:00`, on one line.
-fn with_times(text: &str) -> Markup {
+/// Writes `2026-11-22T14:34:00.123Z` as `2026-11-22 14:34:00`, on one line. For a text that may hold words of people, in which
+/// backticks mean nothing.
+pub(super) fn with_times(text: &str) -> Markup {
     html! {
         @for (at, word) in text.split(' ').enumerate() {
             @if at > 0 { " " }
@@ -300,7 +304,7 @@ mod tests {
         assert_eq!(button, "<strong>Reinstate</strong> lets it go on");
         let device = DeviceId::from_bytes([1; 16]);
         let button = prose(&format!("`muster device reinstate {device}`")).into_string();
-        assert!(button.contains(&format!("<a href=\"/device/{device}#actions\">Reinstate")), "{button}");
+        assert!(button.contains(&format!("<a href=\"/device/{device}#next\">Reinstate")), "{button}");
         let pressed = prose("run `muster operation reset-breaker --reason …`").into_string();
         assert_eq!(pressed, "press <strong><a href=\"/#automation\">Let automation go on</a></strong>");
         let next = prose("`ban-source` for 1h").into_string();

@@ -1,6 +1,7 @@
 //! The page of one rollout, with its devices: which have the offer, which are pending, and which failed and why, with
 //! the last line of the hook's output.
 
+use super::forms::Forms;
 use super::labels::Labels;
 use super::parts::{since, table, time, words};
 use super::rollouts::{progress, standing, steer};
@@ -50,11 +51,13 @@ pub(in crate::console) async fn show(
     );
     let (view, devices) = (view?, devices?);
     let labels = Labels::of(&console.api, devices.devices.iter().map(|device| device.device).collect()).await;
-    let main = screen(&view, &devices, &labels, conditions.state, control::times::now());
+    let main =
+        screen(&Forms::of(&console), &view, &devices, &labels, conditions.state, control::times::now());
     Ok(page(&console, "/rollouts", &format!("Firmware {}", view.firmware), &main))
 }
 
 fn screen(
+    forms: &Forms,
     view: &RolloutView,
     devices: &UpdateDevices,
     labels: &Labels,
@@ -64,7 +67,7 @@ fn screen(
     html! {
         div.live data-live="" {
             div.title { h1 { "Firmware " (view.firmware) } (standing(view)) code.whole { (view.rollout) } }
-            section.panel { (progress(view)) (steer(view)) }
+            section.panel { (progress(view)) (steer(forms, view)) }
             section.panel {
                 nav.tabs aria-label="Devices" {
                     a href={ "/rollouts/" (view.rollout) } aria-current=[state.is_none().then_some("true")] { "All" }
@@ -82,7 +85,7 @@ fn screen(
     }
 }
 
-fn named(state: RolloutDeviceState) -> &'static str {
+pub(super) fn named(state: RolloutDeviceState) -> &'static str {
     match state {
         RolloutDeviceState::Waiting => "not notified",
         RolloutDeviceState::Pending => "pending",

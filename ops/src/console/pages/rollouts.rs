@@ -1,8 +1,9 @@
 //! The page of rollouts: the state of each, with buttons to control it. Below them are open orders.
 
+use super::forms::Forms;
 use super::labels::Labels;
 use super::new_rollout::new_rollout;
-use super::parts::{cause, reason, since, table, time, words};
+use super::parts::{cause, since, table, time, words};
 use super::{Page, page};
 use crate::console::Shared;
 use crate::rollouts::phases::percent;
@@ -14,6 +15,7 @@ use events::time::Timestamp;
 use events::vocabulary::update::RolloutPhase;
 use maud::{Markup, html};
 use nodes::api::shapes::{DeviceGroups, OperationPage, UpdateList};
+use nodes::config::Right;
 use projector::view::{RolloutEnding, RolloutStanding, RolloutView};
 
 /// The number of open orders that are shown.
@@ -34,6 +36,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = control::times::now();
     let (ended, running): (Vec<_>, Vec<_>) =
         updates.updates.iter().partition(|update| matches!(update.standing, RolloutStanding::Ended(_)));
+    let forms = Forms::of(&console);
     let main = html! {
         div.live data-live="" {
             div.title { h1 { "Rollouts" } }
@@ -47,10 +50,10 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
                 section.panel {
                     h2 { a href={ "/rollouts/" (update.rollout) } { "Firmware " (update.firmware) } " " (standing(update)) }
                     (progress(update))
-                    (steer(update))
+                    (steer(&forms, update))
                 }
             }
-            (new_rollout(&groups))
+            @if forms.may(Right::Operate) { (new_rollout(forms.fields("start"), &groups)) }
             @if !ended.is_empty() { (over(&ended, now)) }
             @if updates.left_out > 0 { p.quiet { (thousands(updates.left_out)) " older ones are not shown." } }
             @if !orders.operations.is_empty() { (unsettled(&orders, &labels, now)) }
@@ -117,7 +120,7 @@ fn lasts(phase: &RolloutPhase) -> String {
 }
 
 /// The possible actions. None needs a new signature.
-pub(super) fn steer(update: &RolloutView) -> Markup {
+pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
     let has_failed = failures(update) > 0;
     let is_last = usize::from(update.phase) >= update.rules.phases.len();
     let retry = has_failed.then_some(("retry", "Retry failed devices"));
@@ -133,11 +136,11 @@ pub(super) fn steer(update: &RolloutView) -> Markup {
         RolloutStanding::Ended(_) => Vec::new(),
     };
     html! {
-        @if !acts.is_empty() {
+        @if !acts.is_empty() && forms.may(Right::Operate) {
             form method="post" action="/act/update" {
                 input type="hidden" name="rollout" value=(update.rollout);
                 input type="hidden" name="phase" value=(update.phase);
-                (reason())
+                (forms.fields(&update.rollout.to_string()).reason())
                 @for (at, (act, words)) in acts.into_iter().enumerate() { button.plain[at > 0 || act == "pause"].danger[act == "abort"] name="do" value=(act) { (words) } }
             }
         }

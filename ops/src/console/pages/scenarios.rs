@@ -2,7 +2,8 @@
 //! They can be edited here, tested on the log and on the honest fleet, and adopted.
 
 use super::chart::small_chart;
-use super::parts::{prose, reason, sentence, table, time, words};
+use super::forms::{Fields, Forms};
+use super::parts::{prose, sentence, table, time, words};
 use super::policies::policies;
 use super::{Page, page};
 use crate::console::form::Form;
@@ -18,6 +19,7 @@ use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::{Policies, RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios};
+use nodes::config::Right;
 use projector::scenario::{BackTestReport, ScenarioSet};
 use projector::view::{AllowanceView, Charts, FlagSubject};
 use simulation::Rules;
@@ -59,7 +61,11 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     );
     let charts = charts.unwrap_or_default();
     let known = known?;
-    let main = if known.adopted.is_some() { screen(&known, &charts, None) } else { built_in(&charts) };
+    let main = if known.adopted.is_some() {
+        screen(&Forms::of(&console), &known, &charts, None)
+    } else {
+        built_in(&charts)
+    };
     // Nodes of an earlier version have no policies.
     let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions)) } };
     Ok(page(&console, "/scenarios", "Scenarios", &main))
@@ -84,7 +90,7 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
         None => None,
     };
     let draft = Draft { text, honest_fleet, since: form.get("since").parse().ok(), report };
-    let main = screen(&known, &charts.unwrap_or_default(), Some(&draft));
+    let main = screen(&Forms::of(&console), &known, &charts.unwrap_or_default(), Some(&draft));
     Ok(page(&console, "/scenarios", "Scenarios", &main))
 }
 
@@ -108,8 +114,9 @@ async fn on_honest_fleet(
     })
 }
 
-fn screen(known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
+fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
     let adopted = known.adopted.as_ref();
+    let fields = forms.may(Right::Detect).then(|| forms.fields("adopt"));
     let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, scenario.status.as_str()));
     let mut scenarios: Vec<_> =
         of_scenarios.chain(known.proven.iter().map(|proof| (proof, "proven"))).collect();
@@ -133,10 +140,10 @@ fn screen(known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) 
         }
         @if let Some(honest_fleet) = draft.and_then(|draft| draft.honest_fleet.as_ref()) { (honest_fleet) }
         @match draft.map(|draft| (draft.text, &draft.report)) {
-            Some((text, Ok(report))) => (test_result(report, text, adopted_at(known))),
+            Some((text, Ok(report))) => (test_result(fields, report, text, adopted_at(known))),
             Some((text, Err(untested))) => {
                 p.said.bad role="alert" { (sentence(&untested.why)) }
-                @if untested.may_be_adopted { section.panel { (adoption(text, adopted_at(known), "Adopt it without a test")) } }
+                @if untested.may_be_adopted { section.panel { (adoption(fields, text, adopted_at(known), "Adopt it without a test")) } }
             }
             None => {}
         }
@@ -194,7 +201,7 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
 }
 
 /// The result of the test, and the button that adopts the same text.
-fn test_result(report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
+fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
     let findings = |head: &str, count: u32, findings: Vec<(FlagKind, &FlagSubject)>| {
         html! {
             @if count > 0 {
@@ -213,17 +220,19 @@ fn test_result(report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
                 div { (findings("only with the new scenarios", report.gained_count, report.gained.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
                 div { (findings("found before, but not by the new set", report.lost_count, report.lost.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
             }
-            (adoption(text, since, "Adopt the new set"))
+            (adoption(fields, text, since, "Adopt the new set"))
         }
     }
 }
 
-fn adoption(text: &str, since: LogIndex, button: &str) -> Markup {
+/// Without `fields` the reader may only test.
+fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Markup {
+    let Some(fields) = fields else { return html! { p.quiet { "An analyst or an operator can adopt it." } } };
     html! {
         form method="post" action="/act/scenarios" {
             input type="hidden" name="text" value=(text);
             input type="hidden" name="since" value=(since);
-            (reason()) button { (button) }
+            (fields.reason()) button { (button) }
         }
     }
 }

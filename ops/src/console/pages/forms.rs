@@ -1,0 +1,82 @@
+//! What the forms of a page need to know: what their reader may do, and what was typed into one that was refused.
+
+use crate::console::Console;
+use crate::console::form::Form;
+use maud::{Markup, html};
+use nodes::config::Right;
+
+pub(super) struct Forms<'a> {
+    may: Box<dyn Fn(Right) -> bool + Send + Sync + 'a>,
+    refused: Option<Form>,
+}
+
+/// The fields of one form.
+#[derive(Clone, Copy)]
+pub(super) struct Fields<'a> {
+    id: &'a str,
+    typed: Option<&'a Form>,
+}
+
+impl<'a> Forms<'a> {
+    pub(super) fn of(console: &'a Console) -> Self {
+        let refused = console.said.lock().as_ref().and_then(|said| said.refused.clone());
+        Forms { may: Box::new(|right| console.may(right)), refused }
+    }
+
+    /// Of a reader with these rights, after the form `refused`.
+    #[cfg(test)]
+    pub(super) fn example(rights: &'a [Right], refused: &str) -> Self {
+        Forms {
+            may: Box::new(|right| rights.contains(&right)),
+            refused: Some(Form::read(refused.as_bytes())),
+        }
+    }
+
+    pub(super) fn may(&self, right: Right) -> bool {
+        (self.may)(right)
+    }
+
+    /// `id` tells the form from the others on its page.
+    pub(super) fn fields<'b>(&'b self, id: &'b str) -> Fields<'b> {
+        Fields { id, typed: self.refused.as_ref().filter(|form| form.get("form") == id) }
+    }
+}
+
+impl<'a> Fields<'a> {
+    pub(super) fn is_refused(self) -> bool {
+        self.typed.is_some()
+    }
+
+    /// What was typed into a field, or else `usual`.
+    pub(super) fn value(self, name: &str, usual: &'a str) -> &'a str {
+        self.typed.map_or(usual, |form| form.get(name))
+    }
+
+    /// Whether this box was ticked.
+    pub(super) fn has(self, name: &'static str, value: &str) -> bool {
+        self.typed.is_some_and(|form| form.all(name).any(|ticked| ticked == value))
+    }
+
+    /// Names the form. The page's script does not replace a part that has `data-typed`.
+    pub(super) fn id(self) -> Markup {
+        html! { input type="hidden" name="form" value=(self.id) data-typed[self.is_refused()]; }
+    }
+
+    /// The field for a reason, which is stored in the log, with the form's id.
+    pub(super) fn reason(self) -> Markup {
+        self.reason_called("Reason")
+    }
+
+    pub(super) fn reason_called(self, label: &str) -> Markup {
+        html! {
+            (self.id())
+            label { (label)
+                input name="reason" value=(self.value("reason", "")) required maxlength="200" autocomplete="off" placeholder="stored in the log";
+            }
+        }
+    }
+}
+
+pub(super) fn hidden(name: &str, value: impl maud::Render) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}
