@@ -86,7 +86,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, sale: &SalePage) -> Optio
         id: "sale-void",
         action: "sale-void",
         name: "Void the order",
-        right: Right::Void,
+        right: Right::License,
         is_risky: true,
         effect: html! {
             "This voids " strong { (counted(unused, "unused code")) } " for ever, and ends " strong { (counted(running, "license")) } " now."
