@@ -77,6 +77,6 @@ impl<'a> Fields<'a> {
     }
 }
 
-pub(super) fn hidden(name: &str, value: impl maud::Render) -> Markup {
+pub(super) fn hidden(name: &str, value: impl std::fmt::Display) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
