@@ -102,6 +102,10 @@ impl TeamConsole {
         Ok(())
     }
 
+    pub fn process(&self) -> Result<&Child> {
+        self.process.as_ref().context("the console does not run")
+    }
+
     /// A browser without cookies.
     pub fn visitor(&self) -> Result<Visitor> {
         control::tls::install_provider();

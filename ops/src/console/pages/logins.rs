@@ -1,7 +1,8 @@
 //! The people and programs that made changes. An admin revokes and restores their logins here.
 
 use super::changes::tabs;
-use super::parts::{address, reason, since, table};
+use super::forms::Forms;
+use super::parts::{address, since, table};
 use super::{Page, page};
 use crate::console::Shared;
 use crate::console::form::Form;
@@ -22,6 +23,8 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
             td { (since(login.last_change, now)) }
         }
     });
+    let forms = Forms::of(&console);
+    let fields = forms.fields("login");
     let main = html! {
         div.title { h1 { "Logins" } (tabs("/logins")) }
         @if console.may(Right::Administer) {
@@ -29,9 +32,9 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
                 h2 { "Revoke or restore a login" }
                 p.quiet { "All nodes refuse a revoked name at once, and its sessions end. Somebody who has only read so far is not in the list: type the name." }
                 form method="post" action="/logins" {
-                    label { "Name" input name="name" list="names" required maxlength="200" autocomplete="off"; }
+                    label { "Name" input name="name" value=(fields.value("name", "")) list="names" required maxlength="200" autocomplete="off"; }
                     datalist #names { @for login in &logins { option value=(login.name) {} } }
-                    (reason())
+                    (fields.reason())
                     button.plain.danger name="do" value="revoke" { "Revoke" }
                     button.plain name="do" value="restore" { "Restore" }
                 }
@@ -49,9 +52,10 @@ pub(in crate::console) async fn switch(State(console): Shared, body: Bytes) -> R
     let (name, reason) = (form.get("name").to_owned(), form.get("reason").to_owned());
     let request = SwitchLogin { name, by: Some(console.by.clone()), reason };
     let done = console.api.post::<_, Done>(&format!("/v1/logins/{verb}"), &request).await;
-    console.say(done.map(|done| {
+    let said = done.map(|done| {
         let but = done.warning.map_or_else(String::new, |warning| format!(" But {warning}."));
-        format!("The name {} {result}.{but}", request.name)
-    }));
+        format!("The name {} {result}.{but}", request.name).into()
+    });
+    console.answer(said, Some(form));
     Redirect::to("/logins")
 }
