@@ -59,7 +59,11 @@ async fn only_the_console_may_name_a_person_and_a_person_cannot_claim_another_na
         "it has no right of its own"
     );
     for malformed in ["kim", "kim ", " admin", "kim boss", "kim (admin) admin"] {
-        assert_eq!(status(as_person(&console, malformed)).await, StatusCode::BAD_REQUEST, "{malformed}");
+        assert_eq!(
+            status(as_person(&console, malformed)).await,
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "{malformed}"
+        );
     }
     assert_eq!(status(as_person(&console, "kim support,billing")).await, StatusCode::FORBIDDEN);
     assert_eq!(status(as_person(&console, "Kim support,operator")).await, StatusCode::OK);

@@ -8,7 +8,8 @@ use testbed::children::{Child, spawn};
 use tests::team::{Answer, TeamConsole, Visitor, small_cluster, until};
 
 const SCHEMA: &str = "/usr/share/dbconfig-common/data/glewlwyd/install/sqlite3";
-const PASSWORD: &str = "a password of this test";
+/// glewlwyd does not decode the secret of a client, so it has no sign that would be encoded.
+const PASSWORD: &str = "a-password-of-this-test";
 
 struct Glewlwyd {
     api: String,

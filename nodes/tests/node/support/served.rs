@@ -39,7 +39,7 @@ pub fn token_of(role: AccessRole) -> String {
 
 /// The personal token of `<job>@example.com`.
 pub fn token_of_job(job: Job) -> String {
-    format!("{job:+<32}")
+    format!("{:+<32}", job.as_str())
 }
 
 pub async fn served() -> Served {

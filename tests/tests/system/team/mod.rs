@@ -63,8 +63,8 @@ async fn two_people_work_at_once_and_the_log_tells_them_apart() {
     };
     tokio::join!(work("kim", one), work("lee", other));
 
-    assert_eq!(authors(&cluster, &format!("--device {one}")), ["kim", "kim", "kim", "admin"]);
-    assert_eq!(authors(&cluster, &format!("--device {other}")), ["lee", "lee", "lee", "admin"]);
+    assert_eq!(authors(&cluster, &format!("--device {one}")), ["kim", "kim", "kim", "operator"]);
+    assert_eq!(authors(&cluster, &format!("--device {other}")), ["lee", "lee", "lee", "operator"]);
     assert_eq!(authors(&cluster, "--name LEE --since 1d"), ["lee"; 3]);
     assert!(authors(&cluster, "--name lee --day 2001-02-03").is_empty());
 
