@@ -13,6 +13,7 @@
 mod answer;
 mod avoided_nodes;
 mod callers;
+pub mod confirmation;
 mod freshness;
 pub mod uploads;
 
@@ -299,7 +300,9 @@ impl Api {
     /// Only this small function is compiled for each type of answer.
     async fn send<T: DeserializeOwned + Send>(&self, wanted: ApiRequest<'_>) -> Result<T> {
         let mut value = None;
-        self.ask_any(&wanted, &mut |body| read_known(body).map(|read| value = Some(read))).boxed().await?;
+        self.ask_confirmed(wanted, &mut |body| read_known(body).map(|read| value = Some(read)))
+            .boxed()
+            .await?;
         value.context("no node answered")
     }
 
@@ -403,7 +406,8 @@ impl Api {
             request = request.header(READ_HEADER, "current");
         }
         if let Some(body) = body {
-            request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
+            request =
+                confirmation::add_header(request).header(CONTENT_TYPE, "application/json").body(body.clone());
         }
         let response = request.send().await;
         self.silent.note(url, response.is_err());
@@ -415,8 +419,7 @@ impl Api {
         let status = response.status();
         let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
-        let answer =
-            if status.is_success() { Answer::Value(bytes) } else { Answer::of_failure(status, &bytes) };
+        let answer = confirmation::read_answer(status, bytes);
         match answer {
             Answer::Unavailable(_, None) => self.silent.note(url, true),
             Answer::Value(_) | Answer::Refused(..) if *kind != RequestKind::OfEachNode => {

@@ -5,10 +5,10 @@ use crate::output::say;
 use anyhow::Result;
 use nodes::api::shapes::{
     AuditPage, BanPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage, FlagPage,
-    HeldPage, LicensePage, OperationPage, SalePage, SoldCode,
+    HeldPage, LargeChangePage, LicensePage, OperationPage, SalePage, SoldCode,
 };
 use projector::view::{
-    AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LicenseView, OperationView,
+    AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LargeChangeView, LicenseView, OperationView,
 };
 use projector::{CaseView, HeldStep};
 use serde::de::DeserializeOwned;
@@ -53,6 +53,7 @@ pages! {
     DevicePage { devices: DeviceSummary, warning }
     FlagPage { flags: FlagView, warning }
     HeldPage { steps: HeldStep, warning }
+    LargeChangePage { large_changes: LargeChangeView }
     LicensePage { licenses: LicenseView, warning }
     OperationPage { operations: OperationView, warning }
     SalePage { codes: SoldCode, warning }

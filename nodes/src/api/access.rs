@@ -66,6 +66,7 @@ impl Caller {
 
     pub(super) fn require(&self, state: &ApiState, right: Right) -> Result<(), Refused> {
         if self.may(right) {
+            state.write_request().into_iter().for_each(|request| request.noted.lock().right = right);
             return Ok(());
         }
         let (kind, able): (_, Vec<_>) = match self.role {

@@ -2,6 +2,7 @@
 
 use super::ApiState;
 use super::shapes::KeyUse;
+use events::ids::SourceId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use projector::view::Charts;
@@ -26,6 +27,8 @@ pub(super) struct FleetCounts {
     pub terminals: BTreeMap<String, RegionTerminals>,
     /// Silent terminals at the end of the same hour a day ago, by region.
     pub silent_a_day_ago: BTreeMap<String, u64>,
+    /// Silent terminals whose source is banned, by that source.
+    pub banned: BTreeMap<SourceId, u64>,
     /// Secrets under keys that this node's keyring lacks.
     pub lacking: Vec<KeyUse>,
 }
@@ -64,6 +67,7 @@ fn count(frozen: &FrozenState, charts: &Charts, keyring: &Keyring) -> FleetCount
         silent,
         terminals,
         silent_a_day_ago,
+        banned: frozen.silent_by_ban(),
         lacking: uses.into_iter().filter(|one| one.is_needed() && !has(one)).collect(),
     }
 }

@@ -33,6 +33,7 @@ mod health;
 mod held_steps;
 mod history;
 mod import;
+mod large_changes;
 mod levels;
 mod licenses;
 mod limits;
@@ -68,6 +69,8 @@ mod unread_body;
 mod updates;
 mod whole_story;
 mod write;
+mod write_guard;
+mod write_request;
 
 pub use access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
 pub use early_health::EarlyHealth;
@@ -165,6 +168,7 @@ pub struct ApiDeps {
 struct ApiState {
     shared: Arc<StateInner>,
     caller: Option<access::Caller>,
+    write_request: Option<Arc<write_request::WriteRequest>>,
 }
 
 struct StateInner {
@@ -203,13 +207,21 @@ impl FromRequestParts<ApiState> for ApiState {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, Infallible> {
-        Ok(ApiState { shared: state.shared.clone(), caller: parts.extensions.get().cloned() })
+        Ok(ApiState {
+            shared: state.shared.clone(),
+            caller: parts.extensions.get().cloned(),
+            write_request: parts.extensions.get().cloned(),
+        })
     }
 }
 
 impl ApiState {
     fn caller(&self) -> Option<&access::Caller> {
         self.caller.as_ref()
+    }
+
+    fn write_request(&self) -> Option<&write_request::WriteRequest> {
+        self.write_request.as_deref()
     }
 
     /// Reads this node's fold. Apply waits meanwhile, so `reader` must be quick.
@@ -276,7 +288,7 @@ impl ApiServer {
             draining: draining.clone(),
             stopping: stopping.clone(),
         };
-        let state = ApiState { shared: Arc::new(inner), caller: None };
+        let state = ApiState { shared: Arc::new(inner), caller: None, write_request: None };
         let app = routes::router(state.clone());
         let handle = Handle::new();
         let served = serve::serve(listener, door, handle.clone(), app)?;

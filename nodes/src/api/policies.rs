@@ -59,6 +59,7 @@ pub(super) async fn adopt(
         return Err(Refused::conflict("beyond_breaker", why, what_to_do));
     }
     let (by, reason) = author_and_reason(&caller, Some(body.by), body.reason)?;
+    super::write_guard::note_hit_by_rules(&state, devices);
     let event = PoliciesAdopted { text: body.text, by, reason }.into();
     commit_unless_changed(&state, key, (WriteSubject::Policies, since), event).await
 }

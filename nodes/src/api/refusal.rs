@@ -18,7 +18,15 @@ pub struct Refused(pub Refusal);
 impl Refused {
     pub(super) fn new(code: RefusalCode, message: impl Into<String>, what_to_do: impl Into<String>) -> Self {
         let (reason, rows) = (name_of(code).to_ascii_lowercase(), Vec::new());
-        Refused(Refusal { code, reason, rows, message: message.into(), what_to_do: what_to_do.into() })
+        Refused(Refusal {
+            code,
+            reason,
+            rows,
+            message: message.into(),
+            what_to_do: what_to_do.into(),
+            impact: None,
+            large_change: None,
+        })
     }
 
     /// The state does not allow it, for a reason that the node finds without the log.
@@ -98,6 +106,13 @@ impl Refused {
                 "lay the node out with an id that no member ever had: `muster cluster extend`"
             }
             Decline::ChangedMeanwhile => "nothing was changed; read it again, and decide by what it says now",
+            Decline::SamePerson => "ask a colleague who has the same right",
+            Decline::TooManyWaiting => {
+                "confirm or reject what waits (`muster large-change list --waiting`), or send fewer"
+            }
+            Decline::DoesNotWait | Decline::NothingToUndo => {
+                "look at what became of it: `muster large-change show …`"
+            }
             Decline::KeyReused => "take a new key for a new request",
             Decline::Malformed => "correct the request: lengths, and times that are past",
             Decline::UnknownLicense => "check the id: `muster license show --device …`",

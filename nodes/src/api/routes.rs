@@ -5,9 +5,9 @@ use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
     ApiState, access, audit, bans, breaker, cases, clock_times, cluster, codes, connections, evidence,
-    factory, findings, freshness, health, held_steps, import, licenses, live, logins, members, metrics,
-    naming, openapi, orders, own_writes, past_events, policies, reads, report, sales, scenarios, search,
-    status, steering, unread_body, updates, whole_story,
+    factory, findings, freshness, health, held_steps, import, large_changes, licenses, live, logins, members,
+    metrics, naming, openapi, orders, own_writes, past_events, policies, reads, report, sales, scenarios,
+    search, status, steering, unread_body, updates, whole_story, write_request,
 };
 use crate::config::Right;
 use axum::Router;
@@ -112,6 +112,13 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 reads::charts
             ],
         ),
+        (Right::Read, Bounds::Small, group![large_changes::list, large_changes::show]),
+        // Each needs the right that the change needed.
+        (
+            Right::Identify,
+            Bounds::Small,
+            group![large_changes::confirm, large_changes::reject, large_changes::undo],
+        ),
         (Right::Read, Bounds::Watching, group![live::events]),
         (Right::Identify, Bounds::Small, group![logins::me]),
         (Right::Read, Bounds::Small, group![audit::list, logins::list]),
@@ -202,6 +209,7 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
 
 fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
     let guarded = |(right, bounds, routes): (Right, Bounds, OpenApiRouter<ApiState>)| {
+        let routes = routes.route_layer(from_fn_with_state(right, write_request::read));
         let allowed = routes.route_layer(from_fn_with_state((state.clone(), right), access::allow));
         let allowed = match bounds {
             Bounds::Small => allowed.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)),

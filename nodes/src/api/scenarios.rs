@@ -90,6 +90,10 @@ pub(super) async fn adopt(
         return Err(Refused::new(RefusalCode::Malformed, why, "name those that are to be in force"));
     }
     let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;
+    super::write_guard::note_hit_by_rules(
+        &state,
+        state.read(Projector::trial_copy).with_scenarios(&set).devices,
+    );
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
     commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await
 }

@@ -15,6 +15,7 @@ mod codes;
 mod evidence;
 mod headers;
 mod health;
+mod large_changes;
 mod license;
 mod live;
 mod members;
@@ -37,6 +38,7 @@ pub use codes::*;
 pub use evidence::*;
 pub use headers::*;
 pub use health::*;
+pub use large_changes::*;
 pub use license::*;
 pub use live::*;
 pub use members::*;
@@ -74,6 +76,12 @@ pub struct Refusal {
     pub rows: Vec<usize>,
     pub message: String,
     pub what_to_do: String,
+    /// With the reason `needs_number`: whom the write would hit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<Box<projector::view::Impact>>,
+    /// With the reason `needs_second_person`: the change that waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub large_change: Option<Box<projector::view::LargeChangeView>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

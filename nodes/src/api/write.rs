@@ -6,6 +6,7 @@ use super::extract::UnchangedSince;
 use super::levels::{all_know, require_known};
 use super::refusal::{Answer, Refused};
 use super::shapes::{Base64, Done};
+use super::write_guard;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
@@ -85,7 +86,17 @@ pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcome
     require_known(state, events)?;
     state.caller().map(|caller| limit_reach(state, caller, events)).transpose()?;
     let attribution = state.caller().map(Caller::attribution).filter(|event| all_know(state, event.level()));
-    let mut outcomes = state.deps.proposer.propose_events(&[events, attribution.as_slice()].concat()).await?;
+    let keys =
+        events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_) | Event::RequestKeyed(_)));
+    let (key, write) = events.split_at(keys.count());
+    let guarded = write_guard::check(state, write)?;
+    let head = guarded.clone().map(Event::from);
+    let batch = [key, head.as_slice(), write, attribution.as_slice()].concat();
+    let mut outcomes = state.deps.proposer.propose_events(&batch).await?;
+    if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
+        let outcome = outcomes.events.remove(key.len());
+        write_guard::require_passed(state, &guarded, outcomes.index, &outcome).await?;
+    }
     outcomes.events.truncate(events.len());
     Ok(outcomes)
 }

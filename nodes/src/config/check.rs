@@ -193,6 +193,8 @@ impl Checker<'_> {
             whole_story_devices: file.whole_story_devices_max.unwrap_or(usual.whole_story_devices),
             request_ms_max: file.request_ms_max.unwrap_or(usual.request_ms_max),
             ready_lag_entries: file.ready_lag_entries.unwrap_or(usual.ready_lag_entries),
+            second_person_above: file.second_person_above.unwrap_or(usual.second_person_above),
+            second_person_for_tokens: file.second_person_for_tokens.unwrap_or(usual.second_person_for_tokens),
         };
         self.within("api.connections_max", limits.connections as u64, 1, 65_536)?;
         self.within("api.requests_max", limits.requests as u64, 1, 4_096)?;
@@ -200,6 +202,7 @@ impl Checker<'_> {
         self.within("api.whole_story_devices_max", limits.whole_story_devices as u64, 0, 100_000_000)?;
         self.within("api.request_ms_max", limits.request_ms_max, 100, 600_000)?;
         self.within("api.ready_lag_entries", limits.ready_lag_entries, 1, 10_000_000)?;
+        self.within("api.second_person_above", limits.second_person_above.into(), 5, 10_000_000)?;
         Ok(limits)
     }
 

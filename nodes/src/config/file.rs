@@ -69,6 +69,8 @@ pub(super) struct ApiFile {
     #[serde(default, deserialize_with = "span::millis")]
     pub(super) request_ms_max: Option<u64>,
     pub(super) ready_lag_entries: Option<u64>,
+    pub(super) second_person_above: Option<u32>,
+    pub(super) second_person_for_tokens: Option<bool>,
 }
 
 #[derive(Deserialize)]

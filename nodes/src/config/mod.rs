@@ -170,6 +170,10 @@ pub struct ApiLimits {
     pub request_ms_max: u64,
     /// A node whose applied index is further behind is not ready, in entries.
     pub ready_lag_entries: u64,
+    /// Terminals and codes that one caller may hit within an hour without a second person.
+    pub second_person_above: u32,
+    /// Whether that holds for tokens with a role and for certificates too. For people it always does.
+    pub second_person_for_tokens: bool,
 }
 
 impl Default for ApiLimits {
@@ -181,6 +185,8 @@ impl Default for ApiLimits {
             whole_story_devices: 250_000,
             request_ms_max: 15_000,
             ready_lag_entries: 1_000,
+            second_person_above: 50,
+            second_person_for_tokens: false,
         }
     }
 }

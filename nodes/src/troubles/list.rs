@@ -287,6 +287,12 @@ troubles! {
         cause: "the keyring lacks a key, so the node refuses terminals",
         next_step: "give it the keyring that has the key, and restart it",
     }
+    /// One of the next three, and nine in ten of the silent terminals are on banned sources.
+    TERMINALS_BANNED {
+        severity: Failure, seen: ByAllNodes, alert: critical("MusterTerminalsBanned", "2m"),
+        cause: "most terminals are silent, because their source is banned",
+        next_step: "if the ban is wrong, undo it: `muster large-change list` and `muster source bans` say who ordered it",
+    }
     /// All terminals are silent, and the node refuses messages or logins.
     TERMINALS_REFUSED {
         severity: Failure, alert: critical("MusterTerminalsRefused", "2m"),
@@ -305,6 +311,12 @@ troubles! {
         expression: Some(r#"max(muster_trouble{code=~"HEARTBEATS_FELL|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1"#),
         cause: "fewer than half of the terminals are heard that were before",
         next_step: "check NATS and the network of the regions that `muster top` shows as silent",
+    }
+    /// As the next one, and no longer so without the terminals on banned sources.
+    DEVICES_BANNED {
+        seen: ByAllNodes, alert: warning("MusterDevicesBanned", "15m"),
+        cause: "more devices than usual are silent, because their source is banned",
+        next_step: "if the ban is wrong, undo it: `muster large-change list` and `muster source bans` say who ordered it",
     }
     /// More than one in a hundred is silent, beyond twice the number of a day ago; or all of a region.
     DEVICES_SILENT {

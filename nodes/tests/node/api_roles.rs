@@ -12,6 +12,9 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("get", "/metrics" | "/v1/status" | "/v1/openapi.json" | "/v1/lots" | "/v1/codes" | "/v1/charts") => {
             Right::Look
         }
+        ("get", "/v1/large-changes" | "/v1/large-changes/{id}") => Right::Read,
+        // And the right that the change needed.
+        ("post", path) if path.starts_with("/v1/large-changes/") => Right::Identify,
         ("get", "/v1/keys") => Right::Administer,
         (
             "post",
@@ -182,5 +185,5 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 42, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 45, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -275,6 +275,14 @@ groups:
           summary: "KEYS_LACKING at {{ $labels.instance }}: the keyring lacks a key, so the node refuses terminals"
           next_step: "give it the keyring that has the key, and restart it"
           runbook: docs/troubles.md#keys_lacking
+      - alert: MusterTerminalsBanned
+        expr: max(muster_trouble{code="TERMINALS_BANNED"}) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "TERMINALS_BANNED: most terminals are silent, because their source is banned"
+          next_step: "if the ban is wrong, undo it: `muster large-change list` and `muster source bans` say who ordered it"
+          runbook: docs/troubles.md#terminals_banned
       - alert: MusterTerminalsRefused
         expr: muster_trouble{code="TERMINALS_REFUSED"} == 1
         for: 2m
@@ -299,6 +307,14 @@ groups:
           summary: "HEARTBEATS_FELL: fewer than half of the terminals are heard that were before"
           next_step: "check NATS and the network of the regions that `muster top` shows as silent"
           runbook: docs/troubles.md#heartbeats_fell
+      - alert: MusterDevicesBanned
+        expr: max(muster_trouble{code="DEVICES_BANNED"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "DEVICES_BANNED: more devices than usual are silent, because their source is banned"
+          next_step: "if the ban is wrong, undo it: `muster large-change list` and `muster source bans` say who ordered it"
+          runbook: docs/troubles.md#devices_banned
       - alert: MusterDevicesSilent
         expr: max(muster_trouble{code=~"DEVICES_SILENT|TERMINALS_SILENT|TERMINALS_REFUSED"}) == 1
         for: 15m

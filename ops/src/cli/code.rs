@@ -7,9 +7,10 @@ use super::Global;
 use super::answer::fields;
 use super::interrupt::Interrupt;
 use super::license::state_text;
-use super::lists::{Consent, send_in_parts};
+use super::lists::Consent;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
+use control::api::confirmation::Confirmation;
 use control::api::uploads::register_codes;
 use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, refusal_of, usage};
 use control::listing::pages;
@@ -296,7 +297,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let api = global.api()?;
     let orders = read_void_list(list)?;
     let count = counted(orders.len(), "code");
-    consent.ask(global, &format!("{} lists {count}. Void each, for ever?", list.display()))?;
+    let question = Some(format!("{} lists {count}. Void each, for ever?", list.display()));
     let mut results = Vec::with_capacity(orders.len());
     let mut has_lists = true;
     let send = async |some: &[VoidOrder]| {
@@ -317,6 +318,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
                 Err(error) => match refusal_of(&error) {
                     Some(RefusalCode::NotFound) => has_lists = false,
                     Some(RefusalCode::Malformed) => {}
+                    _ if Confirmation::current() == Confirmation::DryRun => return Err(error),
                     _ => {
                         let refused = |order: &VoidOrder| VoidResult {
                             line: order.line,
@@ -337,8 +339,12 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
         }
         Ok(())
     };
-    let sent = send_in_parts(global, (orders.len(), "code"), orders.chunks(ROWS_MAX), send).await;
+    let sent =
+        consent.send_in_parts(global, question, (orders.len(), "code"), orders.chunks(ROWS_MAX), send).await;
     let code = sent.as_ref().err().map_or(REFUSED, code_of);
+    if sent.is_err() && results.is_empty() && code != INTERRUPTED {
+        return sent;
+    }
     let why = if code == INTERRUPTED { "not tried: interrupted" } else { "not tried: no node could answer" };
     let left = orders.iter().skip(results.len());
     results.extend(left.map(|order| VoidResult {

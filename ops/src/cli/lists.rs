@@ -25,16 +25,19 @@ const LONG_ROWS: usize = 1_000;
 
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Consent {
-    /// Do not ask before a large or harmful list; without a terminal nobody is asked
+    /// Do not ask before a large or harmful change; without a terminal nobody is asked
     #[arg(long)]
     yes: bool,
+    /// Only say whom it would hit, and change nothing
+    #[arg(long = "dry-run", conflicts_with = "yes")]
+    impact_only: bool,
 }
 
 impl Consent {
     /// An error unless the person at the terminal agrees. A program that reads `--json` is not asked, wherever it was started.
     pub(super) fn ask(self, global: &Global, question: &str) -> Result<()> {
         let is_program = global.json && !std::io::stdout().is_terminal();
-        match self.yes || is_program || agrees(question)? {
+        match self.yes || self.impact_only || is_program || agrees(question)? {
             true => Ok(()),
             false => Err(coded(FAILED, "nothing was changed")),
         }

@@ -8,6 +8,7 @@ mod birth;
 mod case;
 mod cluster;
 mod code;
+mod confirmation;
 mod console;
 mod dev;
 mod device;
@@ -18,6 +19,7 @@ mod flag;
 mod fleet;
 mod interrupt;
 mod keys;
+mod large_change;
 mod license;
 mod link;
 mod lists;
@@ -87,6 +89,9 @@ use std::time::Duration;
 struct Cli {
     #[command(flatten)]
     global: Global,
+    // Before the command, which takes its flags out.
+    #[command(flatten)]
+    confirmation: confirmation::ConfirmationFlags,
     #[command(subcommand)]
     command: Command,
 }
@@ -231,6 +236,9 @@ enum Command {
     /// Orders of policies and people, and their results; `muster device` gives orders
     #[command(subcommand)]
     Operation(operation::OperationCommand),
+    /// Changes that hit many terminals: list, confirm as the second person, undo
+    #[command(subcommand)]
+    LargeChange(large_change::LargeChangeCommand),
     /// Detection rules: show, test on history, adopt
     #[command(subcommand)]
     Scenario(scenario::ScenarioCommand),
@@ -272,14 +280,14 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
-    let cli: Cli = parsing::parse(std::env::args_os());
-    let global = cli.global.clone();
+    let Cli { global, confirmation, command } = parsing::parse(std::env::args_os());
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(anyhow::Error::from)
         .and_then(|runtime| {
-            let done = runtime.block_on(dispatch(cli));
+            let done =
+                runtime.block_on(confirmation.run(&global, Box::pin(dispatch(global.clone(), command))));
             runtime.shutdown_timeout(ABANDONED_WITHIN);
             done
         });
@@ -299,9 +307,8 @@ pub fn run() -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-async fn dispatch(cli: Cli) -> Result<()> {
-    let global = cli.global;
-    match cli.command {
+async fn dispatch(global: Global, command: Command) -> Result<()> {
+    match command {
         Command::Node(arguments) => node::run(&global, arguments).await,
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Member(command) => member::run(&global, command).await,
@@ -318,6 +325,7 @@ async fn dispatch(cli: Cli) -> Result<()> {
         Command::Policy(command) => policy::run(&global, command).await,
         Command::Case(command) => case::run(&global, command).await,
         Command::Operation(command) => operation::run(&global, command).await,
+        Command::LargeChange(command) => large_change::run(&global, command).await,
         Command::Source(command) => source::run(&global, command).await,
         Command::Scenario(command) => scenario::run(&global, command).await,
         Command::Update(command) => update::run(&global, command).await,
@@ -331,6 +339,6 @@ async fn dispatch(cli: Cli) -> Result<()> {
         Command::Redteam(command) => redteam::run(&global, command).await,
         Command::Simulate(arguments) => simulate::run(&global, &arguments).await,
         Command::Link(arguments) => link::run(&global, arguments).await,
-        Command::Manual(arguments) => manual::run(&global, &arguments, command()),
+        Command::Manual(arguments) => manual::run(&global, &arguments, self::command()),
     }
 }

@@ -2,6 +2,7 @@
 
 mod held;
 
+use super::lists::Consent;
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -24,7 +25,12 @@ pub(crate) enum OperationCommand {
     /// If policies restrict more devices within an hour, a day or a week than allowed, the breaker stops them (`muster
     /// cluster status` shows it). Check the flags first: is it an attack, one bad lot, or a wrong rule? This command
     /// resets all counts of the breaker, and the policies go on, up to the same limits.
-    ResetBreaker(Signature),
+    ResetBreaker {
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        signature: Signature,
+    },
     /// Stop automation until somebody resets the breaker
     ///
     /// Use it if you doubt that the restrictions are right. Flags are still raised, and people's orders are still
@@ -43,7 +49,12 @@ pub(crate) enum OperationCommand {
     /// Allow the step that automation asks for in a case (`muster case list --asks`)
     ///
     /// A step with `approvals = 2` needs two people, each with a token or certificate of their own.
-    Approve(AnswerArguments),
+    Approve {
+        #[command(flatten)]
+        answer: AnswerArguments,
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Refuse the step that automation asks for in a case
     Reject(AnswerArguments),
 }
@@ -75,7 +86,7 @@ pub(crate) struct ListArguments {
 pub(crate) async fn run(global: &Global, command: OperationCommand) -> Result<()> {
     match command {
         OperationCommand::List(arguments) => list(global, &arguments).await,
-        OperationCommand::ResetBreaker(signature) => {
+        OperationCommand::ResetBreaker { signature, .. } => {
             set_breaker(global, "reset", signature, "automation goes on").await
         }
         OperationCommand::TripBreaker(signature) => {
@@ -85,7 +96,7 @@ pub(crate) async fn run(global: &Global, command: OperationCommand) -> Result<()
         OperationCommand::Held(arguments) => held::list(global, &arguments).await,
         OperationCommand::Release(arguments) => held::answer(global, Decision::Release, &arguments).await,
         OperationCommand::Drop(arguments) => held::answer(global, Decision::Drop, &arguments).await,
-        OperationCommand::Approve(answer) => answer_ask(global, "approve", answer).await,
+        OperationCommand::Approve { answer, .. } => answer_ask(global, "approve", answer).await,
         OperationCommand::Reject(answer) => answer_ask(global, "reject", answer).await,
     }
 }

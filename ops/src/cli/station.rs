@@ -2,6 +2,7 @@
 
 use super::answer::fields;
 use super::interrupt::Interrupt;
+use super::lists::Consent;
 use super::records::{self, RecordsArguments};
 use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
@@ -97,6 +98,8 @@ pub(crate) enum StationCommand {
         /// Why; the log keeps it
         #[arg(long, value_name = "TEXT")]
         reason: String,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -151,7 +154,7 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::Register { certificate, factory_key } => {
             register_certificate(global, &certificate, factory_key).await
         }
-        StationCommand::Revoke { station, reason } => {
+        StationCommand::Revoke { station, reason, .. } => {
             let path = format!("/v1/stations/{station}/revoke");
             let done: Done = global.api()?.post(&path, &Reason { reason }).await?;
             global.print(&done, |done| format!("{station} is revoked since log index {}", done.index))

@@ -48,7 +48,12 @@ pub(crate) enum UpdateCommand {
     /// Agents of version 0.1.0 accept a rollout only once; for them, sign the artifact again.
     Retry(SwitchArguments),
     /// Begin the next phase now, whatever the results of the present one are
-    Push(SwitchArguments),
+    Push {
+        #[command(flatten)]
+        arguments: SwitchArguments,
+        #[command(flatten)]
+        consent: super::lists::Consent,
+    },
     Group(steering::GroupArguments),
     /// Offer it to nobody until it is resumed
     ///
@@ -121,7 +126,7 @@ pub(crate) async fn run(global: &Global, command: UpdateCommand) -> Result<()> {
         UpdateCommand::Status { rollout } => status(global, rollout).await,
         UpdateCommand::Devices(arguments) => steering::devices(global, arguments).await,
         UpdateCommand::Retry(arguments) => switch(global, arguments, "retry").await,
-        UpdateCommand::Push(arguments) => switch(global, arguments, "push").await,
+        UpdateCommand::Push { arguments, .. } => switch(global, arguments, "push").await,
         UpdateCommand::Group(arguments) => steering::group(global, arguments).await,
         UpdateCommand::Pause(arguments) => switch(global, arguments, "pause").await,
         UpdateCommand::Resume(arguments) => switch(global, arguments, "resume").await,

@@ -11,6 +11,7 @@
 mod actions;
 mod form;
 mod guard;
+mod large_change_actions;
 mod license_actions;
 mod live;
 mod pages;
@@ -116,6 +117,7 @@ impl Console {
             .route("/cases", get(pages::cases::show))
             .route("/flag/{id}", get(pages::finding::show))
             .route("/orders", get(pages::orders::show))
+            .route("/large-change/{id}", get(pages::large_change::show).post(large_change_actions::decide))
             .route("/device", get(pages::devices::show))
             .route("/device/{id}", get(pages::device::show))
             .route("/changes", get(pages::changes::show))
@@ -130,6 +132,7 @@ impl Console {
             .route("/live", get(live::changes))
             .merge(files())
             .fallback(pages::nothing_here)
+            .layer(from_fn_with_state(self.clone(), large_change_actions::ask_first))
             .layer(axum::middleware::map_request(form::refuse_too_large))
             .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
             .layer(from_fn_with_state(self.clone(), guard::admit))

@@ -1,8 +1,9 @@
-//! Whom a write hits, before it is applied. An event that takes something away has an arm here; nothing else is needed to
-//! make it a large change. What gives service back is not counted, so that nobody waits for it.
+//! Whom a write hits, before it is applied. An event that takes something away has an arm here, and its words in the API's
+//! guard. What gives service back is not counted, so that nobody waits for it.
 
 use super::working_state::WorkingState;
 use crate::rules::policy::takes;
+use crate::state::breaker::Breaker;
 use crate::state::large_change::{Harm, Hits, NAMED_MAX};
 use crate::state::license::CodeStatus;
 use crate::state::row::Row;
@@ -68,10 +69,10 @@ impl WorkingState {
                 targets.terminals.extend(self.hit(&order.device, Harm::Challenged))
             }
             Event::LicenseSuspended(event) => {
-                targets.terminals.extend(self.hit_by_license(&event.license, Harm::LosesService));
+                targets.terminals.extend(self.hit_by_license(&event.license));
             }
             Event::LicenseTransferred(event) => {
-                let hit = self.hit_by_license(&event.license, Harm::LosesService);
+                let hit = self.hit_by_license(&event.license);
                 targets.terminals.extend(hit.filter(|(slot, _)| self.device_at(*slot) == Some(event.from)));
             }
             Event::LicenseCancelled(event) => {
@@ -89,6 +90,7 @@ impl WorkingState {
                 }
             }
             Event::CodeVoided(event) => _ = targets.codes.insert(&event.code),
+            Event::CodeReplaced(event) => _ = targets.codes.insert(&event.code),
             Event::StationRevoked(event) => _ = targets.stations.insert(&event.station),
             Event::HeldStepAllowed(event) => {
                 let flag = self.index.flags.get(&event.flag);
@@ -97,10 +99,14 @@ impl WorkingState {
                     self.add_step(climb.flag, rung.kind, targets);
                 }
             }
+            // The breaker holds the others again.
             Event::BreakerReset(_) => {
-                for (rung, climb) in self.held().filter_map(|(key, climb)| Some((self.rung_of(key)?, climb)))
-                {
-                    self.add_step(climb.flag, rung.kind, targets);
+                let allowed = Breaker::default().left(self.stamp, &self.limits()) as usize;
+                for (at, (key, climb)) in self.held().enumerate() {
+                    targets.findings.insert(climb.flag);
+                    if let Some(rung) = self.rung_of(key).filter(|_| at < allowed) {
+                        self.add_step(climb.flag, rung.kind, targets);
+                    }
                 }
             }
             // Where the policy asks several people, the step has its second person already.
@@ -145,10 +151,11 @@ impl WorkingState {
         self.hit(&order.device, harm_of(order.kind).filter(|_| !changes_nothing)?)
     }
 
-    fn hit_by_license(&self, license: &LicenseId, harm: Harm) -> Option<(Slot, Harm)> {
+    fn hit_by_license(&self, license: &LicenseId) -> Option<(Slot, Harm)> {
         let at = self.license_by_id(license)?;
         let slot = self.licenses.get(at)?.slot;
-        (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot)).then_some((slot, harm))
+        (self.records.get(slot)?.license == Some(at) && self.serves_or_will(slot))
+            .then_some((slot, Harm::LosesService))
     }
 
     /// A cancellation to the end of the term takes nothing.

@@ -273,5 +273,5 @@ impl Step<'_> {
 
 /// Names that differ only in case are one person's.
 fn name_key(name: &str) -> String {
-    clip(&name.to_lowercase())
+    clip(&name.to_ascii_lowercase())
 }

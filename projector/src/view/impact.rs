@@ -107,6 +107,12 @@ const WORDS: [Words; 10] = [
 ];
 
 impl Impact {
+    /// Of a write that takes nothing away.
+    #[must_use]
+    pub fn none() -> Self {
+        Impact { says: Impact::default().sentence(false), ..Impact::default() }
+    }
+
     /// Adds the impact of another part of the same list.
     pub fn add(&mut self, part: Impact) {
         for effect in part.effects {

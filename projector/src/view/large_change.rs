@@ -23,6 +23,8 @@ pub struct LargeChangeView {
     pub what: String,
     /// Whom it hit; if it was not made, whom it would have hit when it was asked for.
     pub impact: Impact,
+    /// The proven name of who asked for it, in lower case.
+    pub author: String,
     pub asked: LargeChangeStep,
     pub confirmed: Option<LargeChangeStep>,
     /// Who rejected or undid it.
@@ -74,6 +76,7 @@ impl Projector {
             id,
             standing: change.standing,
             what: change.what.clone(),
+            author: change.author.clone(),
             asked: (&change.asked).into(),
             confirmed: change.confirmed.as_ref().map(Into::into),
             ended: change.ended.as_ref().map(Into::into),

@@ -11,7 +11,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    CaseDecided, Event, FlagCleared, LicenseCancelled, LicenseRenewed, LicenseResumed, LicenseSuspended,
+    CaseDecided, Event, LicenseCancelled, LicenseRenewed, LicenseResumed, LicenseSuspended,
     LicenseTokenRecalled, LicenseTransferred, OperationOrdered, SourceUnbanned, UpdateAborted,
 };
 
@@ -88,16 +88,10 @@ impl<'a> Undo<'a> {
 
     /// A step that the change let automation take.
     fn step(self, flag: u32) -> Option<Event> {
-        let (state, (by, reason)) = (&self.fold.state, self.signature());
-        match state.case_of_flag(flag).filter(|(_, case)| case.is_open()) {
-            Some((_, case)) if case.decided.is_some() => None,
-            Some((case, _)) => Some(CaseDecided { case, decision: Decision::Reversed, by, reason }.into()),
-            // The step is still to come.
-            None => {
-                let found = state.flags.get(flag).filter(|found| found.cleared.is_none())?;
-                state.is_on_ladder(flag).then(|| FlagCleared { flag: found.id, by, reason }.into())
-            }
-        }
+        let (number, case) = self.fold.state.case_of_flag(flag)?;
+        let (by, reason) = self.signature();
+        (case.is_open() && case.step.is_some() && case.decided.is_none())
+            .then(|| CaseDecided { case: number, decision: Decision::Reversed, by, reason }.into())
     }
 
     fn order(self, at: u32, order: &Order) -> Option<Vec<Event>> {
@@ -138,11 +132,15 @@ impl<'a> Undo<'a> {
         };
         let mut events = vec![order(OperationKind::Reinstate, Timestamp::ZERO)];
         events.extend(earlier.map(|earlier| order(OperationKind::Restrict, earlier.directive.expires)));
-        if let Some(license) = self.suspended_license(&device) {
-            let (by, reason) = self.signature();
-            events.extend([LicenseSuspended { license, by, reason }.into(), self.recall(license, device)]);
-        }
+        events.extend(
+            self.suspended_license(&device).into_iter().flat_map(|license| self.suspend(license, device)),
+        );
         events
+    }
+
+    fn suspend(self, license: LicenseId, device: DeviceId) -> [Event; 2] {
+        let (by, reason) = self.signature();
+        [LicenseSuspended { license, by, reason }.into(), self.recall(license, device)]
     }
 
     fn license_move(self, done: &LicenseChange) -> Option<Vec<Event>> {
@@ -176,8 +174,7 @@ impl<'a> Undo<'a> {
         let mut switches =
             moves.clone().filter(|it| matches!(it.what, LicenseMove::Suspended | LicenseMove::Resumed));
         if has_ended && switches.next().is_some_and(|last| last.what == LicenseMove::Suspended) {
-            events.push(LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into());
-            events.push(self.recall(license, self.fold.license(&license)?.device));
+            events.extend(self.suspend(license, self.fold.license(&license)?.device));
         }
         let mut ends =
             moves.filter(|it| it.index < done.index && matches!(it.what, LicenseMove::Renewed { .. }));

@@ -25,6 +25,7 @@ mod guessed_codes;
 mod heartbeats;
 mod hits;
 mod honest;
+mod large_changes;
 mod last_changes;
 mod licenses;
 mod month_report;

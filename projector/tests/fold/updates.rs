@@ -37,7 +37,7 @@ fn signed_with_floor(world: &World, n: u8, firmware: u32, floor: u32) -> Vec<u8>
     offer.sign(&key).unwrap().encode()
 }
 
-fn rules(phases: &[(u16, u32)]) -> RolloutRules {
+pub(crate) fn rules(phases: &[(u16, u32)]) -> RolloutRules {
     RolloutRules {
         phases: phases.iter().map(|&(permille, seconds)| RolloutPhase { permille, seconds }).collect(),
         success_permille: 800,
@@ -47,7 +47,7 @@ fn rules(phases: &[(u16, u32)]) -> RolloutRules {
     }
 }
 
-fn created(world: &World, n: u8, firmware: u32, rules: RolloutRules) -> UpdateCreated {
+pub(crate) fn created(world: &World, n: u8, firmware: u32, rules: RolloutRules) -> UpdateCreated {
     UpdateCreated { offer: signed(world, n, firmware), rules, by: "ada".into(), reason: "fix".into() }
 }
 

@@ -4,15 +4,15 @@ use crate::support::{CommandOutput, muster, muster_json};
 use events::ids::DeviceId;
 use serde_json::Value;
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::fd::FromRawFd as _;
 use std::path::Path;
 use std::process::Command;
 use std::ptr::{null, null_mut};
 
-/// Runs `muster` with a terminal as its input, at which somebody types `answer`. Returns its exit code and stderr.
+/// A terminal at which somebody types `answer`: the person's side, and that of the program.
 #[allow(unsafe_code, reason = "openpty has no safe form")]
-fn at_a_terminal(dir: &Path, arguments: &[&str], answer: &str) -> (Option<i32>, String) {
+fn terminal(answer: &str) -> (File, File) {
     let (mut keyboard, mut input) = (0, 0);
     // SAFETY: the two pointers are valid, the others may be null, and nothing else owns the two new descriptors.
     let (mut keyboard, input) = unsafe {
@@ -20,9 +20,28 @@ fn at_a_terminal(dir: &Path, arguments: &[&str], answer: &str) -> (Option<i32>, 
         (File::from_raw_fd(keyboard), File::from_raw_fd(input))
     };
     writeln!(keyboard, "{answer}").unwrap();
+    (keyboard, input)
+}
+
+/// Runs `muster` with a terminal as its input, at which somebody types `answer`. Returns its exit code and stderr.
+fn at_a_terminal(dir: &Path, arguments: &[&str], answer: &str) -> (Option<i32>, String) {
+    let (_keyboard, input) = terminal(answer);
     let output =
         Command::new(tests::muster()).args(arguments).current_dir(dir).stdin(input).output().unwrap();
     (output.status.code(), String::from_utf8(output.stderr).unwrap())
+}
+
+/// The same, with its output on that terminal too. Returns its exit code and the screen, which must fit the terminal's buffer.
+pub fn in_a_terminal(dir: &Path, arguments: &[&str], answer: &str) -> (Option<i32>, String) {
+    const END: &str = "the command has ended";
+    let (screen, mut own) = terminal(answer);
+    let side = || own.try_clone().unwrap();
+    let mut command = Command::new(tests::muster());
+    let status =
+        command.args(arguments).current_dir(dir).stdin(side()).stdout(side()).stderr(side()).status();
+    writeln!(own, "{END}").unwrap();
+    let lines = BufReader::new(screen).lines().map(Result::unwrap).take_while(|line| !line.ends_with(END));
+    (status.unwrap().code(), lines.collect::<Vec<_>>().join("\n"))
 }
 
 #[tokio::test(flavor = "multi_thread")]

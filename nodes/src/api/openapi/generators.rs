@@ -3,6 +3,8 @@
 
 use crate::api::clock_times;
 use crate::api::own_writes::MIN_INDEX;
+use crate::api::shapes::DRY_RUN;
+use crate::api::write_request::WITHOUT_KEY;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -10,17 +12,6 @@ use std::collections::BTreeSet;
 const BARE: [&str; 17] = [
     "show", "list", "create", "pause", "resume", "abort", "transfer", "renew", "suspend", "reissue", "add",
     "remove", "issue", "void", "sign", "cancel", "replace",
-];
-/// Requests by POST that look at no `Idempotency-Key`: they write nothing, or what they write twice does no harm.
-const WITHOUT_KEY: [&str; 8] = [
-    "/v1/checkpoints",
-    "/v1/codes/find",
-    "/v1/leader/transfer",
-    "/v1/manifests",
-    "/v1/policies/check",
-    "/v1/scenarios/back-test",
-    "/v1/scenarios/check",
-    "/v1/snapshot",
 ];
 const SCHEMAS: &str = "#/components/schemas/";
 
@@ -39,6 +30,7 @@ pub(super) fn complete(document: &mut Value) {
             describe_answers(operation);
             if method == "post" && !WITHOUT_KEY.contains(&path.as_str()) {
                 add_idempotency_key(operation);
+                add_dry_run(operation);
             }
             if method == "get" && path.starts_with("/v1/") {
                 add_read_parameters(operation);
@@ -107,6 +99,32 @@ fn add_idempotency_key(operation: &mut Value) {
         json!({ "name": "Idempotency-Key", "in": "header", "required": false, "schema": schema }),
     );
     operation["parameters"] = parameters.into();
+}
+
+/// What every write takes for large changes. These come last, so that calls of generated clients stay as they are.
+fn add_dry_run(operation: &mut Value) {
+    let dry_run = json!({
+        "name": DRY_RUN,
+        "in": "query",
+        "required": false,
+        "description": "Write nothing, and answer with 202 and whom it would hit. Nodes of earlier versions ignore it and write; \
+            as a field of the body it does the same, and they refuse it",
+        "schema": { "type": "boolean" },
+    });
+    let confirmed = json!({
+        "name": "Muster-Confirmed",
+        "in": "header",
+        "required": false,
+        "description": "Refuse it if it hits more terminals and codes than this, and more than a few. People must send it",
+        "schema": { "type": "integer", "format": "int32", "minimum": 0 },
+    });
+    operation["parameters"]
+        .as_array_mut()
+        .into_iter()
+        .for_each(|all| all.extend([dry_run.clone(), confirmed.clone()]));
+    let impact = json!({ "application/json": { "schema": { "$ref": format!("{SCHEMAS}Impact") } } });
+    operation["responses"]["202"] =
+        json!({ "description": "A dry run: nothing was written", "content": impact });
 }
 
 /// What every read takes, whatever its own query is.

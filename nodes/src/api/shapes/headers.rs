@@ -4,5 +4,7 @@
 pub const READ_HEADER: &str = "muster-read";
 /// Of an answer whose state may lack changes: the age of that state in seconds.
 pub const STATE_AGE_HEADER: &str = "muster-state-age";
+/// Of a write: how many terminals, codes and units its sender knows that it hits.
+pub const CONFIRMED_HEADER: &str = "muster-confirmed";
 /// Of a write: it is declined if its subject was changed after this log index.
 pub const UNCHANGED_SINCE_HEADER: &str = "muster-unchanged-since";

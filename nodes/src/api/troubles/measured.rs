@@ -41,7 +41,7 @@ pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> 
 
 /// In many fleets people switch a large part of the devices off every night, so twice the number of a day ago is usual. A
 /// whole region that is silent never becomes usual.
-fn unusually_silent(counted: &FleetCounts) -> Option<String> {
+pub(super) fn unusually_silent(counted: &FleetCounts) -> Option<String> {
     let (mut all, mut count, mut regions) = (0, 0, Vec::new());
     for (region, &RegionTerminals { heard, silent }) in &counted.terminals {
         let a_day_ago = counted.silent_a_day_ago.get(region).copied().unwrap_or(0);

@@ -5,9 +5,11 @@
 //! | `readiness` | what keeps the node from serving now, and the board |
 //! | `reported` | the node's status |
 //! | `measured` | what the status does not contain |
+//! | `banned` | whether a ban is why terminals are silent |
 //! | `times` | an older disk, and clocks that went ahead |
 //! | `trends` | how the status changes |
 
+mod banned;
 mod measured;
 pub(super) mod readiness;
 mod reported;
@@ -49,6 +51,7 @@ pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> V
     found.extend(troubles_in(status));
     found.extend(measured::troubles(state, counted));
     found.extend(times::others(state));
+    banned::explain_silence(&mut found, counted);
     let has = |trouble: &Trouble| found.iter().any(|finding| finding.trouble == trouble);
     let mut included: Vec<_> =
         INCLUDES.iter().filter(|(worse, _)| has(worse)).map(|(_, lesser)| *lesser).collect();

@@ -1,7 +1,7 @@
 //! Orders that people give to devices: to one, or to all of a list.
 
 use super::ask_story;
-use crate::cli::lists::{Consent, REQUESTS_AT_ONCE, ROWS_UNASKED_MAX, fail_if_refused, send_in_parts};
+use crate::cli::lists::{Consent, REQUESTS_AT_ONCE, ROWS_UNASKED_MAX, fail_if_refused};
 use crate::cli::{Global, Signature};
 use crate::device_list::DeviceList;
 use anyhow::Result;
@@ -195,11 +195,14 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
     let mut named = BTreeSet::new();
     let devices: Vec<ListedDevice> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
     let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
-    if is_harmful || devices.len() > ROWS_UNASKED_MAX {
-        let count = counted(devices.len(), "device");
-        consent
-            .ask(global, &format!("{} lists {count}. Order `{}` for each?", file.display(), order.kind))?;
-    }
+    let question = (is_harmful || devices.len() > ROWS_UNASKED_MAX).then(|| {
+        format!(
+            "{} lists {}. Order `{}` for each?",
+            file.display(),
+            counted(devices.len(), "device"),
+            order.kind
+        )
+    });
     let mut totals = OrderTotals::default();
     let send = async |some: &[ListedDevice]| match to_some(&api, some, order, &mut totals).await {
         // A node of an earlier version takes orders for single devices only.
@@ -208,7 +211,9 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
         }
         done => done,
     };
-    send_in_parts(global, (devices.len(), "device"), devices.chunks(DEVICES_AT_ONCE), send).await?;
+    consent
+        .send_in_parts(global, question, (devices.len(), "device"), devices.chunks(DEVICES_AT_ONCE), send)
+        .await?;
     global.print(&totals, |totals| in_lines(totals, order.kind) + &lasts(order))?;
     fail_if_refused(totals.refused.len(), devices.len(), "device")
 }

@@ -1,6 +1,6 @@
 //! `muster license change`: changes of many licenses from a list.
 
-use crate::cli::lists::{Consent, by_reason, fail_if_refused, read_rows, send_in_parts};
+use crate::cli::lists::{Consent, by_reason, fail_if_refused, read_rows};
 use crate::cli::{Global, Signature, now};
 use anyhow::Result;
 use clap::Args;
@@ -52,7 +52,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) 
     if lines.is_empty() {
         return Err(usage(format!("{} lists no license", list.display())));
     }
-    consent.ask(global, &format!("Change {}?", counted(lines.len(), "license")))?;
+    let question = Some(format!("Change {}?", counted(lines.len(), "license")));
     let mut results = Vec::new();
     let send = async |some: &[(usize, LicenseRow)]| {
         let (numbers, changes): (Vec<_>, _) = some.iter().cloned().unzip();
@@ -61,7 +61,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) 
         results.extend(numbers.into_iter().zip(done.rows).map(|(line, done)| LineResult { line, done }));
         Ok(())
     };
-    send_in_parts(global, (lines.len(), "license"), lines.chunks(ROWS_MAX), send).await?;
+    consent.send_in_parts(global, question, (lines.len(), "license"), lines.chunks(ROWS_MAX), send).await?;
     let refused =
         || results.iter().filter_map(|it| Some((it.line, it.done.refused.as_ref()?.message.as_str())));
     global.print(&results, |results| {

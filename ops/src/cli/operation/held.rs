@@ -1,6 +1,6 @@
 //! `muster operation held`, `release` and `drop`: steps that the breaker holds.
 
-use crate::cli::lists::{FlagResults, send_in_parts};
+use crate::cli::lists::{Consent, FlagResults};
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
@@ -48,6 +48,8 @@ pub(crate) struct AnswerHeldArguments {
     /// All steps that are held now
     #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
     all: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     signature: Signature,
 }
@@ -106,7 +108,10 @@ pub(super) async fn answer(
         results.refused.extend(answered.refused);
         Ok(())
     };
-    send_in_parts(global, (flags.len(), "finding"), flags.chunks(FLAGS_AT_ONCE), send).await?;
+    arguments
+        .consent
+        .send_in_parts(global, None, (flags.len(), "finding"), flags.chunks(FLAGS_AT_ONCE), send)
+        .await?;
     let done = if matches!(decision, Decision::Release) { "released" } else { "dropped" };
     let summary = format!("{done} the steps for {}", counted(results.done.len(), "finding"));
     results.finish(global, "finding", summary, "the breaker holds no such step")

@@ -1,6 +1,7 @@
 //! `muster source ban`, `unban`, `bans`.
 
 use crate::cli::case::end;
+use crate::cli::lists::Consent;
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
@@ -24,6 +25,8 @@ pub(crate) struct BanArguments {
     #[arg(long = "for", value_name = "TIME", value_parser = times::lasting)]
     lasts: Option<std::time::Duration>,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     signature: Signature,
 }
 
@@ -39,7 +42,7 @@ pub(crate) struct UnbanArguments {
 }
 
 pub(super) async fn ban(global: &Global, arguments: BanArguments) -> Result<()> {
-    let BanArguments { source, lasts, signature: Signature { reason, by } } = arguments;
+    let BanArguments { source, lasts, signature: Signature { reason, by }, consent: _ } = arguments;
     if lasts.is_some_and(|lasts| lasts.as_secs() == 0) {
         return Err(usage("--for: expected at least one second"));
     }

@@ -49,7 +49,7 @@ pub(in crate::console) async fn show(
     }
     let now = control::times::now();
     let source = conditions.iter().find(|(name, _)| name == "source").map(|(_, source)| source.as_str());
-    let source = super::source::source(&console.api, source, devices.len(), now).await;
+    let source = super::source::source(&console, source, now).await;
     let above = html! { @if let Some(warning) = warning { p.said.bad role="alert" { (sentence(&warning)) } } (source) };
     Ok(page(&console, "/device", "Devices", &screen(&conditions, &devices, next, &above, now)))
 }

@@ -16,6 +16,7 @@ mod held;
 mod icons;
 mod labels;
 mod lanes;
+pub(super) mod large_change;
 mod license;
 pub(super) mod login;
 pub(super) mod logins;

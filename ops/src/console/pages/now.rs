@@ -2,8 +2,10 @@
 
 use super::attacks::{self, Attack};
 use super::chart::{chart, share};
+use super::forms::Forms;
 use super::icons::icon;
-use super::parts::{reason, sentence, standing, table, time, words};
+use super::large_change::{self, Reader};
+use super::parts::{sentence, standing, table, time, words};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::State;
@@ -13,20 +15,36 @@ use control::views::series;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::Role;
+use nodes::config::Right;
 use nodes::troubles::Severity;
-use projector::view::BreakerView;
+use projector::view::{BreakerView, LargeChangeView};
+
+/// *Orders* has the others.
+const CHANGES_SHOWN: usize = 5;
+/// For this time a loss of service is the headline.
+const NEWS_MILLIS: u64 = 3_600_000;
+const ALL_IS_WELL: &str = "All is well";
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = console.reader.lock().await.read().await?;
     let attacks = attacks::read(&console.api, &now.flags, now.log_time).await;
-    let title = headline(&now, &attacks);
-    Ok(page(&console, "/", &title, &screen(&now, &attacks)))
+    let changes = large_change::read(&console.api, true, CHANGES_SHOWN).await;
+    let title = news(&changes, now.log_time).into_iter().chain(headline(&now, &attacks));
+    let title = Some(title.collect::<Vec<_>>().join("; ")).filter(|title| !title.is_empty());
+    let main = screen(&now, title.as_deref(), &attacks, &changes, &Reader::of(&console));
+    Ok(page(&console, "/", title.as_deref().unwrap_or(ALL_IS_WELL), &main))
 }
 
-fn screen(now: &Overview, attacks: &[Attack]) -> Markup {
+fn screen(
+    now: &Overview,
+    headline: Option<&str>,
+    attacks: &[Attack],
+    changes: &[LargeChangeView],
+    reader: &Reader,
+) -> Markup {
     html! {
         div.live data-live="" {
-            (state(now, &headline(now, attacks)))
+            (state(now, headline, &large_change::current(changes, reader, now.log_time)))
             (attacks::list(attacks, now.log_time))
             div.tiles {
                 (devices(now))
@@ -36,13 +54,27 @@ fn screen(now: &Overview, attacks: &[Attack]) -> Markup {
             }
             section.charts aria-label="Charts" { @for series in series::of(&now.charts) { (chart(&series)) } }
             (nodes(now))
-            (automation(now))
+            (automation(now, &reader.forms))
         }
     }
 }
 
+/// A loss of service that a person caused lately, or else the changes that wait.
+fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
+    let is_news = |change: &&LargeChangeView| {
+        let made = change.confirmed.as_ref().unwrap_or(&change.asked).at;
+        change.can_be_undone && change.impact.takes_service() && now.millis_since(made) < NEWS_MILLIS
+    };
+    let waiting = match changes.iter().filter(|change| change.waits_until.is_some()).count() {
+        0 => None,
+        1 => Some("1 change waits for a second person".to_owned()),
+        count => Some(format!("{count} changes wait for a second person")),
+    };
+    changes.iter().find(is_news).map(large_change::says).or(waiting)
+}
+
 /// The state in a few words: problems of the cluster, kinds of attack, then what waits for people.
-fn headline(now: &Overview, attacks: &[Attack]) -> String {
+fn headline(now: &Overview, attacks: &[Attack]) -> Option<String> {
     let count_of = |count: usize, one: &str, many: &str| {
         (count > 0).then(|| format!("{count} {}", if count == 1 { one } else { many }))
     };
@@ -50,17 +82,18 @@ fn headline(now: &Overview, attacks: &[Attack]) -> String {
     let attacks = count_of(attacks::serious(attacks, now.log_time), "kind of attack", "kinds of attack");
     let bad: Vec<_> = problems.into_iter().chain(attacks).collect();
     if !bad.is_empty() {
-        return bad.join(", ");
+        return Some(bad.join(", "));
     }
     let flags = now.flags.values().sum::<u32>();
     let flags = || count_of(flags as usize, "open flag", "open flags");
-    now.work().or_else(flags).unwrap_or_else(|| "All is well".to_owned())
+    now.work().or_else(flags)
 }
 
-fn state(now: &Overview, headline: &str) -> Markup {
-    let work = now.work().filter(|work| work != headline);
+fn state(now: &Overview, news: Option<&str>, changes: &Markup) -> Markup {
+    let headline = news.unwrap_or(ALL_IS_WELL);
+    let work = now.work().filter(|work| !headline.ends_with(work));
     let is_calm = now.undecided == 0 && now.flags.values().all(|count| *count == 0);
-    let (sign, picture) = match (now.troubles.is_empty(), is_calm) {
+    let (sign, picture) = match (now.troubles.is_empty(), news.is_none()) {
         (false, _) if now.troubles[0].trouble.severity > Severity::Warning => ("bad", "look"),
         (false, _) | (true, false) => ("warn", "look"),
         (true, true) => ("good", "well"),
@@ -71,6 +104,7 @@ fn state(now: &Overview, headline: &str) -> Markup {
             h1 { @if now.troubles.is_empty() && !is_calm { a href="/cases" { (headline) } } @else { (headline) } }
             p.quiet { (time(now.log_time)) }
         }
+        (changes)
         @if !now.troubles.is_empty() || work.is_some() {
             ul.troubles {
                 @for one in &now.troubles {
@@ -168,7 +202,7 @@ fn flags(now: &Overview) -> Markup {
 }
 
 /// Automation stops by itself if it restricts too many devices. A person can stop it, too, and let it go on.
-fn automation(now: &Overview) -> Markup {
+fn automation(now: &Overview, forms: &Forms) -> Markup {
     let BreakerView { open, tripped, period, until, .. } = now.breaker;
     let is_stopped = open || tripped;
     let parts: Vec<_> = now.stopped_parts.iter().map(|stopped| stopped.part.to_string()).collect();
@@ -188,10 +222,12 @@ fn automation(now: &Overview) -> Markup {
                 p { "It reached the limit for " strong { (period) } @if until > Timestamp::ZERO { ", and goes on by itself at " (time(until)) } "." }
             }
             @for stopped in &now.stopped_parts { p { "It reached the limit for " strong { (stopped.period) } " in " (stopped.part) "." } }
-            form method="post" action="/act/automation" {
-                (reason())
-                @if is_stopped || !parts.is_empty() { button name="do" value="reset" { "Let automation go on" } }
-                @if !is_stopped { button.plain.danger name="do" value="trip" { "Stop automation" } }
+            @if forms.may(Right::Operate) {
+                form method="post" action="/act/automation" {
+                    (forms.fields("automation").reason())
+                    @if is_stopped || !parts.is_empty() { button name="do" value="reset" { "Let automation go on" } }
+                    @if !is_stopped { button.plain.danger name="do" value="trip" { "Stop automation" } }
+                }
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use super::cases::tabs;
 use super::labels::Labels;
+use super::large_change::{self, Reader};
 use super::parts::{address, cause, settlement, since, table, words};
 use super::{Page, page};
 use crate::console::Shared;
@@ -14,6 +15,8 @@ use serde::Deserialize;
 
 /// Orders on one page of the list.
 const SHOWN: usize = 50;
+/// Large changes above its first page.
+const CHANGES_SHOWN: usize = 20;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -25,20 +28,27 @@ pub(in crate::console) async fn show(
     State(console): Shared,
     Query(PageStart { after }): Query<PageStart>,
 ) -> Page {
+    let changes = match after.is_empty() {
+        true => large_change::read(&console.api, false, CHANGES_SHOWN).await,
+        false => Vec::new(),
+    };
     let mut query = vec![("limit", SHOWN.to_string())];
     query.extend((!after.is_empty()).then_some(("after", after)));
     let orders: OperationPage = console.api.get_where("/v1/operations", &query).await?;
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
-    Ok(page(&console, "/cases", "Orders", &screen(&orders, &labels, control::times::now())))
+    let now = control::times::now();
+    let changes = large_change::list(&changes, &Reader::of(&console), now);
+    Ok(page(&console, "/cases", "Orders", &screen(&changes, &orders, &labels, now)))
 }
 
-fn screen(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
+fn screen(changes: &Markup, orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
     let more = orders.next.as_ref().map(|Cursor(after)| address("/orders", [("after", after.as_str())]));
     html! {
         div.live data-live="" {
             div.title { h1 { "Orders" } (tabs("/orders", None)) }
+            (changes)
             @if orders.operations.is_empty() {
-                div.nothing { h2 { "No orders" } p.quiet { "Here you see what automation and people ordered, and whether the devices obeyed." } }
+                div.nothing { h2 { "No orders for single devices" } p.quiet { "Here you see what automation and people ordered, and whether the devices obeyed." } }
             } @else {
                 section.panel { (table(&["Ordered", "Order", "Device", "Result", "Reason"], orders.operations.iter().map(|order| row(order, labels, now)))) }
             }

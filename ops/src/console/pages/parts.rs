@@ -231,11 +231,6 @@ pub(super) fn sentence(text: &str) -> Markup {
     html! { (prose(&capitalized(text))) (end) }
 }
 
-/// The field for a reason, which is stored in the log.
-pub(super) fn reason() -> Markup {
-    html! { label { "Reason" input name="reason" required maxlength="200" autocomplete="off" placeholder="stored in the log"; } }
-}
-
 /// A table of a list. A header may end with the classes of its column: `Flags.number.minor`.
 pub(super) fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
     let heads = heads.iter().map(|head| match head.split_once('.') {

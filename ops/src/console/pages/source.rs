@@ -1,13 +1,14 @@
 //! The part of the device list about one source: whether it may connect, and the buttons that change this.
 
 use super::finding::title;
-use super::parts::{cause, reason, since, time, times};
-use control::api::Api;
-use control::output::thousands;
+use super::forms::{Forms, hidden};
+use super::parts::{cause, since, time, times};
+use crate::console::Console;
 use events::ids::SourceId;
 use events::time::Timestamp;
 use maud::{Markup, html};
 use nodes::api::shapes::{BanPage, FlagPage};
+use nodes::config::Right;
 use projector::view::FlagView;
 
 /// Open flags of the source that are shown.
@@ -18,11 +19,12 @@ const LASTS: [(&str, &str); 4] =
     [("3600", "for an hour"), ("86400", "for a day"), ("604800", "for a week"), ("", "without end")];
 
 /// Nothing if the list is not about one source of one region.
-pub(super) async fn source(api: &Api, name: Option<&str>, devices: usize, now: Timestamp) -> Markup {
+pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp) -> Markup {
     let Some(source) = name.and_then(|name| name.parse::<SourceId>().ok()).filter(|id| id.region().is_some())
     else {
         return html! {};
     };
+    let api = &console.api;
     // Nodes of an earlier version, and some roles, do not list bans.
     let of_source = ("source", source.to_string());
     let (of_bans, of_flags) = ([of_source.clone()], [of_source, ("open", "true".to_owned())]);
@@ -33,6 +35,8 @@ pub(super) async fn source(api: &Api, name: Option<&str>, devices: usize, now: T
     let Ok(bans) = bans else { return html! {} };
     let flags = flags.map(|page| page.flags).unwrap_or_default();
     let ban = bans.bans.iter().find(|ban| ban.source == source);
+    let forms = Forms::of(console);
+    let fields = forms.fields("source");
     html! {
         section.panel {
             h2 { "Source " (source) " " @if ban.is_some() { span.state.restricted { "banned" } } }
@@ -40,15 +44,21 @@ pub(super) async fn source(api: &Api, name: Option<&str>, devices: usize, now: T
             @if let Some(ban) = ban {
                 p { "Nobody connects from it since " (since(ban.at, now)) @if ban.until > Timestamp::ZERO { ", until " (time(ban.until)) } ": " (cause(&ban.cause)) "." }
             } @else {
-                p.quiet { "A ban ends the connections of all its devices" @if devices > 0 { ", here " (thousands(devices)) " or more" } ". They can go on after it." }
+                p.quiet { "A ban ends the connections of all its devices. If they are more than a few, the next page says how many." }
             }
-            form method="post" action="/act/source" {
-                input type="hidden" name="source" value=(source);
-                @if ban.is_none() {
-                    label { "Ban" select name="lasts" { @for (seconds, words) in LASTS { option value=(seconds) { (words) } } } }
+            @if forms.may(if ban.is_some() { Right::Assist } else { Right::Operate }) {
+                form method="post" action="/act/source" {
+                    (hidden("source", source.as_str()))
+                    @if ban.is_none() {
+                        label { "Ban"
+                            select name="lasts" {
+                                @for (seconds, words) in LASTS { option value=(seconds) selected[fields.has("lasts", seconds)] { (words) } }
+                            }
+                        }
+                    }
+                    (fields.reason())
+                    @if ban.is_some() { button name="do" value="unban" { "Let it in again" } } @else { button.plain.danger name="do" value="ban" { "Ban this source" } }
                 }
-                (reason())
-                @if ban.is_some() { button name="do" value="unban" { "Let it in again" } } @else { button.plain.danger name="do" value="ban" { "Ban this source" } }
             }
         }
     }

@@ -4,6 +4,7 @@ use super::link::Link;
 use super::{Operator, text, wait_until};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::process::Command;
 use testbed::children::{Child, spawn_with_output};
 
@@ -13,16 +14,17 @@ pub(super) struct Browser {
     _console: Child,
 }
 
-fn between<'a>(text: &'a str, before: &str, after: char) -> &'a str {
+pub(super) fn between<'a>(text: &'a str, before: &str, after: char) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap_or_else(|| panic!("no {before} in {text}"));
     rest.split(after).next().unwrap()
 }
 
 impl Browser {
     pub(super) async fn behind_a_forwarded_port(who: &Operator) -> Browser {
-        let (mut command, output) = (Command::new(tests::muster()), who.dir.join("console.json"));
+        let (mut command, output) =
+            (Command::new(tests::muster()), PathBuf::from(format!("{}.console", who.context)));
         command.args(["console", "--json", "--context", &who.context]);
-        let console = spawn_with_output("console", command, &output, &who.dir.join("console.log")).unwrap();
+        let console = spawn_with_output("console", command, &output, &output.with_extension("log")).unwrap();
         let said = || serde_json::from_slice::<serde_json::Value>(&std::fs::read(&output).unwrap());
         wait_until("the console", || said().is_ok());
         let address = text(&said().unwrap()["address"]);
@@ -34,7 +36,7 @@ impl Browser {
     }
 
     /// The whole answer, with its head.
-    fn send(&self, method: &str, path: &str, form: &str) -> String {
+    pub(super) fn send(&self, method: &str, path: &str, form: &str) -> String {
         let (host, cookie, length) = (self.tunnel.address, &self.cookie, form.len());
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: {host}\r\nOrigin: http://{host}\r\nCookie: {cookie}\r\nConnection: close\r\n\

@@ -5,6 +5,7 @@ mod console;
 mod interrupted;
 mod link;
 mod seeded;
+mod two_people;
 
 use crate::support::{CommandOutput, muster};
 use link::Link;

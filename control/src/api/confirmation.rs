@@ -1,0 +1,173 @@
+//! How the writes of a task deal with a node that wants a large change confirmed. It is set for a whole command or a whole form,
+//! so that no single call needs to know of it.
+
+use super::answer::Answer;
+use super::{Api, ApiRequest, ReadBody, RequestKind};
+use crate::exit::{FAILED, code_of, coded, in_words};
+use crate::output::say;
+use anyhow::Result;
+use bytes::Bytes;
+use nodes::api::shapes::{CONFIRMED_HEADER, DRY_RUN, Refusal};
+use projector::view::{Impact, LargeChangeView};
+use reqwest::{RequestBuilder, StatusCode};
+use serde_json::{Map, Value};
+use std::cell::RefCell;
+use std::io::Write as _;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Confirmation {
+    /// A program's token goes on; a person's is refused.
+    #[default]
+    Unasked,
+    /// The person at the terminal types the number.
+    AtTerminal,
+    /// A write may hit this many, and a few in any case.
+    Covers(u32),
+    /// Nothing is written. Each write fails, and leaves its impact.
+    DryRun,
+}
+
+/// Why a write was not made.
+#[derive(Clone, Debug)]
+pub enum Stop {
+    DryRun(Impact),
+    NeedsNumber(Impact),
+    Waits(Box<LargeChangeView>),
+}
+
+tokio::task_local! {
+    static SCOPE: (Confirmation, RefCell<Option<Stop>>);
+}
+
+impl Confirmation {
+    /// That of this task.
+    #[must_use]
+    pub fn current() -> Self {
+        SCOPE.try_with(|(confirmation, _)| *confirmation).unwrap_or_default()
+    }
+
+    /// Runs `work` with this confirmation. Also returns why its last write was not made, if that is one of the reasons above.
+    pub async fn during<T>(self, work: impl Future<Output = T>) -> (T, Option<Stop>) {
+        SCOPE.scope((self, RefCell::default()), async { (work.await, take_stop()) }).await
+    }
+}
+
+/// Tells the scope of this task why a write was not made.
+pub fn note(found: Stop) {
+    let _ = SCOPE.try_with(|(_, stop)| stop.replace(Some(found)));
+}
+
+fn take_stop() -> Option<Stop> {
+    SCOPE.try_with(|(_, stop)| stop.take()).ok().flatten()
+}
+
+impl Api {
+    /// As [`Api::ask_any`], with the confirmation of this task.
+    pub(super) async fn ask_confirmed(
+        &self,
+        mut wanted: ApiRequest<'_>,
+        read: &mut ReadBody<'_>,
+    ) -> Result<()> {
+        let (Some(body), false) = (&wanted.body, wanted.kind == RequestKind::Read) else {
+            return self.ask_any(&wanted, read).await;
+        };
+        match Confirmation::current() {
+            Confirmation::Unasked | Confirmation::Covers(_) => self.ask_any(&wanted, read).await,
+            Confirmation::AtTerminal => {
+                let mut covered = Confirmation::Covers(0);
+                loop {
+                    match covered.during(self.ask_any(&wanted, read)).await {
+                        (Err(_), Some(Stop::NeedsNumber(impact))) => covered = ask_at_terminal(&impact)?,
+                        (answer, _) => return answer,
+                    }
+                }
+            }
+            // In the body, where a node of an earlier version refuses it. In the query it would ignore it.
+            Confirmation::DryRun => {
+                let mut fields: Map<String, Value> = serde_json::from_slice(body)?;
+                fields.insert(DRY_RUN.to_owned(), true.into());
+                wanted.body = Some(serde_json::to_vec(&fields)?.into());
+                // Without the refusal's code, so that no caller tries another way to write.
+                self.ask_any(&wanted, read).await.map_err(|error| coded(code_of(&error), in_words(&error)))
+            }
+        }
+    }
+}
+
+pub(super) fn add_header(request: RequestBuilder) -> RequestBuilder {
+    match Confirmation::current() {
+        Confirmation::Covers(number) => request.header(CONFIRMED_HEADER, number),
+        Confirmation::Unasked | Confirmation::AtTerminal | Confirmation::DryRun => request,
+    }
+}
+
+/// Notes what an answer says about the impact of a write. That to a dry run is no answer of the route, so it counts as a refusal.
+pub(super) fn read_answer(status: StatusCode, body: Bytes) -> Answer {
+    if status == StatusCode::ACCEPTED
+        && let Ok(impact) = serde_json::from_slice(&body)
+    {
+        note(Stop::DryRun(impact));
+        return Answer::Refused("it was a dry run".to_owned(), None);
+    }
+    if status.is_success() {
+        return Answer::Value(body);
+    }
+    if let Ok(Refusal { impact, large_change, .. }) = serde_json::from_slice(&body) {
+        large_change
+            .map(Stop::Waits)
+            .or(impact.map(|impact| Stop::NeedsNumber(*impact)))
+            .into_iter()
+            .for_each(note);
+    }
+    Answer::of_failure(status, &body)
+}
+
+/// What a person must know before a change, a sentence a line.
+#[must_use]
+pub fn warnings(impact: &Impact) -> Vec<String> {
+    let licensed =
+        (impact.licensed > 0).then(|| format!("an active license is on {} of them", impact.licensed));
+    let second =
+        impact.needs_second_person.then(|| "a second person must confirm it within an hour".to_owned());
+    let irreversible = impact.irreversible().map(ToOwned::to_owned);
+    licensed.into_iter().chain(irreversible).chain(second).collect()
+}
+
+/// Whether a person typed this number, perhaps with separators of thousands or with the digits of an Asian keyboard.
+#[must_use]
+pub fn is_number(typed: &str, number: u32) -> bool {
+    let narrow = |sign: char| {
+        ('０'..='９').position(|wide| wide == sign).map_or(sign.to_string(), |at| at.to_string())
+    };
+    let is_separator = |sign: &char| sign.is_whitespace() || ",.'’_".contains(*sign);
+    events::text::trim(typed).chars().filter(|sign| !is_separator(sign)).map(narrow).collect::<String>()
+        == number.to_string()
+}
+
+/// An error unless the person at the terminal types the number.
+pub fn ask_at_terminal(impact: &Impact) -> Result<Confirmation> {
+    say(&impact.says);
+    warnings(impact).iter().for_each(|warning| say(&format!("  {warning}")));
+    write!(std::io::stderr(), "Type {} to go on: ", impact.count)?;
+    let mut typed = String::new();
+    std::io::stdin().read_line(&mut typed)?;
+    match is_number(&typed, impact.count) {
+        true => Ok(Confirmation::Covers(impact.count)),
+        false => Err(coded(FAILED, "that is not the number; nothing was changed")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_number_itself_confirms_however_it_is_spelled() {
+        for typed in ["1297\r\n", " 1,297 ", "1.297", "1\u{202f}297", "1'297", "１２９７"] {
+            assert!(is_number(typed, 1_297), "{typed}");
+        }
+        for typed in ["", "y", "297", "12970", "-1297", "1297 boxes"] {
+            assert!(!is_number(typed, 1_297), "{typed}");
+        }
+    }
+}

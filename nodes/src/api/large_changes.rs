@@ -1,0 +1,178 @@
+//! Large changes: people list them, confirm or reject those that wait, and undo those that were made. Each needs the right
+//! that the change itself needed.
+
+use super::ApiState;
+use super::access::Caller;
+use super::cursor::PageRequest;
+use super::extract::{Id, QueryParams, Write};
+use super::refusal::{Answer, Refused};
+use super::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage, LargeChangeQuery};
+use super::write::{author_and_reason, done, propose};
+use super::write_guard::{require_number, stop_if_dry_run};
+use crate::config::Right;
+use axum::Json;
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
+use projector::view::{Impact, LargeChangeStanding, LargeChangeView};
+use projector::{Decline, Outcome};
+
+/// A change that was made is current for this time.
+const CURRENT_MILLIS: u64 = 86_400_000;
+/// Terminals of one entry of an undo. Heartbeats wait while the fold applies it.
+const UNDONE_AT_ONCE: usize = 250;
+
+/// Writes that hit more than a few terminals, the latest first. The log has older ones.
+#[utoipa::path(get, path = "/v1/large-changes", tag = "large-changes", params(LargeChangeQuery),
+    operation_id = "list_large_changes", responses((status = 200, body = LargeChangePage)))]
+pub(super) async fn list(
+    state: ApiState,
+    QueryParams(query): QueryParams<LargeChangeQuery>,
+) -> Answer<LargeChangePage> {
+    let LargeChangeQuery { standing, current, .. } = query;
+    let name = format!("large changes {standing:?} {current:?}");
+    let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
+    let (all, now) = state.read(|fold| (fold.large_changes().collect::<Vec<_>>(), fold.stamp()));
+    let wanted = all.into_iter().filter(|(id, own, _)| {
+        (ask.from == 0 || *id <= ask.from) && standing.is_none_or(|wanted| wanted == *own)
+    });
+    let mut views = wanted.filter_map(|(id, standing, changed_at)| {
+        let is_recent = now.millis_since(changed_at) < CURRENT_MILLIS;
+        let view =
+            (current != Some(true) || is_recent).then(|| state.read(|fold| fold.large_change(id)))??;
+        let is_current = standing == LargeChangeStanding::Waiting || is_recent && view.can_be_undone;
+        current.is_none_or(|current| current == is_current).then_some(view)
+    });
+    let large_changes = views.by_ref().take(ask.limit).collect();
+    Ok(Json(LargeChangePage { large_changes, next: views.next().map(|view| ask.next(view.id)) }))
+}
+
+/// One large change: whom it hits, and who asked for it, confirmed it or undid it.
+#[utoipa::path(get, path = "/v1/large-changes/{id}", tag = "large-changes", params(("id" = u64, Path)),
+    operation_id = "show_large_change", responses((status = 200, body = LargeChangeView)))]
+pub(super) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> Answer<LargeChangeView> {
+    read(&state, id).await.map(Json)
+}
+
+/// Makes a change that waits for a second person. It always needs the head `Muster-Confirmed`.
+#[utoipa::path(post, path = "/v1/large-changes/{id}/confirm", tag = "large-changes", params(("id" = u64, Path)),
+    operation_id = "confirm_large_change", request_body = LargeChangeDecision,
+    responses((status = 200, body = LargeChangeDone)))]
+pub(super) async fn confirm(
+    state: ApiState,
+    Id(id): Id<LogIndex>,
+    Write { body, caller, key, .. }: Write<LargeChangeDecision>,
+) -> Answer<LargeChangeDone> {
+    let change = read_for(&state, &caller, id).await?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (confirmer, is_person) = (caller.name.clone(), caller.is_person());
+    if !state.read(|fold| fold.is_second_person(id, &confirmer, is_person)) {
+        return Err(Refused::declined(Decline::SamePerson));
+    }
+    let mut events = Vec::new();
+    if let Some((held, impact)) = state.read(|fold| fold.held_events(id)) {
+        stop_if_dry_run(&state, &impact)?;
+        // What the author added after the question is not covered.
+        require_number(&state, &impact, impact.count.min(change.impact.count))?;
+        let waited = super::freshness::now(&state).millis_since(change.asked.at);
+        events.extend(held.into_iter().map(|event| postponed(event, waited)));
+    }
+    let guarded = u16::try_from(events.len()).unwrap_or(u16::MAX);
+    events.insert(
+        0,
+        LargeChangeConfirmed { large_change: id, guarded, confirmer, is_person, by, reason }.into(),
+    );
+    let (index, outcomes) = propose(&state, key, events).await?;
+    answer(&state, id, index, &outcomes).await
+}
+
+/// Ends a change that waits, without effect. Its author may do that too.
+#[utoipa::path(post, path = "/v1/large-changes/{id}/reject", tag = "large-changes", params(("id" = u64, Path)),
+    operation_id = "reject_large_change", request_body = LargeChangeDecision,
+    responses((status = 200, body = LargeChangeDone)))]
+pub(super) async fn reject(
+    state: ApiState,
+    Id(id): Id<LogIndex>,
+    Write { body, caller, key, .. }: Write<LargeChangeDecision>,
+) -> Answer<LargeChangeDone> {
+    read_for(&state, &caller, id).await?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let rejected = LargeChangeRejected { large_change: id, by, reason };
+    let (index, outcomes) = propose(&state, key, vec![rejected.into()]).await?;
+    answer(&state, id, index, &outcomes).await
+}
+
+/// Gives back what a change took, as far as nobody changed it again. It needs no second person. If it is interrupted, a
+/// repetition does the rest.
+#[utoipa::path(post, path = "/v1/large-changes/{id}/undo", tag = "large-changes", params(("id" = u64, Path)),
+    operation_id = "undo_large_change", request_body = LargeChangeDecision,
+    responses((status = 200, body = LargeChangeDone)))]
+pub(super) async fn undo(
+    state: ApiState,
+    Id(id): Id<LogIndex>,
+    Write { body, caller, mut key, .. }: Write<LargeChangeDecision>,
+) -> Answer<LargeChangeDone> {
+    let change = read_for(&state, &caller, id).await?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let mut left: Vec<_> = state.read(|fold| fold.undo_of(id, &by, &reason).collect());
+    if left.is_empty() && change.standing != LargeChangeStanding::Undone {
+        return Err(Refused::declined(Decline::NothingToUndo));
+    }
+    stop_if_dry_run(&state, &Impact::none())?;
+    let mut all = Vec::new();
+    loop {
+        let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));
+        let is_complete = left.is_empty();
+        let head =
+            LargeChangeUndone { large_change: id, is_complete, by: by.clone(), reason: reason.clone() };
+        let events = [head.into()].into_iter().chain(part.into_iter().flatten()).collect();
+        let (index, outcomes) = propose(&state, key.take_if(|_| is_complete), events).await?;
+        let goes_on = !is_complete && outcomes.first() == Some(&Outcome::Accepted);
+        all.splice(..0, outcomes);
+        if !goes_on {
+            return answer(&state, id, index, &all).await;
+        }
+    }
+}
+
+/// A ban for an hour lasts an hour, however long it waited.
+fn postponed(mut event: Event, millis: u64) -> Event {
+    let end = match &mut event {
+        Event::SourceBanned(ban) => &mut ban.until,
+        Event::OperationOrdered(order) => &mut order.expires,
+        Event::ChallengeOrdered(order) => &mut order.expires,
+        _ => return event,
+    };
+    if *end != Timestamp::ZERO {
+        *end = end.plus_millis(millis);
+    }
+    event
+}
+
+/// The first outcome is that of the decision, and the others those of what it set off.
+async fn answer(
+    state: &ApiState,
+    id: LogIndex,
+    index: LogIndex,
+    outcomes: &[Outcome],
+) -> Answer<LargeChangeDone> {
+    let decided = done(index, outcomes.first().unwrap_or(&Outcome::Duplicate))?;
+    let mut refused = outcomes.iter().filter_map(|outcome| done(index, outcome).err());
+    let warning = refused.next().map(|Refused(first)| {
+        format!("{} of its parts were refused, the first because {}", 1 + refused.count(), first.message)
+    });
+    let large_change = read(state, id).await?;
+    Ok(Json(LargeChangeDone { index: decided.index, duplicate: decided.duplicate, large_change, warning }))
+}
+
+async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<LargeChangeView, Refused> {
+    let change = read(state, id).await?;
+    caller.require(state, Right::named(&change.right).unwrap_or(Right::Administer))?;
+    Ok(change)
+}
+
+/// The id is a log index, which this node may not have applied yet.
+async fn read(state: &ApiState, id: LogIndex) -> Result<LargeChangeView, Refused> {
+    state.caught_up(id).await;
+    state.read(|fold| fold.large_change(id)).ok_or_else(|| Refused::not_found(format!("large change {id}")))
+}

@@ -1,0 +1,47 @@
+//! Large changes: writes that hit many terminals.
+
+use super::Cursor;
+use super::pages::page_query;
+use events::ids::LogIndex;
+use projector::view::{LargeChangeStanding, LargeChangeView};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// A parameter of the query or a field of the body, of every write: say whom it would hit, and write nothing.
+pub const DRY_RUN: &str = "dry_run";
+
+page_query! {
+    /// Which large changes. The latest first.
+    LargeChangeQuery {
+        standing: LargeChangeStanding,
+        /// Only those that wait, and those that can be undone and were made within a day.
+        current: bool,
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LargeChangePage {
+    pub large_changes: Vec<LargeChangeView>,
+    pub next: Option<Cursor>,
+}
+
+/// Who confirms, rejects or undoes a large change, and why.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LargeChangeDecision {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LargeChangeDone {
+    pub index: LogIndex,
+    /// It was done before; nothing was changed.
+    pub duplicate: bool,
+    pub large_change: LargeChangeView,
+    /// How many of its parts the state no longer allowed, and why the first one was refused.
+    pub warning: Option<String>,
+}

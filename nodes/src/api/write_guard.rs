@@ -1,0 +1,170 @@
+//! Stands before the log for every write of the API, and knows no route. It answers a dry run, wants the number of a large
+//! change confirmed, and lets the fold decide whether a second person is needed.
+//!
+//! ```text
+//!   events ─▶ whom do they hit? ─▶ dry run ─▶ the impact, and nothing is written
+//!                   ├─▶ more than a few, and not confirmed ─▶ needs_number
+//!                   └─▶ WriteGuarded, events ─▶ the fold ─▶ done, or needs_second_person
+//! ```
+
+use super::ApiState;
+use super::access::Caller;
+use super::refusal::Refused;
+use super::shapes::{Refusal, RefusalCode};
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use events::update::SignedOffer;
+use events::vocabulary::{Event, WriteGuarded};
+use projector::large_change::FEW;
+use projector::view::Impact;
+use projector::{Decline, Outcome};
+use std::collections::BTreeSet;
+
+/// The event that must stand before these events, if any. They begin after the idempotency key.
+pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGuarded>, Refused> {
+    let Some(caller) = state.caller() else { return Ok(None) };
+    // A confirmation has asked for its number already, and an undo only gives back.
+    if matches!(events.first(), Some(Event::LargeChangeConfirmed(_) | Event::LargeChangeUndone(_))) {
+        return stop_if_dry_run(state, &Impact::none()).map(|()| None);
+    }
+    let now = super::freshness::now(state);
+    let Some(first) = events.iter().find(|event| in_words(event, now).is_some()) else {
+        return stop_if_dry_run(state, &Impact::none()).map(|()| None);
+    };
+    let what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
+    let write = guarded(state, caller, events.len(), Vec::from_iter(what).join(", "), first);
+    let (impact, has_level) = state.read(|fold| (fold.impact_of(&write, events), fold.has_level(11)));
+    stop_if_dry_run(state, &impact)?;
+    let is_large = impact.count > FEW;
+    if is_large && (caller.is_person() || confirmed(state).is_some()) {
+        require_number(state, &impact, 0)?;
+    }
+    if !has_level && impact.needs_second_person {
+        return Err(Refused::new(
+            RefusalCode::Unavailable,
+            format!("{}, and a second person can confirm that only from state level 11", impact.says),
+            "upgrade all members (`muster cluster status` names the older ones), then send it again",
+        ));
+    }
+    // This node's state may be old, so under a limit the fold counts also what seems to hit nobody.
+    Ok((has_level && (is_large || write.alone_max.is_some())).then_some(write))
+}
+
+pub(super) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), Refused> {
+    let Some(request) = state.write_request().filter(|request| request.is_dry_run) else { return Ok(()) };
+    request.noted.lock().impact = Some(impact.clone());
+    Err(Refused::conflict("dry_run", "it is a dry run", "nothing was changed"))
+}
+
+/// Refuses unless the confirmed number covers the impact, and is at least `least`. Terminals come and go while a person
+/// types, so 2 % more are covered too.
+pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> Result<(), Refused> {
+    let confirmed = confirmed(state).unwrap_or(0);
+    if confirmed >= least && impact.count <= confirmed.saturating_add(confirmed / 50) {
+        return Ok(());
+    }
+    let what_to_do = format!(
+        "nothing was changed; send it again with the head `Muster-Confirmed: {}`, or give the command --yes",
+        impact.count
+    );
+    let message =
+        [impact.says.as_str()].into_iter().chain(impact.irreversible()).collect::<Vec<_>>().join("; ");
+    let Refused(refusal) = Refused::conflict("needs_number", message, what_to_do);
+    Err(Refused(Refusal { impact: Some(Box::new(impact.clone())), ..refusal }))
+}
+
+/// Refuses a write that the fold did not let pass. `outcome` is that of its `WriteGuarded`.
+pub(super) async fn require_passed(
+    state: &ApiState,
+    write: &WriteGuarded,
+    index: LogIndex,
+    outcome: &Outcome,
+) -> Result<(), Refused> {
+    let Outcome::Declined(decline) = *outcome else { return Ok(()) };
+    let Refused(refusal) = Refused::declined(decline);
+    state.caught_up(index).await;
+    let change = state.read(|fold| fold.waiting_change_of(write));
+    let Some(change) = change.filter(|_| decline == Decline::NeedsSecondPerson) else {
+        return Err(Refused(refusal));
+    };
+    let (id, until) = (change.id, change.waits_until.unwrap_or_default());
+    Err(Refused(Refusal {
+        message: format!("it waits for a second person until {until}: {}", change.impact.says),
+        what_to_do: format!(
+            "nothing was changed yet; another person confirms it in the console, or with `muster large-change confirm {id} --reason …`"
+        ),
+        large_change: Some(Box::new(change)),
+        ..refusal
+    }))
+}
+
+/// For a write that adopts rules, since only its handler can try them.
+pub(super) fn note_hit_by_rules(state: &ApiState, count: u32) {
+    state.write_request().into_iter().for_each(|request| request.noted.lock().hit_by_rules = count);
+}
+
+fn confirmed(state: &ApiState) -> Option<u32> {
+    state.write_request()?.confirmed
+}
+
+fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event: &Event) -> WriteGuarded {
+    let limits = &state.deps.config.api.limits;
+    let noted = state.write_request().map(|request| request.noted.lock());
+    let (right, hit_by_rules) =
+        noted.map_or(("administer", 0), |noted| (noted.right.as_str(), noted.hit_by_rules));
+    // Events name their author in one of two ways, or not at all.
+    let fields = serde_json::to_value(event).unwrap_or_default();
+    let text =
+        |paths: [&str; 2]| paths.iter().find_map(|path| Some(fields.pointer(path)?.as_str()?.to_owned()));
+    WriteGuarded {
+        guarded: u16::try_from(count).unwrap_or(u16::MAX),
+        author: caller.name.clone(),
+        is_person: caller.is_person(),
+        right: right.to_owned(),
+        what,
+        hit_by_rules,
+        alone_max: (caller.is_person() || limits.second_person_for_tokens)
+            .then_some(limits.second_person_above),
+        by: text(["/data/by", "/data/cause/Operator/name"]).unwrap_or_else(|| caller.to_string()),
+        reason: text(["/data/reason", "/data/cause/Operator/reason"]).unwrap_or_default(),
+    }
+}
+
+/// A write that may take something away, in a few words; none for any other. The parts of one list must get the same words.
+fn in_words(event: &Event, now: Timestamp) -> Option<String> {
+    let lasting = |until: Timestamp| {
+        let seconds = until.millis_since(now).div_ceil(1_000);
+        match until {
+            Timestamp::ZERO => " without end".to_owned(),
+            _ if seconds < 60 => " for less than a minute".to_owned(),
+            _ => format!(" for {}", events::span::in_words((seconds + 30) / 60 * 60)),
+        }
+    };
+    let start =
+        |offer| Some(format!("start the rollout {}", SignedOffer::parse(offer).ok()?.unverified().rollout));
+    Some(match event {
+        Event::SourceBanned(ban) => format!("ban {}{}", ban.source, lasting(ban.until)),
+        Event::OperationOrdered(order) if order.expires == Timestamp::ZERO => format!("order {}", order.kind),
+        Event::OperationOrdered(order) => format!("order {}{}", order.kind, lasting(order.expires)),
+        Event::ChallengeOrdered(order) => {
+            let factors: Vec<_> = order.factors.iter().map(|factor| factor.as_str()).collect();
+            format!("challenge for {}", factors.join(", "))
+        }
+        Event::LicenseSuspended(_) => "suspend licenses".to_owned(),
+        Event::LicenseTransferred(_) => "transfer licenses".to_owned(),
+        Event::LicenseCancelled(_) => "cancel licenses".to_owned(),
+        Event::CodeVoided(_) => "void codes".to_owned(),
+        Event::CodeReplaced(_) => "replace codes".to_owned(),
+        Event::SaleVoided(_) => "void what was sold".to_owned(),
+        Event::StationRevoked(revoked) => format!("revoke the station {}", revoked.station),
+        Event::HeldStepAllowed(_) => "release held steps".to_owned(),
+        Event::StepApproved(_) => "approve steps of automation".to_owned(),
+        Event::BreakerReset(_) => "reset the breaker".to_owned(),
+        Event::PoliciesAdopted(_) => "adopt policies".to_owned(),
+        Event::ScenariosAdopted(_) => "adopt scenarios".to_owned(),
+        Event::UpdateCreated(update) => start(&update.offer)?,
+        Event::UpdatePlanned(update) => start(&update.offer)?,
+        Event::UpdatePushed(push) => format!("push the rollout {} to phase {}", push.rollout, push.phase),
+        _ => return None,
+    })
+}

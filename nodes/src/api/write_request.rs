@@ -1,0 +1,118 @@
+//! What a write says beside its body, whatever its route is: that it is a dry run, and which number its sender confirmed.
+
+use super::refusal::Refused;
+use super::shapes::{CONFIRMED_HEADER, DRY_RUN, RefusalCode};
+use crate::config::Right;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_LENGTH;
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use parking_lot::Mutex;
+use projector::view::Impact;
+use serde_json::{Map, Value};
+use std::sync::Arc;
+
+/// Requests by POST that look at no `Idempotency-Key`, and have no dry run: they write nothing, or what they write twice does no
+/// harm.
+pub(super) const WITHOUT_KEY: [&str; 8] = [
+    "/v1/checkpoints",
+    "/v1/codes/find",
+    "/v1/leader/transfer",
+    "/v1/manifests",
+    "/v1/policies/check",
+    "/v1/scenarios/back-test",
+    "/v1/scenarios/check",
+    "/v1/snapshot",
+];
+/// A longer body is not searched for `dry_run`. Its handler refuses that field as unknown.
+const SEARCHED_BYTES_MAX: usize = 1024 * 1024;
+
+/// An extension of each POST request.
+pub(super) struct WriteRequest {
+    pub(super) is_dry_run: bool,
+    pub(super) confirmed: Option<u32>,
+    pub(super) noted: Mutex<Noted>,
+}
+
+/// What becomes known while the request is handled.
+pub(super) struct Noted {
+    /// The last right that the caller had to have.
+    pub(super) right: Right,
+    /// See `WriteGuarded`.
+    pub(super) hit_by_rules: u32,
+    /// The answer to a dry run.
+    pub(super) impact: Option<Impact>,
+}
+
+/// Reads the extension. A dry run is answered with what the guard found, whatever its handler made of being stopped.
+pub(super) async fn read(
+    State(right): State<Right>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Refused> {
+    if request.method() != Method::POST {
+        return Ok(next.run(request).await);
+    }
+    let confirmed = request.headers().get(CONFIRMED_HEADER).map(|value| {
+        let number = value.to_str().ok().and_then(|text| text.trim().parse().ok());
+        number.ok_or_else(|| Refused::malformed("head `Muster-Confirmed`: expected a whole number"))
+    });
+    let (confirmed, in_query) =
+        (confirmed.transpose()?, in_query(request.uri().query().unwrap_or_default())?);
+    let (mut request, in_body) = take_from_body(request).await?;
+    let is_dry_run = in_query || in_body;
+    if is_dry_run && WITHOUT_KEY.contains(&request.uri().path()) {
+        return Err(Refused::new(
+            RefusalCode::Malformed,
+            "this request has no dry run",
+            "leave out `dry_run`",
+        ));
+    }
+    let noted = Mutex::new(Noted { right, hit_by_rules: 0, impact: None });
+    let write = Arc::new(WriteRequest { is_dry_run, confirmed, noted });
+    request.extensions_mut().insert(write.clone());
+    let response = next.run(request).await;
+    // A handler may find by itself that there is nothing to write.
+    let had_no_write = is_dry_run && response.status().is_success();
+    let impact = write.noted.lock().impact.take().or_else(|| had_no_write.then(Impact::none));
+    Ok(impact.map_or(response, |impact| (StatusCode::ACCEPTED, Json(impact)).into_response()))
+}
+
+/// Also as people misspell it, since a dry run that is taken for a write does harm.
+fn in_query(query: &str) -> Result<bool, Refused> {
+    let mut is_dry_run = false;
+    for pair in query.to_ascii_lowercase().split('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        match (name.replace(['_', '-'], "").as_str(), value) {
+            ("dryrun", "true" | "1" | "yes" | "") => is_dry_run = true,
+            ("dryrun", "false" | "0" | "no") => {}
+            ("dryrun", _) => return Err(Refused::malformed("query: `dry_run`: expected true or false")),
+            _ => {}
+        }
+    }
+    Ok(is_dry_run)
+}
+
+/// Nodes of earlier versions refuse the field, and ignore the query. So the field is the safe way while one of them runs.
+async fn take_from_body(request: Request) -> Result<(Request, bool), Refused> {
+    let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    if length.is_none_or(|length: usize| length > SEARCHED_BYTES_MAX) {
+        return Ok((request, false));
+    }
+    let (parts, body) = request.into_parts();
+    let bytes = axum::body::to_bytes(body, SEARCHED_BYTES_MAX).await;
+    let bytes = bytes.map_err(|_| Refused::malformed("the body cannot be read"))?;
+    let text = str::from_utf8(&bytes).ok().filter(|text| text.contains(DRY_RUN));
+    let fields = text.and_then(|text| serde_json::from_str(text.trim_start_matches('\u{feff}')).ok());
+    let mut fields: Map<String, Value> = fields.unwrap_or_default();
+    let is_dry_run = match fields.remove(DRY_RUN) {
+        None => return Ok((Request::from_parts(parts, bytes.into()), false)),
+        Some(Value::Bool(is_dry_run)) => is_dry_run,
+        Some(Value::Null) => false,
+        Some(_) => return Err(Refused::malformed("`dry_run`: expected true or false")),
+    };
+    Ok((Request::from_parts(parts, Body::from(Value::Object(fields).to_string())), is_dry_run))
+}

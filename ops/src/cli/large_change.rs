@@ -1,0 +1,102 @@
+//! `muster large-change`: writes that hit many terminals.
+
+use super::lists::Consent;
+use super::{Global, Signature};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use control::api::confirmation::warnings;
+use control::listing::{Listing, pages};
+use control::output::{Column, joined, name_of};
+use events::ids::LogIndex;
+use nodes::api::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage};
+use projector::view::{LargeChangeStep, LargeChangeView};
+
+const PATH: &str = "/v1/large-changes";
+
+#[derive(Subcommand)]
+pub(crate) enum LargeChangeCommand {
+    /// List large changes, the latest first
+    List {
+        /// Only those that wait for a second person
+        #[arg(long)]
+        waiting: bool,
+    },
+    /// Show whom a change hits, and who asked for it, confirmed it or undid it
+    Show {
+        /// The change's number
+        change: LogIndex,
+    },
+    /// Make a change that another person asked for
+    Confirm {
+        #[command(flatten)]
+        decision: DecisionArguments,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// End a change that waits, without effect
+    Reject(DecisionArguments),
+    /// Give back what a change took, as far as nobody changed it again
+    Undo(DecisionArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct DecisionArguments {
+    /// The change's number
+    change: LogIndex,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<()> {
+    let api = global.api()?;
+    let (verb, DecisionArguments { change, signature: Signature { reason, by } }) = match command {
+        LargeChangeCommand::List { waiting } => {
+            let query = Vec::from_iter(waiting.then(|| ("standing", "waiting".to_owned())));
+            let listing = Listing::new(global.format(), COLUMNS);
+            return listing.print::<LargeChangePage>(&api, PATH, &query, usize::MAX, "large change").await;
+        }
+        LargeChangeCommand::Show { change } => {
+            return global.print(&api.get(&format!("{PATH}/{change}")).await?, in_lines);
+        }
+        LargeChangeCommand::Confirm { decision, .. } => ("confirm", decision),
+        LargeChangeCommand::Reject(decision) => ("reject", decision),
+        LargeChangeCommand::Undo(decision) => ("undo", decision),
+    };
+    let decision = LargeChangeDecision { by: Some(by), reason };
+    let done: LargeChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
+    pages::warn(done.warning.as_deref());
+    global.print(&done, |done| in_lines(&done.large_change))
+}
+
+fn in_lines(change: &LargeChangeView) -> String {
+    let LargeChangeView { id, what, impact, .. } = change;
+    let standing = name_of(&change.standing);
+    let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
+        format!("{name} at {at} by {by}: {reason}")
+    };
+    let mut lines = vec![format!("large change {id}, {standing}: {what}"), impact.says.clone()];
+    lines.extend(warnings(impact).iter().map(|warning| format!("  {warning}")));
+    if !impact.devices.is_empty() {
+        lines.push(format!("  the first devices: {}", joined(impact.devices.iter().take(3), ", ")));
+    }
+    lines.push(step("asked", &change.asked));
+    lines.extend(change.confirmed.iter().map(|confirmed| step("confirmed", confirmed)));
+    lines.extend(change.ended.iter().map(|ended| step(&standing, ended)));
+    lines.extend(change.rules.clone());
+    lines.extend(change.waits_until.map(|until| {
+        format!("it waits until {until} for another person's `muster large-change confirm {id} --reason …`")
+    }));
+    lines.extend(
+        change.can_be_undone.then(|| format!("`muster large-change undo {id} --reason …` undoes it")),
+    );
+    lines.join("\n")
+}
+
+const COLUMNS: &[Column<LargeChangeView>] = &[
+    ("change", |change| change.id.to_string()),
+    ("asked", |change| change.asked.at.to_string()),
+    ("standing", |change| name_of(&change.standing)),
+    ("what", |change| change.what.clone()),
+    ("hits", |change| change.impact.count.to_string()),
+    ("why", |change| format!("{}: {}", change.asked.by, change.asked.reason)),
+];

@@ -1,0 +1,89 @@
+//! Large changes in the console: the question before any form that hits many terminals, and the buttons of a change.
+//!
+//! ```text
+//!   form ─▶ its action ─▶ the node wants the number ─▶ the question, which holds the form
+//!   the question's form, with the number ─▶ the same action ─▶ done, or the page of the change that waits
+//! ```
+
+use super::form::Form;
+use super::pages::large_change::question;
+use super::{FORM_BYTES_MAX, Shared};
+use anyhow::{Result, bail};
+use axum::body::Bytes;
+use axum::extract::{Path, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use control::api::confirmation::{Confirmation, Stop, is_number};
+use data_encoding::BASE64URL_NOPAD;
+use events::ids::LogIndex;
+use nodes::api::shapes::{LargeChangeDecision, LargeChangeDone};
+
+/// The first field of the question's form. It holds the form that led to the question.
+pub(super) const ASKED: &str = "asked-form";
+
+/// A layer around all actions, so that none of them needs to know of the question.
+pub(super) async fn ask_first(State(console): Shared, request: Request, next: Next) -> Response {
+    if request.method() != Method::POST {
+        return next.run(request).await;
+    }
+    let (mut parts, body) = request.into_parts();
+    let Ok(mut body) = axum::body::to_bytes(body, FORM_BYTES_MAX).await else {
+        return (StatusCode::PAYLOAD_TOO_LARGE, "The form is too large, or it was cut off.").into_response();
+    };
+    let (mut covered, mut is_mistyped) = (0, false);
+    if let Some((answer, kind, asked)) = unpack(&body) {
+        let shown = answer.get("shown").parse().ok().filter(|shown| is_number(answer.get("number"), *shown));
+        (body, covered, is_mistyped) = (asked, shown.unwrap_or(0), shown.is_none());
+        parts.headers.insert(CONTENT_TYPE, kind);
+    }
+    let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let (packed, path) = ([kind.as_bytes(), b"\n", &body].concat(), parts.uri.path().to_owned());
+    let action = next.run(Request::from_parts(parts, body.into()));
+    match Confirmation::Covers(covered).during(action).await {
+        (_, Some(Stop::NeedsNumber(impact))) => {
+            console.said.lock().take();
+            if is_mistyped {
+                console.say(Err(anyhow::anyhow!("that was not the number; nothing was changed")));
+            } else if covered > 0 {
+                console.say(Err(anyhow::anyhow!("it hits more now than you confirmed; nothing was changed")));
+            }
+            question(&console, &impact, &path, &BASE64URL_NOPAD.encode(&packed)).into_response()
+        }
+        (_, Some(Stop::Waits(change))) => {
+            console
+                .say(Ok("Nothing was changed yet. Ask a colleague to confirm it on this page.".to_owned()));
+            Redirect::to(&format!("/large-change/{}", change.id)).into_response()
+        }
+        (response, Some(Stop::DryRun(_)) | None) => response,
+    }
+}
+
+/// The answer to a question, and type and bytes of the form that led to it.
+fn unpack(body: &[u8]) -> Option<(Form, HeaderValue, Bytes)> {
+    let answer = body.starts_with(ASKED.as_bytes()).then(|| Form::read(body))?;
+    let packed = Bytes::from(BASE64URL_NOPAD.decode(answer.get(ASKED).as_bytes()).ok()?);
+    let end = packed.iter().position(|byte| *byte == b'\n')?;
+    Some((answer, HeaderValue::from_bytes(&packed[..end]).ok()?, packed.slice(end + 1..)))
+}
+
+pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, body: Bytes) -> Redirect {
+    let form = Form::read(&body);
+    let decided: Result<String> = async {
+        let (verb, said) = match form.get("do") {
+            "confirm" => ("confirm", "It is confirmed."),
+            "reject" => ("reject", "It is rejected. Nothing was changed."),
+            "undo" => ("undo", "It is undone."),
+            _ => bail!("choose one of the buttons"),
+        };
+        let decision =
+            LargeChangeDecision { by: Some(console.by.clone()), reason: form.get("reason").to_owned() };
+        let done: LargeChangeDone =
+            console.api.post(&format!("/v1/large-changes/{id}/{verb}"), &decision).await?;
+        Ok(said.to_owned() + &done.warning.map_or_else(String::new, |warning| format!(" But {warning}.")))
+    }
+    .await;
+    console.answer(decided.map(Into::into), Some(form));
+    Redirect::to(&format!("/large-change/{id}"))
+}

@@ -1,0 +1,194 @@
+//! Large changes: the question before one, its page, and its lines on other screens.
+
+use super::forms::{Forms, hidden};
+use super::labels::Labels;
+use super::parts::{sentence, since, table, time};
+use super::{Page, page};
+use crate::console::large_change_actions::ASKED;
+use crate::console::{Console, Shared};
+use axum::extract::{Path, State};
+use axum::response::Html;
+use control::api::Api;
+use control::api::confirmation::warnings;
+use control::output::{name_of, thousands};
+use events::ids::LogIndex;
+use events::time::Timestamp;
+use maud::{Markup, html};
+use nodes::api::shapes::LargeChangePage;
+use nodes::config::Right;
+use projector::view::{Impact, LargeChangeStanding, LargeChangeStep, LargeChangeView};
+
+/// Who looks at the buttons of a change.
+pub(super) struct Reader<'a> {
+    pub(super) forms: Forms<'a>,
+    name: String,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn of(console: &'a Console) -> Self {
+        let name = console.identity.lock().as_ref().map(|identity| identity.name.clone());
+        Reader { forms: Forms::of(console), name: name.unwrap_or_default() }
+    }
+}
+
+/// `form` is the packed form that led to the question; the answer goes to the same `path`.
+pub(in crate::console) fn question(
+    console: &Console,
+    impact: &Impact,
+    path: &str,
+    form: &str,
+) -> Html<String> {
+    let button = if impact.needs_second_person { "Ask a second person" } else { "Do it now" };
+    let main = html! {
+        div.alone {
+            h1 { (impact.says) }
+            section.panel {
+                p { "Nothing was changed yet." }
+                (warning_list(impact))
+                @if impact.irreversible().next().is_none() { p { "It can be undone under " a href="/orders" { "Orders" } "." } }
+                form method="post" action=(path) {
+                    (hidden(ASKED, form))
+                    (hidden("shown", impact.count))
+                    label { "Type " (impact.count) " to go on"
+                        input name="number" required autofocus inputmode="numeric" autocomplete="off";
+                    }
+                    button.danger { (button) }
+                    a.button.plain href="/" { "Leave it" }
+                }
+            }
+        }
+    };
+    page(console, "/cases", &impact.says, &main)
+}
+
+pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<LogIndex>) -> Page {
+    let change: LargeChangeView = console.api.get(&format!("/v1/large-changes/{id}")).await?;
+    let labels = Labels::of(&console.api, change.impact.devices.iter().copied().collect()).await;
+    let main = screen(&change, &labels, &Reader::of(&console));
+    Ok(page(&console, "/cases", &format!("Large change {id}"), &main))
+}
+
+fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup {
+    let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
+        html! { dt { (name) } dd { (time(*at)) " by " strong { (by) } ": " (reason) } }
+    };
+    let impact = &change.impact;
+    html! {
+        div.live data-live="" {
+            div.title { h1 { "Large change " (change.id) ": " (change.what) } (standing(change)) }
+            section.panel {
+                h2 { (says(change)) }
+                (warning_list(impact))
+                dl {
+                    (step("Asked", &change.asked))
+                    @if let Some(confirmed) = &change.confirmed { (step("Confirmed", confirmed)) }
+                    @if let Some(ended) = &change.ended {
+                        (step(if change.standing == LargeChangeStanding::Undone { "Undone" } else { "Rejected" }, ended))
+                    }
+                    @if let Some(until) = change.waits_until { dt { "Expires" } dd { (time(until)) } }
+                }
+                (buttons(change, reader))
+            }
+            @if let Some(rules) = &change.rules { section.panel { h2 { "The rules" } pre { (rules) } } }
+            @if !impact.devices.is_empty() {
+                section.panel {
+                    h2 { @if impact.devices.len() < impact.count as usize { "The first devices" } @else { "The devices" } }
+                    ul.plainlist { @for device in &impact.devices { li { (labels.link(*device)) } } }
+                }
+            }
+        }
+    }
+}
+
+/// Nothing from nodes of an earlier version, or if the reader may not see them.
+pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<LargeChangeView> {
+    let mut query = vec![("limit", limit.to_string())];
+    query.extend(only_current.then(|| ("current", "true".to_owned())));
+    api.get_where::<LargeChangePage>("/v1/large-changes", &query).await.unwrap_or_default().large_changes
+}
+
+/// Those that wait or can be undone, each with its buttons.
+pub(super) fn current(changes: &[LargeChangeView], reader: &Reader, now: Timestamp) -> Markup {
+    html! {
+        @if !changes.is_empty() {
+            ul.troubles aria-label="Large changes" {
+                @for change in changes {
+                    li.warn[change.waits_until.is_some() || !change.impact.takes_service()] {
+                        strong { (link(change, &says(change))) } " " (standing(change))
+                        p { (change.what) ", " (since(change.asked.at, now)) " by " (change.asked.by) ": " (change.asked.reason) }
+                        @if change.rules.is_none() { (buttons(change, reader)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp) -> Markup {
+    let row = |change: &LargeChangeView| {
+        html! {
+            tr {
+                td { (since(change.asked.at, now)) }
+                td { strong { (link(change, &change.what)) } }
+                td.number { (thousands(change.impact.count)) }
+                td { (standing(change)) }
+                td.free {
+                    (change.asked.by) ": " (change.asked.reason)
+                    @if change.can_be_undone { (buttons(change, reader)) }
+                }
+            }
+        }
+    };
+    html! {
+        @if !changes.is_empty() {
+            section.panel #large-changes {
+                h2 { "Large changes" }
+                (table(&["Asked", "Change", "Hits.number", "Standing", "Reason"], changes.iter().map(row)))
+            }
+        }
+    }
+}
+
+/// Whom it hit, or would hit.
+pub(super) fn says(change: &LargeChangeView) -> String {
+    match change.standing {
+        LargeChangeStanding::Done | LargeChangeStanding::Undone => change.impact.says.clone(),
+        LargeChangeStanding::Waiting => format!("If it is confirmed, {}", change.impact.says),
+        _ => format!("It was not made. It said: {}", change.impact.says),
+    }
+}
+
+fn buttons(change: &LargeChangeView, reader: &Reader) -> Markup {
+    let waits = change.waits_until.is_some();
+    let may = Right::named(&change.right).is_some_and(|right| reader.forms.may(right));
+    let id = format!("large-change-{}", change.id);
+    html! {
+        @if may && (waits || change.can_be_undone) {
+            form method="post" action={ "/large-change/" (change.id) } {
+                (reader.forms.fields(&id).reason())
+                @if waits {
+                    button.plain name="do" value="reject" { "Reject" }
+                    @if !reader.name.eq_ignore_ascii_case(&change.author) { button.plain.danger name="do" value="confirm" { "Confirm" } }
+                } @else {
+                    button name="do" value="undo" { "Undo" }
+                }
+            }
+        }
+    }
+}
+
+fn warning_list(impact: &Impact) -> Markup {
+    html! { @for warning in warnings(impact) { p { (sentence(&warning)) } } }
+}
+
+fn link(change: &LargeChangeView, text: &str) -> Markup {
+    html! { a href={ "/large-change/" (change.id) } { (text) } }
+}
+
+fn standing(change: &LargeChangeView) -> Markup {
+    match change.standing {
+        LargeChangeStanding::Waiting => html! { span.state.suspect { "waits for a second person" } },
+        LargeChangeStanding::Done if change.can_be_undone => html! { span.state.restricted { "in force" } },
+        standing => html! { span.state { (name_of(&standing)) } },
+    }
+}

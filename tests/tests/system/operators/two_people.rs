@@ -1,0 +1,117 @@
+//! A ban of nearly the whole fleet, by two people with logins of their own, and the same by programs.
+
+use super::console::{Browser, between};
+use super::{NODES, Operator, text, wait_until};
+use crate::lists::in_a_terminal;
+use nodes::config::TokenDigest;
+use tests::TemporaryStage;
+
+/// Three of the terminals come through the gate, and the others from one source.
+const DEVICES: u32 = 16;
+const SOURCE: &str = "home.fleet";
+const SAYS: &str = "13 of 16 terminals lose their service now";
+
+/// Gives these people personal tokens, and lets each hit ten terminals alone.
+async fn people<const N: usize>(staged: &mut TemporaryStage, logins: [(&str, &str); N]) -> [Operator; N] {
+    let (cluster, dir) = (&mut staged.stage.cluster, staged.dir.path());
+    let token = |name: &str| format!("{name:-<32}");
+    for (node, file) in NODES.into_iter().zip(cluster.files.node_configs.clone()) {
+        let mut config = std::fs::read_to_string(&file).unwrap().replacen(
+            "[api]\n",
+            "[api]\nsecond_person_above = 10\n",
+            1,
+        );
+        for (name, job) in logins {
+            let digest = TokenDigest::of(&token(name));
+            config +=
+                &format!("\n[[api.tokens]]\nname = \"{name}\"\njobs = [\"{job}\"]\nsha256 = \"{digest}\"\n");
+        }
+        std::fs::write(&file, config).unwrap();
+        cluster.kill(node).unwrap();
+    }
+    cluster.launch().await.unwrap();
+    logins.map(|(name, _)| {
+        let (mut context, file) = (cluster.context.clone(), dir.join(format!("{name}.json")));
+        let secret = dir.join(format!("{name}.token"));
+        provisioning::files::replace_secret(&secret, token(name).as_bytes()).unwrap();
+        context.token = Some(secret);
+        context.save(&file).unwrap();
+        Operator { dir: dir.to_owned(), context: file.display().to_string() }
+    })
+}
+
+/// Answers the question that `page` asks.
+fn answer(browser: &Browser, path: &str, page: &str, typed: &str) -> String {
+    let field = |name: &str| between(page, &format!("name=\"{name}\" value=\""), '"');
+    browser.send(
+        "POST",
+        path,
+        &format!("asked-form={}&shown={}&number={typed}", field("asked-form"), field("shown")),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_from_the_first_screen() {
+    let mut staged = tests::staged(DEVICES).await;
+    let [kim, ali, sam] =
+        people(&mut staged, [("kim", "operator"), ("ali", "operator"), ("sam", "support")]).await;
+    let program = Operator { context: staged.stage.context_file.display().to_string(), ..kim.clone() };
+    let bans = || program.run("source bans").stdout.matches(SOURCE).count();
+    let ban = format!("source ban {SOURCE} --reason flood");
+
+    let tried = kim.json(&format!("{ban} --dry-run"));
+    assert_eq!((text(&tried["says"]).as_str(), &tried["needs_second_person"]), (SAYS, &true.into()));
+    let unasked = kim.run(&ban);
+    assert!(unasked.code == 4 && unasked.stderr.contains(SAYS), "{}", unasked.stderr);
+
+    let at_kims = Browser::behind_a_forwarded_port(&kim).await;
+    let question =
+        at_kims.send("POST", "/act/source", &format!("source={SOURCE}&do=ban&reason=%3Cb%3Eflood"));
+    assert!(question.contains(SAYS) && question.contains("second person"), "{question}");
+    assert!(answer(&at_kims, "/act/source", &question, "12").contains("not the number"));
+    assert!(!program.run("large-change list").stdout.contains(SOURCE));
+    let asked = answer(&at_kims, "/act/source", &question, "13");
+    let path = between(&asked, "location: ", '\r');
+    let id = path.strip_prefix("/large-change/").unwrap();
+    assert!(!at_kims.get(path).contains("value=\"confirm\""), "she has no button for her own");
+    for not_a_second in [&kim, &sam, &program] {
+        assert_eq!(not_a_second.run(&format!("large-change confirm {id} --reason ok --yes")).code, 4);
+    }
+    assert_eq!(
+        (ali.run(&format!("large-change confirm {id} --reason ok")).code, bans()),
+        (4, 0),
+        "he needs the number too"
+    );
+
+    let at_alis = Browser::behind_a_forwarded_port(&ali).await;
+    let now = at_alis.get("/");
+    assert!(now.contains("waits for a second person") && now.contains("&lt;b&gt;flood"), "{now}");
+    let question = at_alis.send("POST", path, "do=confirm&reason=seen");
+    answer(&at_alis, path, &question, "13");
+    assert_eq!(bans(), 1);
+    wait_until("the first screen to name the ban", || {
+        let now = at_kims.get("/");
+        now.contains("13 of 16 terminals lost their service")
+            && now.contains("_BANNED")
+            && !now.contains("heck NATS")
+    });
+    let device = staged.stage.devices().last().unwrap();
+    assert!(kim.run(&format!("device explain {device}")).stdout.contains(&format!("(large change {id})")));
+    assert!(at_kims.get("/orders").contains("value=\"undo\""));
+    at_kims.send("POST", path, "do=undo&reason=wrong");
+    assert_eq!(
+        (bans(), text(&kim.json(&format!("large-change show {id}"))["standing"]).as_str()),
+        (0, "undone")
+    );
+
+    // A person at a terminal types the number of a list once. A program is not asked, and waits for nobody.
+    let list: String = staged.stage.devices().skip(4).map(|device| format!("{device}\n")).collect();
+    std::fs::write(program.dir.join("list.txt"), list).unwrap();
+    let restrict =
+        ["device", "restrict", "--list", "list.txt", "--reason", "stolen", "--context", &program.context];
+    let (code, shown) = in_a_terminal(&program.dir, &restrict, "y");
+    assert!(code == Some(1) && shown.contains("12 of 16 terminals lose their service now"), "{shown}");
+    let (code, shown) = in_a_terminal(&program.dir, &restrict, "12");
+    assert!(code == Some(0) && shown.contains("restrict ordered for 12 devices"), "{shown}");
+    assert_eq!((program.run(&ban).code, bans()), (0, 1));
+}
