@@ -92,7 +92,7 @@ pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcome
     let guarded = write_guard::check(state, write)?;
     let head = guarded.clone().map(Event::from);
     let batch = [key, head.as_slice(), write, attribution.as_slice()].concat();
-    let mut outcomes = state.deps.proposer.propose_events(&batch).await?;
+    let mut outcomes = state.deps.proposer.propose_alongside(&batch).await?;
     if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
         let outcome = outcomes.events.remove(key.len());
         write_guard::require_passed(state, &guarded, outcomes.index, &outcome).await?;
