@@ -57,6 +57,7 @@ fn until_its_date_a_cancelled_license_works_with_a_token_that_ends_then() {
     world.accept(cancel(&world, ends));
     assert_eq!(world.tell(cancel(&world, ends)), Outcome::Duplicate);
     assert_eq!(world.tell(cancel(&world, ends.plus_millis(1))), Outcome::Declined(Decline::EndsEarlier));
+    assert!(!is_told_to_delete_its_token(&mut world, &mut terminal));
     let resume = terminal.resumption(&world);
     let Outcome::Resumed(grant) = world.tell(resume) else { panic!("not resumed") };
     assert_eq!(grant.license.unwrap().lease_expires, ends);
@@ -133,7 +134,7 @@ fn the_code_of_a_lost_card_is_replaced_once_and_its_reference_goes_along() {
 #[test]
 fn a_voided_sale_counts_as_a_large_change_whose_undo_leaves_each_license_as_it_was() {
     let mut world = World::new();
-    let terminals = [1, 2, 3].map(|unit| Terminal::alive(&mut world, unit));
+    let terminals = [1, 2, 3, 4, 5, 6].map(|unit| Terminal::alive(&mut world, unit));
     let (by, reason) = ("kim".to_owned(), "refund".to_owned());
     world.accept(cancel(&world, world.now().plus_millis(30 * DAY)));
     let unpaid = world.fold.device(terminals[1].slot).unwrap().license().unwrap();
@@ -153,9 +154,9 @@ fn a_voided_sale_counts_as_a_large_change_whose_undo_leaves_each_license_as_it_w
         by: by.clone(),
         reason: reason.clone(),
     };
-    let void = Event::from(SaleVoided { codes: [1, 2, 3, 7].map(code).into(), by, reason });
+    let void = Event::from(SaleVoided { codes: [1, 2, 3, 4, 5, 6, 7].map(code).into(), by, reason });
     let says = world.fold.impact_of(&guard, std::slice::from_ref(&void)).says;
-    assert!(says.starts_with("3 of 3 terminals lose their service now, and 1 code"), "{says}");
+    assert!(says.starts_with("6 of 6 terminals lose their service now, and 1 code"), "{says}");
     world.commit(&[guard.into(), void]);
     let undo: Vec<_> = world.fold.undo_of(world.applied(), "ada", "the wrong order").flatten().collect();
     let outcomes = world.commit(&undo);
