@@ -132,14 +132,26 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
 fn unreadable(bytes: &[u8], error: &serde_json::Error) -> Refused {
     let lines_before = bytes.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
     let end = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().saturating_sub(1);
-    // The text before the error ends too early, and its path says where.
-    let mut before = serde_json::Deserializer::from_slice(bytes.get(..end).unwrap_or(bytes));
-    let cut_off = serde_path_to_error::deserialize::<_, Value>(&mut before).err();
-    let row = cut_off.and_then(|cut_off| match cut_off.path().iter().nth(1)? {
-        serde_path_to_error::Segment::Seq { index } => Some(*index),
-        _ => None,
-    });
-    Refused::malformed(format!("body: {error}")).in_rows(row)
+    Refused::malformed(format!("body: {error}")).in_rows(last_row(bytes.get(..end).unwrap_or(bytes)))
+}
+
+/// The place of the item in which this text ends, if that is in a list that is a field of the body.
+fn last_row(json: &[u8]) -> Option<usize> {
+    let (mut depth, mut row, mut is_text, mut bytes) = (0, None, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match (byte, is_text) {
+            (b'"', _) => is_text = !is_text,
+            (b'\\', true) => _ = bytes.next(),
+            (b'[' | b'{', false) => {
+                depth += 1;
+                row = if depth == 2 { (*byte == b'[').then_some(0) } else { row };
+            }
+            (b']' | b'}', false) => depth -= 1,
+            (b',', false) if depth == 2 => row = row.map(|row| row + 1),
+            _ => {}
+        }
+    }
+    row.filter(|_| depth >= 2)
 }
 
 /// Some generated clients send `null` for every field that was left out.
