@@ -4,10 +4,11 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 29] = [
+const NOUNS: [&str; 31] = [
     "node",
     "cluster",
     "member",
+    "access",
     "keys",
     "lot",
     "station",
@@ -20,6 +21,7 @@ const NOUNS: [&str; 29] = [
     "policy",
     "case",
     "operation",
+    "large-change",
     "scenario",
     "source",
     "update",
