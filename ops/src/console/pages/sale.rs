@@ -67,7 +67,7 @@ fn replace(forms: &Forms, sale: LicenseId, code: LicenseId) -> Markup {
     html! {
         details.act open[fields.is_refused()] {
             summary { "Send a new code" }
-            form method="post" action="/act/code-replace" {
+            form method="post" action="/act/code-replace" aria-label="Send a new code" {
                 p.effect { "This code ends, and the next page shows the new one, once. Check the proof of purchase first." }
                 (hidden("sale", sale)) (hidden("license", code))
                 (fields.reason_called("Proof of purchase that you checked"))
