@@ -27,6 +27,7 @@ impl Browser {
             .args(["-c", command, &program, "--headless=new", "--remote-debugging-pipe", "--no-first-run"])
             // Everything that it opens is served by this test.
             .args(["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"])
+            .args(["--ignore-certificate-errors", "--lang=en-US"])
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -148,6 +149,29 @@ impl Browser {
     pub(crate) fn follow(&mut self, selector: &str) {
         self.tab_to(selector);
         self.enter();
+    }
+
+    /// Goes to a field with the keyboard, and types over what it holds. A day is given as `2027-01-31`.
+    #[track_caller]
+    pub(crate) fn fill(&mut self, selector: &str, text: &str) {
+        self.tab_to(selector);
+        if self.ask("document.activeElement.type") == "date" {
+            for digit in [&text[5..7], &text[8..], &text[..4]].concat().chars() {
+                self.press(&digit.to_string(), &digit.to_string(), digit.into());
+            }
+        } else {
+            self.ask("document.activeElement.select()");
+            self.type_in(text);
+        }
+        assert_eq!(self.ask("document.activeElement.value"), text);
+    }
+
+    /// Sets the browser's size of text, as its settings do.
+    pub(crate) fn text_size(&mut self, percent: u32) {
+        self.call(
+            "Page.setFontSizes",
+            json!({ "fontSizes": { "standard": 16 * percent / 100, "fixed": 13 * percent / 100 } }),
+        );
     }
 
     /// Types into the field that has the focus.

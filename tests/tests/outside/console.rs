@@ -49,6 +49,12 @@ const LOW_CONTRAST: &str = r#"(() => {
   return low;
 })()"#;
 
+/// About how many letters the search field shows.
+const LETTERS_OF_THE_SEARCH: &str = r##"(() => {
+  const field = document.querySelector("#words"), style = getComputedStyle(field);
+  return (field.clientWidth - parseFloat(style.paddingLeft) - parseFloat(style.paddingRight)) / (0.55 * parseFloat(style.fontSize));
+})()"##;
+
 /// Where pictures of this run are kept.
 pub(crate) fn picture(name: &str) -> PathBuf {
     tests::root().join("target/outside").join(name)
@@ -143,6 +149,7 @@ async fn a_page_comes_from_another_node_if_one_hangs_and_says_which() {
         "{said}"
     );
     browser.photograph(&picture("silent-node.png"));
+    browser.ask("document.querySelector('#label').open = true");
     browser.type_into("form[action='/act/label'] input[name=label]", "SN 1");
     browser.click("form[action='/act/label'] button");
     assert!(browser.text().contains("The label is saved."), "{}", browser.text());
@@ -164,15 +171,20 @@ async fn many_pages_are_open_at_once_and_say_when_the_cluster_does_not_answer() 
         browser.another_page();
         browser.go(&format!("{origin}/"));
     }
-    let is_hidden = "new Promise((done) => { const look = () => document.querySelector('#old').hidden === EXPECTED \
-                     ? done(true) : setTimeout(look, 50); look(); })";
     let cluster = &staged.stage.cluster;
     let nodes: Vec<_> = (1..=3).map(|node| cluster.process(node).unwrap()).collect();
     nodes.iter().for_each(|node| node.freeze());
-    browser.ask(&is_hidden.replace("EXPECTED", "false"));
+    until_old(&mut browser, true);
     assert!(browser.text().contains("This page is old"), "{}", browser.text());
     nodes.iter().for_each(|node| node.go_on());
-    browser.ask(&is_hidden.replace("EXPECTED", "true"));
+    until_old(&mut browser, false);
+}
+
+/// Waits until the page says that it is old, or no longer does.
+pub(crate) fn until_old(browser: &mut Browser, is_old: bool) {
+    let wait = "new Promise((done) => { const began = Date.now(), look = () => document.querySelector('#old').hidden !== IS_OLD \
+                ? done(true) : Date.now() - began > 90000 ? done(false) : setTimeout(look, 50); look(); })";
+    assert_eq!(browser.ask(&wait.replace("IS_OLD", &is_old.to_string())), true, "{}", browser.text());
 }
 
 /// Stops automation, and copies a terminal. Returns it once the breaker holds its restriction.
@@ -229,11 +241,12 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     assert!(told.contains("two terminals use its identity") && told.contains("Next:"), "{told}");
     assert_eq!(browser.ask("document.querySelectorAll('.why rect.lane').length"), 2, "{told}");
     browser.photograph(&picture("device.png"));
-    browser.tab_to("form[action='/act/decide'] input[name=reason]");
-    browser.type_in("a spare board");
-    browser.follow("button[value=reversed]");
+    browser.tab_to("#reinstate summary");
+    browser.press("Enter", "\r", 13);
+    browser.fill("#reinstate input[name=reason]", "a spare board");
+    browser.follow("#reinstate button");
     let done = browser.text();
-    assert!(done.contains("decided") && done.contains("legitimate"), "{done}");
+    assert!(done.contains("reinstate") && done.contains("legitimate"), "{done}");
     browser.tab_to("#words");
     browser.type_in(&format!("{HOSTILE} {clone}"));
     browser.enter();
@@ -259,6 +272,25 @@ fn opens_in(browser: &mut Browser, address: &str) -> f64 {
     took[took.len() / 2]
 }
 
+/// The page is readable in both schemes, and fits a telephone, also with text of twice the size. It leaves a picture of each.
+pub(crate) fn is_for_everybody(browser: &mut Browser, name: &str) {
+    for scheme in ["dark", "light"] {
+        browser.scheme(scheme);
+        assert_eq!(browser.ask(LOW_CONTRAST), json!([]), "{name} in {scheme}");
+        browser.photograph(&picture(&format!("{name}-{scheme}.png")));
+    }
+    for (width, percent) in [(360, 100), (360, 200), (1_200, 200)] {
+        browser.size(width, 900);
+        browser.text_size(percent);
+        browser.photograph(&picture(&format!("{name}-{width}-{percent}.png")));
+        let needed = browser.ask("document.documentElement.scrollWidth").as_u64().unwrap();
+        assert!(needed <= width.into(), "{name} needs {needed} of {width} pixels at {percent} %");
+        let letters = browser.ask(LETTERS_OF_THE_SEARCH).as_f64().unwrap();
+        assert!(letters >= 10.0, "the search shows {letters} letters on {width} pixels at {percent} %");
+    }
+    browser.text_size(100);
+}
+
 /// Quick, readable in both schemes, on a telephone, and with the keyboard.
 fn every_screen_is_for_everybody(browser: &mut Browser, origin: &str) {
     for screen in SCREENS {
@@ -268,17 +300,7 @@ fn every_screen_is_for_everybody(browser: &mut Browser, origin: &str) {
         let within = OPENS_WITHIN_MILLIS.max(TIMES_OF_A_PAGE_WITHOUT_DATA * without_data);
         assert!(took < within, "{screen} took {took} ms");
         browser.go(&format!("{origin}{screen}"));
-        for scheme in ["light", "dark"] {
-            browser.scheme(scheme);
-            assert_eq!(browser.ask(LOW_CONTRAST), json!([]), "{screen} in {scheme}");
-        }
-        browser.photograph(&picture(&format!("dark{}.png", screen.replace('/', "-"))));
-        browser.scheme("light");
-        browser.size(360, 740);
-        let overflow = browser.ask("document.documentElement.scrollWidth - innerWidth").as_i64().unwrap();
-        assert!(overflow <= 0, "{screen} is {overflow} pixels too wide for a telephone");
-        browser.photograph(&picture(&format!("telephone{}.png", screen.replace('/', "-"))));
-        browser.size(1_200, 900);
+        is_for_everybody(browser, &format!("screen{}", screen.replace('/', "-")));
     }
     browser.go(&format!("{origin}/"));
     browser.tab();

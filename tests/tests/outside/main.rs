@@ -4,6 +4,7 @@
 
 mod browser;
 mod console;
+mod desk;
 mod flood;
 mod glewlwyd;
 mod prometheus;

@@ -12,17 +12,17 @@ use std::time::{Duration, Instant};
 use testbed::agents::AgentHome;
 
 const PATIENCE: Duration = Duration::from_secs(180);
-const NO_SPACE: &str = "slot B: no space left";
+pub(crate) const NO_SPACE: &str = "slot B: no space left";
 
 /// Runs `muster` in `dir`, which has the context of the cluster.
-fn muster(dir: &Path, arguments: &[&str]) -> Value {
+pub(crate) fn muster(dir: &Path, arguments: &[&str]) -> Value {
     let said = Command::new(tests::muster()).args(arguments).arg("--json").current_dir(dir).output().unwrap();
     assert!(said.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&said.stderr));
     serde_json::from_slice(&said.stdout).unwrap()
 }
 
 /// Lets the agent install updates. Its hook fails while the file `full` is in the folder, which this returns.
-fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {
+pub(crate) fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {
     let config = home.config();
     let folder = config.parent().unwrap().to_owned();
     let hook = folder.join("install.sh");
@@ -145,9 +145,9 @@ fn press(browser: &mut Browser, act: &str, why: &str) {
 
 async fn challenge(browser: &mut Browser, device: &str) {
     browser.go(device);
-    browser.ask("document.querySelector('input[value=challenge]').click()");
-    browser.type_into("form[action='/act/order'] input[name=reason]", "a strange complaint");
-    browser.click("form[action='/act/order'] button");
+    browser.ask("document.querySelector('#challenge').open = true");
+    browser.type_into("#challenge input[name=reason]", "a strange complaint");
+    browser.click("#challenge button");
     assert!(browser.text().contains("is asked for proof"), "{}", browser.text());
     until_it_says(browser, device, " proved otp, signature").await;
 }
@@ -167,7 +167,7 @@ fn adopt_scenarios(browser: &mut Browser, origin: &str, count: u32) {
 }
 
 /// Serves `bytes` under any path.
-fn serve(bytes: Vec<u8>) -> String {
+pub(crate) fn serve(bytes: Vec<u8>) -> String {
     use std::io::{BufRead as _, BufReader, Write as _};
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/artifact", listener.local_addr().unwrap());

@@ -69,7 +69,11 @@ impl Calls {
     pub(crate) async fn of(stage: &Stage) -> Calls {
         let codes = std::fs::read_to_string(stage.dir.join("codes.csv")).unwrap();
         let calls = Calls { api: stage.cluster.api.clone(), boxes: stage.devices().collect(), codes };
-        let labels = calls.boxes.iter().enumerate().map(|(at, device)| json!({ "device": device, "label": label(at) }));
+        let labels = calls
+            .boxes
+            .iter()
+            .enumerate()
+            .map(|(at, device)| json!({ "device": device, "label": label(at) }));
         calls.post("/v1/labels", json!({ "labels": labels.collect::<Vec<_>>() })).await;
         calls
     }
@@ -107,7 +111,9 @@ impl Calls {
 
     async fn i_lost_the_card(&self, desk: &mut impl Desk) {
         let unused = self.sell("order 2", 1).await.remove(0);
-        for (words, old, fate) in [(label(4), self.code_of(4), CodeFate::Used), ("order 2".to_owned(), unused, CodeFate::Unused)] {
+        for (words, old, fate) in
+            [(label(4), self.code_of(4), CodeFate::Used), ("order 2".to_owned(), unused, CodeFate::Unused)]
+        {
             finds(desk, &words, "Send a new code").await;
             let new = code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));
             until("the end of the old code", async || self.fate(&old).await == Some(CodeFate::Void)).await;
@@ -117,9 +123,13 @@ impl Calls {
     }
 
     async fn cancel(&self, desk: &mut impl Desk) {
-        let day = control::times::now().plus_millis(30 * control::times::DAY_MILLIS).to_string()[..10].to_owned();
+        let day =
+            control::times::now().plus_millis(30 * control::times::DAY_MILLIS).to_string()[..10].to_owned();
         desk.find(&label(4));
-        says(&desk.press("Cancel the license", &[("until", &day), ("reason", "moves abroad")]), "is cancelled");
+        says(
+            &desk.press("Cancel the license", &[("until", &day), ("reason", "moves abroad")]),
+            "is cancelled",
+        );
         until("the cancellation", async || self.license(4).await.cancellation.is_some()).await;
         let last_moment = self.license(4).await.expires.as_millis() - 1;
         assert!(events::time::Timestamp::from_millis(last_moment).to_string().starts_with(&day));
@@ -136,7 +146,11 @@ impl Calls {
     }
 
     async fn i_paid(&self, desk: &mut impl Desk) {
-        self.post(&format!("/v1/licenses/{}/suspend", self.license_id(5).await), json!({ "reason": "unpaid" })).await;
+        self.post(
+            &format!("/v1/licenses/{}/suspend", self.license_id(5).await),
+            json!({ "reason": "unpaid" }),
+        )
+        .await;
         finds(desk, &label(5), "its license is suspended").await;
         assert_eq!(desk.next_buttons(), ["Resume"]);
         says(&desk.press("Resume", &[("reason", "paid today")]), "The license is active again");
@@ -147,7 +161,11 @@ impl Calls {
 
     async fn the_order_was_refunded(&self, desk: &mut impl Desk) {
         let codes = self.sell("order 4711", 2).await;
-        self.post(&format!("/v1/licenses/{}/reference", self.license_id(6).await), json!({ "reference": "order 4711" })).await;
+        self.post(
+            &format!("/v1/licenses/{}/reference", self.license_id(6).await),
+            json!({ "reference": "order 4711" }),
+        )
+        .await;
         finds(desk, "ORDER 4711", "This voids 2 unused codes for ever, and ends 1 license now").await;
         says(&desk.press("Void the order", &[("reason", "refunded")]), "2 codes and 1 license have ended");
         until("the end of the license", async || self.license(6).await.state == LicenseState::Expired).await;
@@ -160,7 +178,10 @@ impl Calls {
     async fn i_have_a_new_box(&self, desk: &mut impl Desk) {
         let license = self.license_id(7).await;
         desk.find(&label(7));
-        says(&desk.press("Move the license", &[("to", "SN 0070"), ("reason", HOSTILE)]), "No device has this name");
+        says(
+            &desk.press("Move the license", &[("to", "SN 0070"), ("reason", HOSTILE)]),
+            "No device has this name",
+        );
         assert_eq!(["to", "reason"].map(|field| desk.typed("Move the license", field)), ["SN 0070", HOSTILE]);
         says(&desk.press("Move the license", &[("to", &label(6))]), "The license belongs to");
         until("the move", async || self.detail(6).await.summary.license == Some(license)).await;

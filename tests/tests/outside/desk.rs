@@ -1,0 +1,145 @@
+//! Ten calls of a support desk, played with the keyboard in a team's console by a person whose only job is support.
+
+mod calls;
+
+use crate::browser::Browser;
+use crate::console::{is_for_everybody, picture};
+use crate::steering::{NO_SPACE, muster, prepare, serve};
+use calls::{Calls, Desk, finds, label, says, until};
+use events::ids::GATE;
+use events::vocabulary::shared::Legitimacy;
+use serde_json::json;
+use tests::TemporaryStage;
+
+/// Each page that it sees is checked for contrast and width, and leaves a picture.
+struct InBrowser {
+    browser: Browser,
+    seen: Vec<String>,
+}
+
+fn form(button: &str) -> String {
+    format!("form[aria-label='{button}']")
+}
+
+impl InBrowser {
+    fn look(&mut self) -> String {
+        let text = self.browser.text();
+        // Pages that differ only in their numbers and ids look alike.
+        let shape = "[...document.querySelectorAll('h1, #said, #next :is(button, samp, .question)')].map((it) => it.className + it.innerText.replace(/\\S*\\d\\S*/g, '').slice(0, 30)).join()";
+        let shape = self.browser.ask(shape).to_string();
+        if !self.seen.contains(&shape) {
+            self.seen.push(shape);
+            is_for_everybody(&mut self.browser, &format!("call-{:02}", self.seen.len()));
+        }
+        text
+    }
+}
+
+impl Desk for InBrowser {
+    fn find(&mut self, words: &str) -> String {
+        self.browser.fill("#words", words);
+        self.browser.enter();
+        self.look()
+    }
+
+    fn press(&mut self, button: &str, fields: &[(&str, &str)]) -> String {
+        let (browser, form) = (&mut self.browser, form(button));
+        let fold = format!("details:not([open]):has({form}) > summary");
+        if browser.ask(&format!("document.querySelector({fold:?}) !== null")) == true {
+            browser.tab_to(&fold);
+            browser.press("Enter", "\r", 13);
+        }
+        for (name, text) in fields {
+            browser.fill(&format!("{form} [name={name}]"), text);
+        }
+        browser.follow(&format!("{form} button"));
+        self.look()
+    }
+
+    fn next_buttons(&mut self) -> Vec<String> {
+        let buttons = "[...document.querySelectorAll('#next button')].filter((it) => it.checkVisibility()).map((it) => it.innerText)";
+        serde_json::from_value(self.browser.ask(buttons)).unwrap()
+    }
+
+    fn typed(&mut self, button: &str, field: &str) -> String {
+        let field = format!("{} [name={field}]", form(button));
+        let value = format!("((it) => it.checkVisibility() && it.value)(document.querySelector({field:?}))");
+        self.browser.ask(&value).as_str().unwrap().to_owned()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: ./ops/test outside"]
+async fn a_person_of_support_ends_ten_calls_in_the_browser() {
+    let mut staged = tests::staged(10).await;
+    LOGIN;
+    let calls = Calls::of(&staged.stage).await;
+    let mut desk = InBrowser { browser, seen: Vec::new() };
+    desk.browser.let_scripts_run(false);
+    calls.about_licenses_and_bans(&mut desk).await;
+    desk.browser.let_scripts_run(true);
+    the_update_broke_it(&mut desk, &calls, &mut staged).await;
+    a_caller_lies(&mut desk, &calls, &staged).await;
+}
+
+async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut TemporaryStage) {
+    let (dir, device) = (staged.dir.path().to_owned(), calls.boxes[1].to_string());
+    let key = muster(&dir, &["keys", "update", "--dir", "updates"])["public_key"].take();
+    let (home, running) = &mut staged.stage.agents[1];
+    running.stop().await.unwrap();
+    std::fs::write(prepare(home, key.as_str().unwrap()).join("full"), "").unwrap();
+    *running = home.run().unwrap();
+    std::fs::write(dir.join("artifact"), [2; 1_000]).unwrap();
+    let (url, lot) = (serve(vec![2; 1_000]), staged.stage.burned.lot);
+    for line in [
+        format!(
+            "update sign --key updates/update.key --artifact artifact --kind raw --firmware 2 --lot {lot} --url {url} --out offer"
+        ),
+        format!(
+            "update create offer --public-key updates/update.pub --first {device} --reason security --context context.json"
+        ),
+    ] {
+        muster(&dir, &line.split(' ').collect::<Vec<_>>());
+    }
+    let page = finds(desk, &label(1), NO_SPACE).await;
+    says(&page, "its update to firmware 2 failed");
+    assert_eq!(desk.next_buttons(), [""; 0], "a rollout is for operators");
+    let mut explain = std::process::Command::new(tests::muster());
+    let told =
+        explain.args(["device", "explain", &device, "--context", "context.json"]).current_dir(&dir).output();
+    says(&String::from_utf8(told.unwrap().stdout).unwrap(), NO_SPACE);
+}
+
+/// A pirate and the owner both call, and say that the box is theirs.
+async fn a_caller_lies(desk: &mut InBrowser, calls: &Calls, staged: &TemporaryStage) {
+    let (owner, _) = &staged.stage.agents[0];
+    let copy = owner.copy_to(&staged.stage.dir.join("copy"), &staged.stage.users[GATE]).unwrap();
+    let _running = copy.run().unwrap();
+    let page = finds(desk, &label(0), "This device is restricted").await;
+    says(&page, "Please type your activation code at the terminal.");
+    assert_eq!(desk.next_buttons(), [""; 0], "no button in sight serves the copy");
+    assert_eq!(desk.browser.ask("document.querySelector('button[value=reversed]')"), json!(null));
+    desk.browser.size(1_200, 1_060);
+    desk.browser.photograph(&picture("console-device.png"));
+    desk.browser.size(1_200, 900);
+
+    // The owner has lost the card, and shows the receipt. The pirate has none.
+    let code = calls::code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));
+    owner.activate(&code).await.unwrap();
+    let holders = async || {
+        calls
+            .detail(0)
+            .await
+            .explanation
+            .unwrap()
+            .holders
+            .into_iter()
+            .map(|holder| holder.legitimacy)
+            .collect::<Vec<_>>()
+    };
+    let settled = [Some(Legitimacy::Legitimate), Some(Legitimacy::Restricted)];
+    until("the owner's service", async || holders().await == settled).await;
+    let page = finds(desk, &label(0), "another terminal with its identity is restricted").await;
+    says(&page, "Please type your activation code at the terminal.");
+    assert_eq!(desk.next_buttons(), [""; 0]);
+}
