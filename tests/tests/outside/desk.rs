@@ -3,13 +3,14 @@
 mod calls;
 
 use crate::browser::Browser;
-use crate::console::{is_for_everybody, picture};
+use crate::console::{is_for_everybody, picture, until_old};
 use crate::steering::{NO_SPACE, muster, prepare, serve};
 use calls::{Calls, Desk, finds, label, says, until};
 use events::ids::GATE;
 use events::vocabulary::shared::Legitimacy;
 use serde_json::json;
 use tests::TemporaryStage;
+use tests::team::{TeamConsole, add_tokens, token_of};
 
 /// Each page that it sees is checked for contrast and width, and leaves a picture.
 struct InBrowser {
@@ -72,7 +73,13 @@ impl Desk for InBrowser {
 #[ignore = "needs Chromium: ./ops/test outside"]
 async fn a_person_of_support_ends_ten_calls_in_the_browser() {
     let mut staged = tests::staged(10).await;
-    LOGIN;
+    add_tokens(&mut staged.stage.cluster, &[calls::KIM]).await.unwrap();
+    let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
+    console.start("").await.unwrap();
+    let mut browser = Browser::open();
+    browser.go(&format!("{}/login", console.url));
+    browser.fill("#token", &token_of("kim"));
+    browser.enter();
     let calls = Calls::of(&staged.stage).await;
     let mut desk = InBrowser { browser, seen: Vec::new() };
     desk.browser.let_scripts_run(false);
@@ -80,6 +87,12 @@ async fn a_person_of_support_ends_ten_calls_in_the_browser() {
     desk.browser.let_scripts_run(true);
     the_update_broke_it(&mut desk, &calls, &mut staged).await;
     a_caller_lies(&mut desk, &calls, &staged).await;
+
+    let hangs = console.process().unwrap();
+    hangs.freeze();
+    until_old(&mut desk.browser, true);
+    hangs.go_on();
+    until_old(&mut desk.browser, false);
 }
 
 async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut TemporaryStage) {

@@ -5,6 +5,7 @@
 mod backup;
 mod command_line;
 mod deploy;
+mod desk;
 mod development_cluster;
 mod disk_full;
 mod evidence;

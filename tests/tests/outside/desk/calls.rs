@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use testbed::dev::stage::Stage;
 
+/// The person at the desk, whose only job is support.
+pub(crate) const KIM: (&str, &str) = ("kim", "jobs = [\"support\"]");
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Text that would be markup, or a button's name, if it were anything but text.
 const HOSTILE: &str = "<b>\"rent\"</b> & `muster case list`";
