@@ -230,7 +230,7 @@ fn decide(browser: &mut Browser, origin: &str, clone: DeviceId) {
     browser.go(&format!("{origin}/"));
     assert!(browser.text().contains("Open flags"), "{}", browser.text());
     assert!(browser.text().contains("Copied devices"), "the attack has a name: {}", browser.text());
-    browser.photograph(&picture("now.png"));
+    browser.photograph(&picture("console-now.png"));
     browser.follow("a[href='/cases?kind=clone']");
     let waiting = browser.text();
     assert!(waiting.contains("Another terminal uses the identity of this one."), "{waiting}");

@@ -32,6 +32,11 @@ impl InBrowser {
             self.seen.push(shape);
             is_for_everybody(&mut self.browser, &format!("call-{:02}", self.seen.len()));
         }
+        if text.contains("2 unused codes") {
+            self.browser.size(1_200, 680);
+            self.browser.photograph(&picture("console-order.png"));
+            self.browser.size(1_200, 900);
+        }
         text
     }
 }

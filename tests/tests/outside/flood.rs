@@ -16,7 +16,7 @@ async fn a_flood_of_cases_shows_what_it_has_in_common_and_is_decided_at_once() {
     browser.go(&format!("{origin}/cases?all=findings"));
     let said = browser.text();
     assert!(said.contains("devices have in common") && said.contains("showing the first 50"), "{said}");
-    browser.photograph(&picture("flood.png"));
+    browser.photograph(&picture("console-cases.png"));
     // Who selects all and takes one away does not want that one decided.
     browser.ask("document.querySelector('#findings input[name=flag]').click()");
     browser.type_into("#findings input[name=reason]", "all but one");
