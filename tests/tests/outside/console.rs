@@ -272,27 +272,34 @@ fn opens_in(browser: &mut Browser, address: &str) -> f64 {
     took[took.len() / 2]
 }
 
-/// The page is readable in both schemes, and fits a telephone, also with text of twice the size. It leaves a picture of each.
-pub(crate) fn is_for_everybody(browser: &mut Browser, name: &str) {
+/// Where the page is not readable in both schemes, or does not fit a telephone, also with text of twice the size. It leaves a
+/// picture of each.
+#[must_use]
+pub(crate) fn faults_of_the_page(browser: &mut Browser, name: &str) -> Vec<String> {
+    let mut faults = Vec::new();
     for scheme in ["dark", "light"] {
         browser.scheme(scheme);
-        assert_eq!(browser.ask(LOW_CONTRAST), json!([]), "{name} in {scheme}");
+        let low = browser.ask(LOW_CONTRAST);
+        faults.extend((low != json!([])).then(|| format!("{name} in {scheme}: {low}")));
         browser.photograph(&picture(&format!("{name}-{scheme}.png")));
     }
     for (width, percent) in [(360, 100), (360, 200), (1_200, 200)] {
         browser.size(width, 900);
         browser.text_size(percent);
-        browser.photograph(&picture(&format!("{name}-{width}-{percent}.png")));
+        let name = format!("{name}-{width}-{percent}");
+        browser.photograph(&picture(&format!("{name}.png")));
         let needed = browser.ask("document.documentElement.scrollWidth").as_u64().unwrap();
-        assert!(needed <= width.into(), "{name} needs {needed} of {width} pixels at {percent} %");
+        faults.extend((needed > u64::from(width)).then(|| format!("{name} is {needed} pixels wide")));
         let letters = browser.ask(LETTERS_OF_THE_SEARCH).as_f64().unwrap();
-        assert!(letters >= 10.0, "the search shows {letters} letters on {width} pixels at {percent} %");
+        faults.extend((letters < 10.0).then(|| format!("the search of {name} shows {letters} letters")));
     }
     browser.text_size(100);
+    faults
 }
 
 /// Quick, readable in both schemes, on a telephone, and with the keyboard.
 fn every_screen_is_for_everybody(browser: &mut Browser, origin: &str) {
+    let mut faults = Vec::new();
     for screen in SCREENS {
         let took = opens_in(browser, &format!("{origin}{screen}"));
         let without_data = opens_in(browser, &format!("{origin}/nothing-here"));
@@ -300,8 +307,9 @@ fn every_screen_is_for_everybody(browser: &mut Browser, origin: &str) {
         let within = OPENS_WITHIN_MILLIS.max(TIMES_OF_A_PAGE_WITHOUT_DATA * without_data);
         assert!(took < within, "{screen} took {took} ms");
         browser.go(&format!("{origin}{screen}"));
-        is_for_everybody(browser, &format!("screen{}", screen.replace('/', "-")));
+        faults.extend(faults_of_the_page(browser, &format!("screen{}", screen.replace('/', "-"))));
     }
+    assert_eq!(faults, [""; 0]);
     browser.go(&format!("{origin}/"));
     browser.tab();
     assert_eq!(

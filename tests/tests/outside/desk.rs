@@ -3,7 +3,7 @@
 mod calls;
 
 use crate::browser::Browser;
-use crate::console::{is_for_everybody, picture, until_old};
+use crate::console::{faults_of_the_page, picture, until_old};
 use crate::steering::{NO_SPACE, muster, prepare, serve};
 use calls::{Calls, Desk, finds, label, says, until};
 use events::ids::GATE;
@@ -16,6 +16,7 @@ use tests::team::{TeamConsole, add_tokens, token_of};
 struct InBrowser {
     browser: Browser,
     seen: Vec<String>,
+    faults: Vec<String>,
 }
 
 fn form(button: &str) -> String {
@@ -30,7 +31,8 @@ impl InBrowser {
         let shape = self.browser.ask(shape).to_string();
         if !self.seen.contains(&shape) {
             self.seen.push(shape);
-            is_for_everybody(&mut self.browser, &format!("call-{:02}", self.seen.len()));
+            self.faults
+                .extend(faults_of_the_page(&mut self.browser, &format!("call-{:02}", self.seen.len())));
         }
         if text.contains("2 unused codes") {
             self.browser.size(1_200, 680);
@@ -86,7 +88,7 @@ async fn a_person_of_support_ends_ten_calls_in_the_browser() {
     browser.fill("#token", &token_of("kim"));
     browser.enter();
     let calls = Calls::of(&staged.stage).await;
-    let mut desk = InBrowser { browser, seen: Vec::new() };
+    let mut desk = InBrowser { browser, seen: Vec::new(), faults: Vec::new() };
     desk.browser.let_scripts_run(false);
     calls.about_licenses_and_bans(&mut desk).await;
     desk.browser.let_scripts_run(true);
@@ -98,6 +100,7 @@ async fn a_person_of_support_ends_ten_calls_in_the_browser() {
     until_old(&mut desk.browser, true);
     hangs.go_on();
     until_old(&mut desk.browser, false);
+    assert_eq!(desk.faults, [""; 0]);
 }
 
 async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut TemporaryStage) {

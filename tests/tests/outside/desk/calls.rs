@@ -193,7 +193,8 @@ impl Calls {
         until("the move back", async || self.detail(7).await.summary.license == Some(license)).await;
     }
 
-    pub(crate) async fn post(&self, path: &str, body: Value) {
+    pub(crate) async fn post(&self, path: &str, mut body: Value) {
+        body["by"] = json!("ada");
         let _: Value = self.api.post(path, &body).await.unwrap();
     }
 
