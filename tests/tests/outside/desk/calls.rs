@@ -139,7 +139,7 @@ impl Calls {
     }
 
     async fn it_does_not_work_in_the_holiday_flat(&self, desk: &mut impl Desk) {
-        let source = self.detail(2).await.summary.source.unwrap();
+        let source = events::ids::SourceId::of_terminal(self.boxes[2]);
         self.post(&format!("/v1/sources/{source}/ban"), json!({ "reason": "a strange place" })).await;
         finds(desk, &label(2), "This device is cut off").await;
         assert_eq!(desk.next_buttons(), ["Let it in again"]);
