@@ -21,8 +21,8 @@ use projector::view::RolloutView;
 use projector::{CaseStanding, CaseView};
 use serde_json::{Value, json};
 
-/// Decisions that are sent side by side.
-const POSTS_AT_ONCE: usize = 64;
+/// Decisions that are sent side by side. A node gives each caller only a few places.
+const POSTS_AT_ONCE: usize = 8;
 /// The most cases that a node decides by one request.
 const CASES_AT_ONCE: usize = 1000;
 
