@@ -195,7 +195,12 @@ impl Calls {
 
     pub(crate) async fn post(&self, path: &str, mut body: Value) {
         body["by"] = json!("ada");
-        let _: Value = self.api.post(path, &body).await.unwrap();
+        // The nodes may still elect a leader after their restart. Each of these writes may be repeated.
+        until(path, async || match self.api.post::<_, Value>(path, &body).await {
+            Err(error) if control::exit::code_of(&error) == control::exit::UNREACHABLE => false,
+            answer => answer.map(|_| true).unwrap(),
+        })
+        .await;
     }
 
     pub(crate) async fn detail(&self, at: usize) -> DeviceDetail {
