@@ -209,6 +209,7 @@ impl Step<'_> {
         if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.license_held_by = None;
         }
+        self.device_changed(slot);
         self.end_case_of_order(order);
         true
     }
