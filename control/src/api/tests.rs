@@ -109,6 +109,8 @@ async fn a_write_without_a_key_that_a_node_may_have_done_goes_to_no_other_node()
             code: RefusalCode::Unknown,
             reason: String::new(),
             rows: Vec::new(),
+            impact: None,
+            large_change: None,
             message,
             what_to_do,
         };

@@ -237,6 +237,7 @@ fn the_defaults_of_the_reference_are_those_of_the_code() {
     let retaining = Folder::new().read(&format!("{GOOD}\n[retention]\narchive_directory = \"archive\"\n"));
     let retention = retaining.unwrap().retention.unwrap();
     let code = [
+        ("retention.make_room", retention.make_room.to_string()),
         ("retention.check_seconds", retention.check_seconds.to_string()),
         ("api.connections_max", api.connections.to_string()),
         ("api.requests_max", api.requests.to_string()),
