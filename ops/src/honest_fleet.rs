@@ -5,11 +5,7 @@ use control::output::{Table, counted, joined};
 use serde::Serialize;
 use simulation::{Report, RuleHits, Rules};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use tokio::sync::Mutex;
-
-/// The columns of [`HonestFleet::rows`].
-pub(crate) const HEADS: [&str; 4] = ["finds honest terminals", "findings", "who", "what follows"];
 
 /// Whom some rules hit among honest terminals.
 #[derive(Clone, Debug, Serialize)]
@@ -24,8 +20,8 @@ pub(crate) struct HonestFleet {
 impl HonestFleet {
     /// Takes some seconds. Only one simulation runs at a time, however many people ask a console.
     pub(crate) async fn judged_by(rules: Rules) -> Result<Self> {
-        static TURN: std::sync::LazyLock<Arc<Mutex<()>>> = std::sync::LazyLock::new(Arc::default);
-        let turn = Arc::clone(&TURN).lock_owned().await;
+        static TURN: Mutex<()> = Mutex::const_new(());
+        let turn = TURN.lock().await;
         let judged = tokio::task::spawn_blocking(move || {
             let _until_it_ends = turn;
             HonestFleet::of(&simulation::judge(&rules))
@@ -66,7 +62,8 @@ impl HonestFleet {
             .then(|| format!("the honest fleet says little about {names}: it lacks the lots, devices or places that are named there"))
     }
 
-    /// A row for each stable rule that finds somebody, and for those experimental ones that `is_wanted` names.
+    /// Name, findings, terminals and steps of each stable rule that finds somebody, and of those experimental ones that
+    /// `is_wanted` names.
     pub(crate) fn rows(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<[String; 4]> {
         let mut rules: Vec<_> =
             self.rules.iter().filter(|(rule, hits)| hits.stable || is_wanted(rule)).collect();
@@ -81,7 +78,10 @@ impl HonestFleet {
 
     /// The rows as a table, and the verdict.
     pub(crate) fn in_words(&self, is_wanted: impl Fn(&str) -> bool) -> String {
-        let (rows, mut table) = (self.rows(is_wanted), Table::with_head(&HEADS));
+        let (rows, mut table) = (
+            self.rows(is_wanted),
+            Table::with_head(&["rule", "findings", "honest terminals", "what follows"]),
+        );
         let is_empty = rows.is_empty();
         rows.into_iter().for_each(|row| table.row(row));
         let table = if is_empty { String::new() } else { format!("{table}\n") };

@@ -38,7 +38,7 @@ use world::World;
 /// The default number of terminals in a world.
 pub const TERMINALS: usize = 2_000;
 /// The terminals of the world that judges rules before their adoption, which must take only seconds.
-const TERMINALS_BEFORE_ADOPTION: usize = 300;
+const TERMINALS_BEFORE_ADOPTION: usize = 240;
 
 /// Simulates worlds with the seeds from `seed` on, until they had `faults` faults together. `progress` gets the sum after
 /// each world.

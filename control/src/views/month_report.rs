@@ -14,9 +14,9 @@ pub const FIGURES: [Figure; 13] = [
     ("found", |counts| thousands(counts.found)),
     ("confirmed", |counts| thousands(counts.confirmed)),
     ("wrong", |counts| thousands(counts.wrong)),
-    ("judged by nobody", |counts| thousands(counts.undecided)),
+    ("undecided", |counts| thousands(counts.undecided)),
     ("terminals hit", |counts| thousands(counts.hit)),
-    ("paying ones hit, judged by nobody", |counts| thousands(counts.hit_undecided)),
+    ("paying ones hit, undecided", |counts| thousands(counts.hit_undecided)),
     ("honest ones hit", |counts| thousands(counts.honest_hit)),
     ("honest ones still hit", |counts| thousands(counts.honest_hit_now)),
     ("honest ones hit for, together", honest_time),
@@ -58,8 +58,7 @@ pub fn name_of(row: &ReportRow) -> String {
     if row.experimental { format!("{name} (experimental)") } else { name.to_owned() }
 }
 
-#[must_use]
-pub fn honest_time(counts: &FindingCounts) -> String {
+fn honest_time(counts: &FindingCounts) -> String {
     if_hit(counts, counts.honest_hit_ms)
 }
 

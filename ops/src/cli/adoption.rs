@@ -1,5 +1,6 @@
 //! What people are shown before they put other rules in force: which rules change, and whom that would hit at once.
 
+use crate::honest_fleet::HonestFleet;
 use anyhow::Result;
 use control::api::Api;
 use control::output::{Table, agrees, say};
@@ -11,6 +12,7 @@ use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
 use simulation::Rules;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
 
 /// Subjects of one step that are shown; --json has more.
 const NAMED: usize = 3;
@@ -143,6 +145,14 @@ pub(super) fn human_preview(preview: &AdoptionPreview, when: &str) -> String {
         ),
     };
     steps + &loses
+}
+
+/// Judges the honest fleet by these rules, and tells a person why the command waits.
+pub(super) async fn on_honest_fleet(rules: Rules) -> Result<HonestFleet> {
+    if std::io::stderr().is_terminal() {
+        say("testing them on history and on the honest fleet; --blind skips this");
+    }
+    HonestFleet::judged_by(rules).await
 }
 
 /// Asks whether to adopt what was shown.

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 
+mod adoption;
 mod backup;
 mod command_line;
 mod deploy;

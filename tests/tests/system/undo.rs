@@ -67,4 +67,13 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     ] {
         assert!(report.contains(&line), "{line}\n{report}");
     }
+
+    // A month may end while the test runs.
+    let month: serde_json::Value =
+        serde_json::from_str(&run(&["flag", "report", "--month", "this", "--json"]).stdout).unwrap();
+    let clones = month["by_rule"].as_array().unwrap().iter().find(|row| row["name"] == "clone").unwrap();
+    let sum =
+        |field: &str| clones["total"][field].as_u64().unwrap() + clones["before"][field].as_u64().unwrap();
+    assert_eq!((sum("found"), sum("honest_hit_now")), (30, 0), "{month}");
+    assert!(sum("honest_hit") >= taken as u64, "{month}");
 }

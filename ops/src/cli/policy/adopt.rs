@@ -2,7 +2,9 @@
 //! honest fleet, and at once.
 
 use super::{human_policies, human_policy, human_when, read};
-use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
+use crate::cli::adoption::{
+    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet,
+};
 use crate::cli::replay::past_time;
 use crate::cli::{Global, Signature};
 use crate::cli::{lot, scenario};
@@ -125,9 +127,9 @@ impl PolicyPlan {
         if how.blind {
             return Ok(());
         }
-        let honest_fleet =
-            HonestFleet::judged_by(Rules { policies: Some(text.clone()), ..in_force.rules()? });
-        let (honest_fleet, history) = tokio::join!(honest_fleet, on_history(api, text, how.since));
+        let rules = Rules { policies: Some(text), ..in_force.rules()? };
+        let (honest_fleet, history) =
+            tokio::join!(on_honest_fleet(rules.clone()), on_history(api, rules, how.since));
         self.honest_fleet = Some(honest_fleet?);
         match history {
             Ok(report) => self.back_test = Some(report),
@@ -137,10 +139,12 @@ impl PolicyPlan {
     }
 }
 
-async fn on_history(api: &Api, text: String, since: Option<Timestamp>) -> Result<BackTestReport> {
+/// Today's scenarios judge all of it, since a policy is often written for one that was adopted a moment ago.
+async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result<BackTestReport> {
     let lately = Timestamp::from_millis(control::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
+    let text = (!rules.scenarios.is_empty()).then(|| rules.scenarios.text());
     let (api, asked) =
-        (api.patient(), TryScenarios { since: since.or(Some(lately)), text: None, policies: Some(text) });
+        (api.patient(), TryScenarios { since: since.or(Some(lately)), text, policies: rules.policies });
     let tested = api.post_once("/v1/scenarios/back-test", &asked);
     let report: BackTestReport = match since {
         Some(_) => tested.await?,
@@ -238,8 +242,11 @@ fn human_plan(planned: &PolicyPlan) -> String {
              count what the policy would do\n"
         ));
     }
-    if let Some(tested @ BackTestReport { from, until, .. }) = &planned.back_test {
-        text.push_str(&format!("tested on history from {from} to {until}\n{}\n", steps_in_words(tested)));
+    if let Some(tested @ BackTestReport { from, signals, .. }) = &planned.back_test {
+        text.push_str(&format!(
+            "tested on history since {from}, which has {signals} signals\n{}\n",
+            steps_in_words(tested)
+        ));
     }
     if let Some(why) = &planned.not_tested {
         text.push_str(&format!("not tested on history: {why}\n"));

@@ -1,7 +1,9 @@
 //! `muster scenario adopt`, `add` and `remove`: shows what other scenarios would change, tests them on history and on the
 //! honest fleet where that tells something new, and adopts them.
 
-use crate::cli::adoption::{Fields, RuleChange, RulesInForce, changes, confirmed, human_preview};
+use crate::cli::adoption::{
+    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet,
+};
 use crate::cli::back_test::{fullest, human_report};
 use crate::cli::replay::what_if::{SignalOptions, back_test, back_test_from_state};
 use crate::cli::replay::{Files, past_time};
@@ -110,7 +112,7 @@ async fn show_and_adopt(
         api.look_up("/v1/scenarios/check", &ScenarioText { text: text.clone() }).await?;
     let ((back_test, not_tested), honest_fleet) = match needs_test(&before, set, how) {
         Some(must) => {
-            let honest_fleet = HonestFleet::judged_by(Rules { scenarios: set.clone(), ..in_force.rules()? });
+            let honest_fleet = on_honest_fleet(Rules { scenarios: set.clone(), ..in_force.rules()? });
             let (honest_fleet, history) = tokio::try_join!(honest_fleet, test(global, api, set, how, must))?;
             (history, Some(honest_fleet))
         }

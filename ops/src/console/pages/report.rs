@@ -6,9 +6,7 @@ use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
 use control::output::thousands;
-use control::views::month_report::{
-    COLUMNS, FIGURES, Figure, honest_time, median_to_decision, name_of, shown, tables,
-};
+use control::views::month_report::{COLUMNS, FIGURES, Figure, median_to_decision, name_of, shown, tables};
 use control::views::series::{DAY_MILLIS, Part, Series};
 use maud::{Markup, html};
 use nodes::api::shapes::Month;
@@ -66,7 +64,7 @@ fn screen(report: &MonthReport) -> Markup {
                 }
             }
             p.quiet { "A finding counts in the month in which it was raised, with all that was decided until " (time(report.made_at)) "." }
-            @for missing in &report.missing { p.said.warn { (sentence(missing)) } }
+            @if !report.missing.is_empty() { p.said.warn { @for missing in &report.missing { (sentence(missing)) " " } } }
             div.tiles {
                 @for (name, value) in TILES {
                     section.tile { h2 { (name) } p.big { (value(total)) } p.quiet { (month.before().name()) ": " (value(before)) } }
@@ -74,7 +72,7 @@ fn screen(report: &MonthReport) -> Markup {
             }
             div.charts {
                 (whole_chart(&series(report, "Findings per day", "findings", &VERDICTS), &format!("{} confirmed", thousands(total.confirmed))))
-                (whole_chart(&series(report, "Terminals hit, by the day of the finding", "terminals", &HITS), &honest_hits(total)))
+                (whole_chart(&series(report, "Hits per day", "terminals", &HITS), &format!("{} honest", thousands(report.days.iter().map(|day| day.honest_hit).sum::<u32>()))))
             }
             section.panel {
                 (table(&["", &format!("{}.number", month.name()), &format!("{}.number", month.before().name())], FIGURES.iter().map(|(name, value)| html! {
@@ -84,13 +82,6 @@ fn screen(report: &MonthReport) -> Markup {
             }
             @for (noun, rows) in tables(report) { @if !rows.is_empty() { (breakdown(noun, rows, month)) } }
         }
-    }
-}
-
-fn honest_hits(total: &FindingCounts) -> String {
-    match total.honest_hit {
-        0 => "no honest one".to_owned(),
-        count => format!("{} honest, for {}", thousands(count), honest_time(total)),
     }
 }
 

@@ -8,7 +8,7 @@ use super::policies::policies;
 use super::{Page, page};
 use crate::console::form::Form;
 use crate::console::{Console, Shared};
-use crate::honest_fleet::{HEADS, HonestFleet};
+use crate::honest_fleet::HonestFleet;
 use axum::body::Bytes;
 use axum::extract::State;
 use control::exit::refusal_of;
@@ -108,7 +108,7 @@ async fn on_honest_fleet(
         section.panel #honest-fleet {
             h2 { "On the honest fleet" }
             p.said.bad[fleet.hit > 0].warn[fleet.hit == 0 && fleet.findings() > 0] { (sentence(&fleet.verdict())) }
-            @if !rows.is_empty() { (table(&HEADS, rows.iter().map(|row| html! { tr { @for cell in row { td { (cell) } } } }))) }
+            @if !rows.is_empty() { (table(&["Rule", "Findings", "Honest terminals", "What follows"], rows.iter().map(|row| html! { tr { @for cell in row { td.free { (cell) } } } }))) }
             @if let Some(limit) = fleet.limit() { p.quiet { (sentence(&limit)) } }
         }
     })

@@ -72,20 +72,27 @@ fn renewals_add_up(kim: &Operator, lee: &Operator) {
 }
 
 fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
-    let hers = format!("policy adopt {} --reason tried --by lee", lee.policy_file("hers"));
-    let shown =
-        answer_twice(kim, &format!("policy adopt {} --reason tried", kim.policy_file("his")), "no", || {
+    let hers = format!("policy adopt {} --reason tried --by lee --blind", lee.policy_file("hers"));
+    let shown = answer_twice(
+        kim,
+        &format!("policy adopt {} --reason tried --blind", kim.policy_file("his")),
+        "no",
+        || {
             lee.json(&hers);
-        });
+        },
+    );
     assert!(shown.contains("for lee") && shown.contains("removed  hers"), "{shown}");
     assert!(kim.run("policy show").stdout.contains("[policy.hers]"));
 
+    for name in ["his", "old"] {
+        kim.json(&format!("scenario add {} --blind", kim.scenario_file(name)));
+    }
     let hers = format!("scenario add {} --blind", lee.scenario_file("hers"));
-    answer_twice(kim, &format!("scenario add {}", kim.scenario_file("his")), "yes", || {
+    answer_twice(kim, "scenario remove old", "yes", || {
         lee.json(&hers);
     });
     let in_force = kim.run("scenario show").stdout;
-    assert!(in_force.contains("[scenario.hers]") && in_force.contains("[scenario.his]"), "{in_force}");
+    assert!(in_force.contains("[scenario.hers]") && !in_force.contains("[scenario.old]"), "{in_force}");
 }
 
 /// Runs a command at a terminal. `meanwhile` happens before the first question gets its yes. Returns all that the person read.

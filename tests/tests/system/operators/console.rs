@@ -67,6 +67,7 @@ impl Browser {
 
         let page = self.send("POST", "/scenarios", &old);
         assert!(page.contains("you undo that change") && page.contains("[scenario.edited]"), "{page}");
+        assert!(page.contains("simulated honest terminals"), "{page}");
         self.send("POST", "/act/scenarios", &form(&page));
         assert!(other.run("scenario show").stdout.contains("[scenario.edited]"), "now the person wants it");
     }
