@@ -22,7 +22,7 @@ pub(crate) const FIRMWARE: u32 = 12;
 /// The interval of heartbeats.
 const HEARTBEAT_MILLIS: u32 = 15 * MINUTE as u32;
 /// Days for which a license token is valid: the default of `muster code issue`, and a long lease.
-const LEASE_DAYS: [u64; 2] = [3, 30];
+const LEASE_DAYS: [u64; 2] = [3, 90];
 /// One terminal in this many has the short lease.
 const SHORT_LEASES: usize = 4;
 /// One terminal in this many is new.

@@ -23,7 +23,7 @@ pub(super) enum LifeEvent {
     FerryArrives(usize),
     HotelLosesPower,
     TypesEarlyCard(usize, ActivationCode),
-    CardIsIssued(usize),
+    TypesOwnCard(usize),
 }
 
 impl World<'_> {
@@ -52,6 +52,9 @@ impl World<'_> {
         for terminal in self.living(Life::Repair).into_iter().skip(evening).step_by(EVENINGS) {
             self.exchange_flash(terminal);
             self.visit(terminal, Site::RepairCentre, self.gate);
+            // Left alone, the agent would begin a session without a code.
+            self.keep_on(terminal, 0, 30 * MINUTE);
+            self.plan(0, Event::Life(LifeEvent::TypesOwnCard(terminal)));
         }
     }
 
@@ -76,7 +79,7 @@ impl World<'_> {
                 self.fault(terminal, Fault::WrongCode);
                 self.types(terminal, code);
             }
-            LifeEvent::CardIsIssued(terminal) => {
+            LifeEvent::TypesOwnCard(terminal) => {
                 let code = self.base.codes[terminal].clone();
                 self.terminals[terminal].codes = vec![code.clone()];
                 self.types(terminal, code);
@@ -108,7 +111,7 @@ impl World<'_> {
             for number in 1..=tries {
                 self.plan(number * every, Event::Life(LifeEvent::TypesEarlyCard(terminal, code.clone())));
             }
-            self.plan(HOUR / 2, Event::Life(LifeEvent::CardIsIssued(terminal)));
+            self.plan(HOUR / 2, Event::Life(LifeEvent::TypesOwnCard(terminal)));
         }
     }
 

@@ -3,7 +3,6 @@
 use super::{Event, NodeSchedule, Proposal, World};
 use crate::clock::{MINUTE, SECOND};
 use crate::fault::Fault;
-use crate::terminal::Terminal;
 use ::nodes::proposer::ProposeError;
 
 /// A node collects messages for this time before it works, in milliseconds.
@@ -15,10 +14,8 @@ const RETRY_MILLIS: u64 = 250;
 const GIVE_UP_MILLIS: u64 = 5 * SECOND;
 /// The window over which nodes count refusals.
 const WINDOW: u64 = 2 * SECOND;
-/// How often the leader commits the time.
-const TICK: u64 = 30 * SECOND;
-/// The same while all terminals are off. After five minutes the fold would take the cluster for down.
-const TICK_AT_NIGHT: u64 = 4 * MINUTE;
+/// How often the leader commits the time. After five minutes without an entry the fold would take the cluster for down.
+const TICK: u64 = 4 * MINUTE;
 
 impl World<'_> {
     /// Sends a node's answers, and plans its next work.
@@ -175,7 +172,6 @@ impl World<'_> {
     pub(super) fn lead(&mut self) {
         self.cluster.lead();
         self.after_entry();
-        let is_night = !self.terminals.iter().any(Terminal::is_on);
-        self.plan(if is_night { TICK_AT_NIGHT } else { TICK }, Event::Lead);
+        self.plan(TICK, Event::Lead);
     }
 }
