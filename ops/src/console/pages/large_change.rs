@@ -52,7 +52,7 @@ pub(in crate::console) fn question(
                     label { "Type " (impact.count) " to go on"
                         input name="number" required autofocus inputmode="numeric" autocomplete="off";
                     }
-                    button.danger { (button) }
+                    button.plain.danger { (button) }
                     a.button.plain href="/" { "Leave it" }
                 }
             }

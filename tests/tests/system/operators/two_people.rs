@@ -59,7 +59,10 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
     let bans = || program.run("source bans").stdout.matches(SOURCE).count();
     let ban = format!("source ban {SOURCE} --reason flood");
 
-    let tried = kim.json(&format!("{ban} --dry-run"));
+    // A terminal has a source from its first heartbeat on.
+    let dry_run = || kim.json(&format!("{ban} --dry-run"));
+    wait_until("all terminals to be heard", || dry_run()["count"] == 13);
+    let tried = dry_run();
     assert_eq!((text(&tried["says"]).as_str(), &tried["needs_second_person"]), (SAYS, &true.into()));
     let unasked = kim.run(&ban);
     assert!(unasked.code == 4 && unasked.stderr.contains(SAYS), "{}", unasked.stderr);
