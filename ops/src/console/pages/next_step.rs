@@ -11,21 +11,28 @@ use events::ids::DeviceId;
 use maud::{Markup, html};
 use projector::view::{Explanation, LicenseView};
 
-pub(super) struct NextStep<'a> {
-    words: &'a str,
+pub(super) struct NextStep {
+    words: String,
     /// Several terminals use the identity, so the caller may hold a copy.
     is_copied: bool,
     acts: Vec<Act>,
 }
 
-impl<'a> NextStep<'a> {
+impl NextStep {
     pub(super) fn of(
         forms: &Forms,
         device: DeviceId,
         license: Option<&LicenseView>,
-        why: &'a Explanation,
+        why: &Explanation,
     ) -> Option<Self> {
-        let (words, is_copied) = (why.next_step.as_deref()?, !why.holders.is_empty());
+        // A device whose update failed works, so the cluster names no step for it.
+        let retry = || {
+            let rollout = why.update.as_ref().filter(|update| update.failure.is_some())?.rollout;
+            Some(format!(
+                "it runs its earlier firmware; once the cause is gone, `muster update retry {rollout}` offers the update again"
+            ))
+        };
+        let (words, is_copied) = (why.next_step.clone().or_else(retry)?, !why.holders.is_empty());
         let of_license = license.map(|license| LicenseActs { forms, device, license: license.license });
         let act = |command: &str| {
             let order = |one| order(forms, device, one);
@@ -69,7 +76,7 @@ impl<'a> NextStep<'a> {
         let helps_a_liar = |act: &&Act| self.is_copied && ["reinstate", "license-reissue"].contains(&act.id);
         let (folded, open): (Vec<_>, Vec<_>) = self.acts.iter().partition(helps_a_liar);
         html! {
-            p { strong { "Next: " } (sentence(self.words)) }
+            p { strong { "Next: " } (sentence(&self.words)) }
             @if self.is_copied {
                 p.question { small { "The caller may hold the copy. Ask first:" } q { "Please type your activation code at the terminal." } }
             }

@@ -44,12 +44,9 @@ impl DeviceView<'_> {
             ),
             _ => (sentence, next_step),
         };
-        let (sentence, next_step) = match update.as_ref().filter(|update| update.failure.is_some()) {
-            Some(failed) => (
-                format!("{sentence}; its update to firmware {} failed", failed.firmware),
-                next_step.or_else(|| Some(self.after_failed_update(failed))),
-            ),
-            None => (sentence, next_step),
+        let sentence = match update.as_ref().filter(|update| update.failure.is_some()) {
+            Some(failed) => format!("{sentence}; its update to firmware {} failed", failed.firmware),
+            None => sentence,
         };
         let mut refusals: Vec<_> = self
             .record
@@ -84,14 +81,6 @@ impl DeviceView<'_> {
         let (failure, words, said_at) = (own.failure, own.words, own.said_at);
         let update = UnfinishedUpdate { rollout: rollout.id(), firmware, state, failure, words, said_at };
         (matters && self.firmware() < firmware).then_some(update)
-    }
-
-    fn after_failed_update(&self, failed: &UnfinishedUpdate) -> String {
-        format!(
-            "it runs firmware {} as before; once the cause is gone, `muster update retry {}` offers the update again",
-            self.firmware(),
-            failed.rollout
-        )
     }
 
     /// Whether the device was refused a session, and got one later.
