@@ -42,11 +42,11 @@ pub(crate) enum CodeCommand {
     /// Show what happened to a code: type it, or give it on standard input; on the command line it would stay in the
     /// shell's history
     Find,
-    /// List the codes with a reference, and what became of each
+    /// List the codes with a reference, and what became of each. Without a reference it is `show`
     List {
         /// The whole reference of an order or a customer
         #[arg(long, value_name = "TEXT")]
-        reference: String,
+        reference: Option<String>,
     },
     Replace(sale::ReplaceArguments),
     /// Void codes that must not be redeemed any more: those of a list, or all that an order bought
@@ -157,12 +157,12 @@ fn usual() -> SaleTerms {
 pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
     match command {
         CodeCommand::Issue(arguments) => issue(global, arguments).await,
-        CodeCommand::Show => {
+        CodeCommand::Show | CodeCommand::List { reference: None } => {
             let batches = pages::all::<CodePage>(&global.api()?, "/v1/codes", &[]).await?;
             global.print(&CodePage { batches, next: None }, human_list)
         }
         CodeCommand::Find => find(global).await,
-        CodeCommand::List { reference } => sale::list(global, reference).await,
+        CodeCommand::List { reference: Some(reference) } => sale::list(global, reference).await,
         CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
         CodeCommand::Void { list: Some(list), consent, .. } => void(global, &list, consent).await,
         CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {

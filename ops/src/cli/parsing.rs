@@ -5,8 +5,8 @@
 //! - Typographic quotation marks around one word are removed, because a shell does not know them.
 //! - An id is read in capitals too, and without the punctuation of the sentence that it was copied from.
 //! - A dash before a flag counts as two hyphens, because some programs replace them.
-//! - A guessed command works if it has only one meaning and changes nothing (`muster status`, `device get`, `code
-//!   list`). For any other unknown command the error lists the commands with this verb.
+//! - A guessed command works if it has only one meaning and changes nothing (`muster status`, `device get`, `update
+//!   ls`). For any other unknown command the error lists the commands with this verb.
 //! - An id may be shortened, and a name may have capitals ([`super::value_parsers`]).
 
 use super::short_ids::{self, ShortIds};
@@ -181,7 +181,8 @@ mod tests {
             ("muster status", "muster cluster status"),
             ("muster --json status", "muster --json cluster status"),
             ("muster devices", "muster device list"),
-            ("muster code list", "muster code show"),
+            ("muster code list", "muster code list"),
+            ("muster code get", "muster code show"),
             ("muster update ls", "muster update status"),
             ("muster stations ls", "muster station list"),
             (
@@ -197,7 +198,7 @@ mod tests {
     fn an_unknown_command_names_the_right_ones_and_does_nothing() {
         assert_eq!(
             guessed("muster revoke x"),
-            Err(vec!["`muster station revoke`".into(), "`muster device revoke`".into()])
+            Err(["access", "station", "device"].map(|noun| format!("`muster {noun} revoke`")).to_vec())
         );
         assert_eq!(guessed("muster device transfer x"), Err(vec!["`muster license transfer`".into()]));
         assert!(guessed("muster frobnicate").unwrap_err()[0].contains("unrecognized subcommand"));

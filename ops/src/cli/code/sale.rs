@@ -27,7 +27,7 @@ pub(crate) struct ReplaceArguments {
     /// The whole reference of the order or the customer
     #[arg(long, value_name = "TEXT")]
     reference: String,
-    /// Which code, if several are unused: its id (lic_…) in `muster code list`
+    /// Which code, if several are unused: its id (lic_…) in `muster code list --reference`
     #[arg(long, value_name = "LICENSE")]
     license: Option<LicenseId>,
     /// File for the code (CSV, mode 0600)
@@ -90,7 +90,7 @@ pub(super) async fn replace(global: &Global, arguments: ReplaceArguments) -> Res
     let mut meant = sold(&api, &reference).await?;
     meant.retain(|code| license.map_or(code.fate == CodeFate::Unused, |license| code.license == license));
     let [SoldCode { license, plan, reseller, .. }] = <[_; 1]>::try_from(meant).map_err(|meant| {
-        let how = "`muster code list` shows all. Choose one with --license, or for a redeemed one use `muster license reissue`";
+        let how = "`muster code list --reference` shows all. Choose one with --license, or for a redeemed one use `muster license reissue`";
         coded(REFUSED, format!("{} of {reference} could be meant; {how}", counted(meant.len(), "unused code")))
     })?;
     let code = PlainCode(Zeroizing::new(code_in(&file, SaleTerms { plan, reseller })?.to_string()));
