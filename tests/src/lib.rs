@@ -68,10 +68,18 @@ pub async fn staged(devices: u32) -> TemporaryStage {
 /// # Panics
 /// As [`staged`].
 pub async fn staged_with(programs: &Programs, devices: u32) -> TemporaryStage {
+    staged_on(3, programs, devices).await
+}
+
+/// As [`staged_with`], with so many nodes. One node has no elections, also on a busy machine.
+///
+/// # Panics
+/// As [`staged`].
+pub async fn staged_on(nodes: u64, programs: &Programs, devices: u32) -> TemporaryStage {
     let dir = tempfile::tempdir().unwrap_or_else(|error| panic!("making a directory: {error}"));
     let plan = DevPlan {
         devices,
-        nodes: 3,
+        nodes,
         beat_for: Duration::ZERO,
         seed: 1,
         otlp: None,

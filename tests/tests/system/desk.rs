@@ -76,7 +76,7 @@ impl Desk for OverHttp {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_forms_of_the_console_end_the_calls_about_licenses_and_bans() {
-    let mut staged = tests::staged(8).await;
+    let mut staged = tests::staged_on(1, &tests::programs(), 8).await;
     add_tokens(&mut staged.stage.cluster, &[calls::KIM]).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
     console.start("").await.unwrap();
