@@ -253,37 +253,41 @@ impl<'de> Deserialize<'de> for Record {
 mod tests {
     use super::*;
     use crate::history::frozen::tests::record;
+    use crate::state::level::{VERSION, in_snapshot_of};
 
     #[test]
     fn transcripts_are_read_and_stored_as_one_list() {
-        let (mut record, mut model) = (record(1), Vec::new());
-        let link = record.session.current.take().unwrap();
-        for epoch in 1..=9u8 {
-            let resumes = epoch % 3 == 0;
-            let origin = if resumes {
-                Origin::Resume([epoch; 16])
-            } else {
-                record.remember_transcript([epoch; 32]);
-                model.push([epoch; 32]);
-                Origin::Activation([epoch; 32])
-            };
-            model.drain(..model.len().saturating_sub(TRANSCRIPTS_KEPT));
-            let (epoch, parent) = (Epoch::from(epoch), Epoch::from(epoch - 1));
-            record.session.grant(Link { epoch, parent, origin, ..link.clone() });
-            assert_eq!(record.transcripts(), model);
-            assert!(record.confirm(epoch, Window::default(), 1, 1));
-            assert_eq!(record.transcripts(), model);
+        in_snapshot_of(VERSION, || {
+            let (mut record, mut model) = (record(1), Vec::new());
+            let link = record.session.current.take().unwrap();
+            for epoch in 1..=9u8 {
+                let resumes = epoch % 3 == 0;
+                let origin = if resumes {
+                    Origin::Resume([epoch; 16])
+                } else {
+                    record.remember_transcript([epoch; 32]);
+                    model.push([epoch; 32]);
+                    Origin::Activation([epoch; 32])
+                };
+                model.drain(..model.len().saturating_sub(TRANSCRIPTS_KEPT));
+                let (epoch, parent) = (Epoch::from(epoch), Epoch::from(epoch - 1));
+                record.session.grant(Link { epoch, parent, origin, ..link.clone() });
+                assert_eq!(record.transcripts(), model);
+                assert!(record.confirm(epoch, Window::default(), 1, 1));
+                assert_eq!(record.transcripts(), model);
 
-            let with = |transcripts: &[[u8; 32]]| {
-                let Record { factory, session, numbers, spooled, license, held, .. } = &record;
-                let (directives, incidents, story) = (&record.directives, &record.incidents, &record.story);
-                let before = (factory, session, transcripts, numbers, spooled, license, held);
-                postcard::to_stdvec(&(before, directives, incidents, story)).unwrap()
-            };
-            let stored = postcard::to_stdvec(&record).unwrap();
-            assert_eq!(stored, with(&model));
-            assert_eq!(postcard::from_bytes(&stored), Ok(record.clone()));
-            assert_eq!(postcard::from_bytes::<Record>(&with(&[])).is_ok(), resumes);
-        }
+                let with = |transcripts: &[[u8; 32]]| {
+                    let Record { factory, session, numbers, spooled, license, held, .. } = &record;
+                    let (directives, incidents, story) =
+                        (&record.directives, &record.incidents, &record.story);
+                    let before = (factory, session, transcripts, numbers, spooled, license, held);
+                    postcard::to_stdvec(&(before, directives, incidents, story)).unwrap()
+                };
+                let stored = postcard::to_stdvec(&record).unwrap();
+                assert_eq!(stored, with(&model));
+                assert_eq!(postcard::from_bytes(&stored), Ok(record.clone()));
+                assert_eq!(postcard::from_bytes::<Record>(&with(&[])).is_ok(), resumes);
+            }
+        });
     }
 }

@@ -144,17 +144,20 @@ impl<'de, T: EmptyValue + Deserialize<'de>> Deserialize<'de> for LazyBox<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::level::{VERSION, in_snapshot_of};
 
     #[test]
     fn an_unwritten_value_is_read_and_stored_as_the_default() {
-        assert_eq!(NONE, Incidents::default());
-        let mut written: LazyBox<Incidents> = LazyBox(Some(Box::default()));
-        assert!(written.0.is_some() && written == LazyBox::default());
-        let stored = postcard::to_stdvec(&written).unwrap();
-        assert_eq!(stored, postcard::to_stdvec(&NONE).unwrap());
-        assert!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap().0.is_none());
-        written.bound_by = Some(7);
-        let stored = postcard::to_stdvec(&written).unwrap();
-        assert_eq!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap(), written);
+        in_snapshot_of(VERSION, || {
+            assert_eq!(NONE, Incidents::default());
+            let mut written: LazyBox<Incidents> = LazyBox(Some(Box::default()));
+            assert!(written.0.is_some() && written == LazyBox::default());
+            let stored = postcard::to_stdvec(&written).unwrap();
+            assert_eq!(stored, postcard::to_stdvec(&NONE).unwrap());
+            assert!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap().0.is_none());
+            written.bound_by = Some(7);
+            let stored = postcard::to_stdvec(&written).unwrap();
+            assert_eq!(postcard::from_bytes::<LazyBox<Incidents>>(&stored).unwrap(), written);
+        });
     }
 }
