@@ -1,7 +1,7 @@
 //! How many batches without effect three members commit, to know what the rest stands on.
 
 use crate::support::PATIENCE;
-use crate::support::members::{Members, lot, lot_created};
+use crate::support::members::{Members, lot, lot_created, steady_timers};
 use crate::whole::House;
 use events::batch::{Batch, BatchId};
 use events::ids::NodeId;
@@ -70,7 +70,7 @@ async fn three_members_commit_batches_one_after_the_other_and_side_by_side() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_changes_of_operators_are_in_flight_and_each_is_applied_once() {
     const CHANGES: u32 = 200;
-    let members = Members::start(3).await;
+    let members = Members::start_with(3, steady_timers()).await;
     let leader = members.leader().await;
     let raised = members.core(leader).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await;
     let before = raised.unwrap().index;

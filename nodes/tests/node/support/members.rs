@@ -45,6 +45,11 @@ pub struct Members {
 /// What stands between a member and its peers.
 type Front = fn(Arc<dyn PeerService>) -> Arc<dyn PeerService>;
 
+/// For tests that count on one leader: a pause of a busy machine causes no election.
+pub fn steady_timers() -> RaftTimers {
+    RaftTimers { heartbeat_ms: 200, election_ms_min: 2_000, election_ms_max: 3_000, ..timers() }
+}
+
 pub fn timers() -> RaftTimers {
     RaftTimers {
         round_trip_ms: 0,
