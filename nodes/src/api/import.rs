@@ -12,7 +12,7 @@ use crate::crypto_engine::node_engine;
 use crate::entropy::EntropyRng;
 use axum::Json;
 use events::identity::key::PublicKey;
-use events::identity::manifest::{EntryBody, Manifest, OpenedManifest};
+use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
 use events::ids::LogIndex;
 use events::keyring::Purpose;
 use events::vocabulary::{DeviceProvisioned, Event};
@@ -67,10 +67,28 @@ pub(super) async fn manifest(
 
 /// Opens all units or none. Blocks: each unit costs a P-384 operation.
 fn open(state: &ApiState, bytes: &[u8], factory: &PublicKey) -> Result<OpenedManifest, Refused> {
-    let malformed =
-        |e: events::identity::manifest::ManifestError| Refused::malformed(format!("`manifest`: {e}"));
+    let malformed = |e: ManifestError| Refused::malformed(format!("`manifest`: {e}"));
     let verified = Manifest::parse(bytes).and_then(|manifest| manifest.verify(factory)).map_err(malformed)?;
-    verified.open_with(&node_engine(), &state.deps.keyring).map_err(malformed)
+    let threads = state.deps.config.limits.activations_parallel;
+    let open_all = |sealed: &[Vec<u8>], open: &OpenEntries<'_>| open_on_threads(threads, sealed, open);
+    verified.open_with(&node_engine(), &state.deps.keyring, open_all).map_err(malformed)
+}
+
+/// The result is that of one thread: the units in their order, or the error of the first bad one.
+fn open_on_threads(
+    threads: usize,
+    sealed: &[Vec<u8>],
+    open: &OpenEntries<'_>,
+) -> Result<Vec<EntryBody>, ManifestError> {
+    std::thread::scope(|scope| {
+        let parts = sealed.chunks(sealed.len().div_ceil(threads).max(1));
+        let running: Vec<_> = parts.map(|part| scope.spawn(move || open(part))).collect();
+        let mut entries = Vec::with_capacity(sealed.len());
+        for thread in running {
+            entries.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        }
+        Ok(entries)
+    })
 }
 
 /// Registers lot and station, if the log does not know them yet.

@@ -18,7 +18,7 @@ mod opened;
 mod tests;
 
 pub use entry::{EntryBody, seal_entry};
-pub use opened::{OpenedManifest, VerifiedManifest};
+pub use opened::{OpenEntries, OpenedManifest, VerifiedManifest};
 
 use super::certificate::{CERTIFICATE_BYTES, CertificateError, StationCertificate};
 use super::key::{PublicKey, Signature, StationKey};

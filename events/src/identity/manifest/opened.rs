@@ -27,6 +27,9 @@ pub struct OpenedManifest {
     pub entries: Vec<EntryBody>,
 }
 
+/// Opens some of the sealed entries of a manifest.
+pub type OpenEntries<'a> = dyn Fn(&[Vec<u8>]) -> Result<Vec<EntryBody>, ManifestError> + Sync + 'a;
+
 impl VerifiedManifest {
     pub(super) fn new(manifest: Manifest, station: CertifiedStation) -> Self {
         VerifiedManifest { manifest, station }
@@ -44,21 +47,23 @@ impl VerifiedManifest {
 
     /// Opens all entries or none. Costs one P-384 operation per entry, about a millisecond.
     pub fn open(&self, keyring: &Keyring) -> Result<OpenedManifest, ManifestError> {
-        self.open_with(&(Arc::new(PureEngine) as _), keyring)
+        self.open_with(&(Arc::new(PureEngine) as _), keyring, |sealed, open| open(sealed))
     }
 
-    /// [`VerifiedManifest::open`] with the engine's arithmetic.
+    /// [`VerifiedManifest::open`] with the engine's arithmetic. `open_all` opens all entries in their order, and may
+    /// use several threads for that.
     pub fn open_with(
         &self,
         engine: &Arc<dyn P384Engine>,
         keyring: &Keyring,
+        open_all: impl FnOnce(&[Vec<u8>], &OpenEntries<'_>) -> Result<Vec<EntryBody>, ManifestError>,
     ) -> Result<OpenedManifest, ManifestError> {
         let (expected, got) = (keyring.cluster, self.manifest.cluster);
         if expected != got {
             return Err(ManifestError::OtherCluster { expected, got });
         }
         let tamper_key = self.open_tamper_key(keyring)?;
-        let entries = self.open_entries(engine, keyring)?;
+        let entries = open_all(&self.manifest.entries, &|sealed| self.open_entries(engine, keyring, sealed))?;
         let mut devices = BTreeSet::new();
         if let Some(twice) = entries.iter().map(EntryBody::device).find(|device| !devices.insert(*device)) {
             return Err(ManifestError::DeviceTwice(twice));
@@ -71,9 +76,10 @@ impl VerifiedManifest {
         &self,
         engine: &Arc<dyn P384Engine>,
         keyring: &Keyring,
+        sealed: &[Vec<u8>],
     ) -> Result<Vec<EntryBody>, ManifestError> {
         let (lot, station) = (self.station.lot(), self.station.station());
-        let opened = self.manifest.entries.iter().map(|sealed| {
+        let opened = sealed.iter().map(|sealed| {
             let body = open_entry(engine, keyring, lot, station, sealed)?;
             self.check(&body)?;
             Ok(body)
