@@ -10,6 +10,7 @@ use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,10 +21,26 @@ const LARGE_TIMES: u32 = 10;
 const LARGE_AT_ONCE: usize = 2;
 /// A request waits for a place for this fraction of its time before it is refused.
 const WAITS_FOR_A_PLACE: u32 = 4;
+/// Changes that wait for the log at one time. The share of one caller is as many as the proposer has lanes.
+const CHANGES_AT_ONCE: usize = 512;
 /// Proofs that are made at one time.
 const PROOFS_AT_ONCE: usize = 2;
 /// Whole histories that are folded at one time; each takes as much memory as the state.
 const STORIES_AT_ONCE: usize = 1;
+
+/// A request's place. A change that waits for the log uses no CPU, so it moves to a place of another kind, of which there
+/// are more. Otherwise one program could make only 16 changes in each round trip between regions.
+#[derive(Clone)]
+pub(super) struct RequestPlace(Arc<Mutex<Arc<SharePlace>>>);
+
+impl RequestPlace {
+    /// It keeps the place that it has if there is no other.
+    pub(super) fn wait_for_the_log(&self, places: &Places, caller: &Caller) {
+        if let Ok(place) = places.changes.enter(&caller.name) {
+            *self.0.lock() = Arc::new(place);
+        }
+    }
+}
 
 /// A large request's place. The thread that works for the request keeps it until the work is done, even if the client
 /// is gone.
@@ -63,6 +80,7 @@ pub(super) fn body_limit(large: Option<&LargePlace>) -> String {
 pub(super) struct Places {
     pub(super) requests: Arc<Shares>,
     pub(super) large: Arc<Shares>,
+    changes: Arc<Shares>,
     /// Proofs read the whole log. They have places of their own, so that they do not delay the factory's imports.
     proofs: Arc<Shares>,
     stories: Arc<Shares>,
@@ -75,6 +93,7 @@ impl Places {
         Places {
             requests: Shares::of(limits.requests),
             large: Shares::of(LARGE_AT_ONCE),
+            changes: Shares::of(CHANGES_AT_ONCE),
             proofs: Shares::of(PROOFS_AT_ONCE),
             stories: Shares::of(STORIES_AT_ONCE),
             watchers: Shares::of(limits.watchers),
@@ -120,6 +139,10 @@ pub(super) async fn bound(
     };
     if times == LARGE_TIMES {
         request.extensions_mut().insert(LargePlace(place.clone()));
+    }
+    let place = RequestPlace(Arc::new(Mutex::new(place)));
+    if times != LARGE_TIMES {
+        request.extensions_mut().insert(place.clone());
     }
     let within = usual * times;
     tokio::time::timeout(within, next.run(request)).await.unwrap_or_else(|_| {

@@ -169,6 +169,7 @@ struct ApiState {
     shared: Arc<StateInner>,
     caller: Option<access::Caller>,
     write_request: Option<Arc<write_request::WriteRequest>>,
+    place: Option<limits::RequestPlace>,
 }
 
 struct StateInner {
@@ -211,6 +212,7 @@ impl FromRequestParts<ApiState> for ApiState {
             shared: state.shared.clone(),
             caller: parts.extensions.get().cloned(),
             write_request: parts.extensions.get().cloned(),
+            place: parts.extensions.get().cloned(),
         })
     }
 }
@@ -288,7 +290,7 @@ impl ApiServer {
             draining: draining.clone(),
             stopping: stopping.clone(),
         };
-        let state = ApiState { shared: Arc::new(inner), caller: None, write_request: None };
+        let state = ApiState { shared: Arc::new(inner), caller: None, write_request: None, place: None };
         let app = routes::router(state.clone());
         let handle = Handle::new();
         let served = serve::serve(listener, door, handle.clone(), app)?;

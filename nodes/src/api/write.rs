@@ -92,6 +92,9 @@ pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcome
     let guarded = write_guard::check(state, write)?;
     let head = guarded.clone().map(Event::from);
     let batch = [key, head.as_slice(), write, attribution.as_slice()].concat();
+    if let Some((place, caller)) = state.place.as_ref().zip(state.caller()) {
+        place.wait_for_the_log(&state.places, caller);
+    }
     let mut outcomes = state.deps.proposer.propose_alongside(&batch).await?;
     if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
         let outcome = outcomes.events.remove(key.len());

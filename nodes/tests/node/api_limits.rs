@@ -1,13 +1,16 @@
 //! Slow and greedy clients are bounded, and what is committed does not wait for them.
 
-use crate::support::in_time;
-use crate::support::members::lot_created;
-use crate::support::served::{TOKEN, served_with, token_of};
+use crate::support::members::{Members, lot_created, steady_timers};
+use crate::support::served::{TOKEN, served_by, served_with, token_of};
+use crate::support::{PATIENCE, in_time};
+use events::vocabulary::LevelRaised;
+use futures::future::{join_all, select_all};
 use nodes::api::shapes::{Refusal, RefusalCode, Status};
 use nodes::config::AccessRole;
 use reqwest::StatusCode;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -112,24 +115,57 @@ async fn one_token_with_too_many_requests_is_refused_with_advice_and_others_are_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn changes_that_wait_for_the_log_do_not_use_up_their_callers_share_of_requests() {
+    const CHANGES: u64 = 20;
+    let members = Members::start_with(3, steady_timers()).await;
+    let served = served_by(members, |config| config.api.limits.requests = 4).await;
+    let (members, leader) = (&served.members, served.members.leader().await);
+    let raised = members.core(leader).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await;
+    let before = raised.unwrap().index;
+    members.all_applied(before).await;
+    members.all().filter(|(node, _)| *node != leader).for_each(|(node, _)| members.board.withhold(node));
+
+    let plan =
+        json!({ "name": "basic", "entitlements": ["tv"], "term_seconds": 86_400, "lease_seconds": 3_600 });
+    let sale = json!({ "plan": plan, "reseller": "web-shop", "count": 1 });
+    let commit = async {
+        let wait = members.core(leader).raft().wait(Some(PATIENCE));
+        wait.log_index_at_least(Some(before + CHANGES), "all changes are in flight").await.unwrap();
+        members.board.heal();
+    };
+    let (answers, ()) = tokio::join!(join_all((0..CHANGES).map(|_| served.post("/v1/codes", &sale))), commit);
+    for (status, answer) in answers {
+        // On a slow machine the first attempt times out, and the fold knows the second as a repetition.
+        assert!(status == StatusCode::OK || answer.to_string().contains("it was committed"), "{answer}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn clients_that_connect_and_send_nothing_do_not_block_others() {
     let served = served_with(|api| api.limits.connections = 16).await;
     let address = served.url.strip_prefix("https://").unwrap().replace("localhost", "127.0.0.1");
+    // One address has half of the places. The node takes connections in any order, so each waits for the one that it replaces.
     let mut strangers = Vec::new();
-    for _ in 0..200 {
-        strangers.push(TcpStream::connect(&address).await.unwrap());
-    }
-    let status: Status = served.get("/v1/status").await;
-    assert_eq!(status.counters["api_requests"], 1);
-    // One address has half of the places, and the operator has one of them.
-    let mut closed = 0;
-    in_time("the others to be let go", async {
-        for stranger in &mut strangers[..192] {
-            closed += usize::from(matches!(stranger.read(&mut [0]).await, Ok(0) | Err(_)));
+    in_time("192 of 200 connections to be closed", async {
+        for _ in 0..200 {
+            strangers.push(TcpStream::connect(&address).await.unwrap());
+            if strangers.len() > 8 {
+                one_is_closed(&mut strangers).await;
+            }
         }
     })
     .await;
-    assert_eq!(closed, 192);
+    let status: Status = served.get("/v1/status").await;
+    assert_eq!(status.counters["api_requests"], 1);
+    in_time("the operator to have a place of the others", one_is_closed(&mut strangers)).await;
+}
+
+/// Removes the connection that the node closes first.
+async fn one_is_closed(connections: &mut Vec<TcpStream>) {
+    let ends = connections.iter_mut().map(|connection| Box::pin(connection.read_u8()));
+    let (read, number, _) = select_all(ends).await;
+    assert!(read.is_err(), "the node sent {read:?}");
+    connections.remove(number);
 }
 
 #[tokio::test(flavor = "multi_thread")]
