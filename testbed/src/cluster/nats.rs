@@ -34,7 +34,7 @@ impl NatsServer {
 /// A server's certificate, and the file of its authority.
 pub struct Certified {
     pub authority: PathBuf,
-    server: ServerTls,
+    pub server: ServerTls,
 }
 
 /// Writes a certificate of a new authority to `dir`, as `muster cluster init` makes it.

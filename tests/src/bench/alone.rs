@@ -1,4 +1,4 @@
-//! Measures muster alone, with one window several times, for profiling and changes of a node. It reports CPU time per
+//! Measures muster alone, at each window several times, for profiling and changes of a node. It reports CPU time per
 //! heartbeat, which a busy machine disturbs less than rates.
 
 use super::load::Pace;
@@ -8,19 +8,20 @@ use anyhow::{Context as _, Result};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Measures `plan.rounds` times at the first window, then at half of the median rate.
+/// Measures `plan.rounds` times at each window, then at half of the median rate at the window of the goals.
 pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<()> {
     let dir = super::own_folder()?;
     say(&format!("burning {} terminals and starting three nodes", plan.terminals));
     let mut stage = stage::Stage::set_up(plan, dir.path()).await?;
-    activations::activate(&mut stage).await?;
-    let window = plan.goal_window();
+    say(&line("activations", &activations::activate(&mut stage).await?, applied(&stage).await?));
     let mut rates = Vec::new();
-    for _ in 0..plan.rounds {
-        let before = applied(&stage).await?;
-        let measured = heartbeats::measure(&mut stage, plan, Pace::Window(window, plan.measure_for)).await?;
-        rates.push(measured.per_second);
-        say(&line(&format!("window {window}"), &measured, applied(&stage).await? - before));
+    for &window in &plan.windows {
+        for _ in 0..plan.rounds {
+            let (before, pace) = (applied(&stage).await?, Pace::Window(window, plan.measure_for));
+            let measured = heartbeats::measure(&mut stage, plan, pace).await?;
+            rates.extend((window == plan.goal_window()).then_some(measured.per_second));
+            say(&line(&format!("window {window}"), &measured, applied(&stage).await? - before));
+        }
     }
     let half = median(rates) / 2.0;
     let before = applied(&stage).await?;
@@ -42,7 +43,8 @@ fn line(what: &str, measured: &Measurement, entries: u64) -> String {
     }
     let Measurement { per_second, p50_ms, p99_ms, answered, failed, .. } = measured;
     let mut line = format!("{what}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms");
-    let _ = write!(line, ", {:.0} heartbeats an entry", *answered as f64 / entries.max(1) as f64);
+    let _ = write!(line, ", {:.0} an entry", *answered as f64 / entries.max(1) as f64);
+    line.extend(measured.log_bytes_each.map(|bytes| format!(", {bytes:.1} bytes each")));
     for (kind, cores) in by_kind {
         let _ = write!(line, ", {kind} {:.1} µs", cores * 1e6 / per_second);
     }

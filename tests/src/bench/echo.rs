@@ -2,7 +2,7 @@
 
 use super::Plan;
 use super::plain_load::PlainLoad;
-use super::servers::{connect, plain_server, spawn_self};
+use super::servers::{connect, plain_server, spawn_self, tls};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use events::envelope::heartbeat::HEARTBEAT_BYTES;
@@ -17,11 +17,13 @@ const GROUP: &str = "echoes";
 
 /// Returns the load, and the responder and server that must live as long as it.
 pub async fn start(plan: &Plan, dir: &Path) -> Result<(PlainLoad, [Child; 2])> {
-    let (url, server) = plain_server(&plan.nats_server, dir, "max_pending: 67108864")?;
-    let load = PlainLoad::open(&url, plan, SUBJECT, |answer| answer.len() == HEARTBEAT_BYTES).await?;
+    let (tls, authority) = tls(plan, dir)?;
+    let (url, server) = plain_server(&plan.nats_server, dir, &format!("max_pending: 67108864\n{tls}"))?;
     let (client, responder) = (connect(&url).await?, spawn_self("--respond", &url, dir)?);
     let answers = async || Ok(client.request(SUBJECT, Bytes::new()).await.ok());
     wait::answer("the echo's responder answers", Duration::from_secs(30), answers).await?;
+    let is_echo = |answer: &[u8]| answer.len() == HEARTBEAT_BYTES;
+    let load = PlainLoad::open(&url, authority.as_deref(), plan, SUBJECT, is_echo).await?;
     Ok((load, [responder, server]))
 }
 

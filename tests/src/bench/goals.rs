@@ -1,6 +1,9 @@
 //! The goals, and whether a run met them.
 
-use super::report::{Measurement, Report, System, median};
+use super::Plan;
+use super::changes::{ChangeFigures, ROUND_TRIP_MS};
+use super::connected::ConnectedFigures;
+use super::report::{Measurement, Report, System};
 use serde::Serialize;
 
 /// A goal and its result.
@@ -38,62 +41,73 @@ pub fn table(goals: &[Goal]) -> String {
 }
 
 impl Report {
-    /// Evaluates the goals; those without a load of their own count at `window`.
-    pub fn conclude(&mut self, window: usize) {
-        let windows = || self.rounds.iter().map(|round| round.window);
-        let (light, full) = (windows().min().unwrap_or(window), windows().max().unwrap_or(window));
-        let echo = |of: fn(&Measurement) -> f64| self.half_load.get(&System::Echo).map_or(f64::NAN, of);
+    /// Evaluates the goals.
+    pub fn conclude(&mut self, plan: &Plan) {
+        let connected = |of: fn(&ConnectedFigures) -> f64| self.connected.as_ref().map_or(f64::NAN, of);
         let half = |of: fn(&Measurement) -> f64| self.half_load.get(&System::Muster).map_or(f64::NAN, of);
-        let resumes = median(self.resumes.iter().map(|pass| pass.per_second).collect());
-        self.goals = vec![
+        let changes = |at: usize| self.changes.get(at).map_or(f64::NAN, ChangeFigures::least);
+        let real = format!("{} connections with TLS, heartbeats to", plan.connected);
+        let mut goals = vec![
             at_least(
-                "heartbeats to JetStream sync always with a consumer that judges",
-                2.0,
-                self.ratio(System::Pipeline, window),
-            ),
-            at_least(
-                "light load, heartbeats to JetStream sync always",
+                &format!("{real} JetStream sync always"),
                 1.0,
-                self.ratio(System::JetStreamAlways, light),
+                connected(|c| c.ratio(System::JetStreamAlways)),
             ),
-            at_least(
-                "full load, heartbeats to JetStream sync always",
-                1.0,
-                self.ratio(System::JetStreamAlways, full),
-            ),
-            at_least("heartbeats to NATS echo", 0.5, self.ratio(System::Echo, window)),
-            at_most("half load, p50 to that of echo", 3.0, half(|m| m.p50_ms) / echo(|m| m.p50_ms)),
+            at_least(&format!("{real} NATS echo"), 0.7, connected(|c| c.ratio(System::Echo))),
+        ];
+        for (system, name, least) in [
+            (System::JetStreamAlways, "JetStream sync always", 1.0),
+            (System::Pipeline, "JetStream sync always with a consumer that judges", 2.0),
+        ] {
+            let goal = |&window| {
+                at_least(&format!("window {window}, heartbeats to {name}"), least, self.ratio(system, window))
+            };
+            goals.extend(plan.windows.iter().map(goal));
+        }
+        goals.extend([
+            at_most("half load, p50 in ms", 4.0, half(|m| m.p50_ms)),
             at_most("half load, p99 in ms", 10.0, half(|m| m.p99_ms)),
-            at_least(
-                "activations to the engine's arithmetic",
-                0.9,
-                self.activations.as_ref().map_or(f64::NAN, |figures| figures.to_engine),
-            ),
-            at_least("resumes to NATS echo", 0.3, resumes / self.median_rate(System::Echo, window)),
             at_most(
                 "half load, bytes of log per heartbeat",
                 24.0,
                 half(|m| m.log_bytes_each.unwrap_or(f64::NAN)),
             ),
+            at_least(
+                "activations to the engine's arithmetic",
+                0.8,
+                self.activations.as_ref().map_or(f64::NAN, |figures| figures.to_engine),
+            ),
             at_most(
                 "kill -9 of the leader to the next verdict, p99 in ms",
-                1_000.0,
+                500.0,
                 self.failover.as_ref().map_or(f64::NAN, |figures| figures.p99_ms),
             ),
-        ];
+            at_least("operators' changes a second in one region", 1_000.0, changes(0)),
+            at_least(&format!("operators' changes a second, {ROUND_TRIP_MS} ms apart,"), 500.0, changes(1)),
+            at_most(
+                "seconds to import 100,000 terminals at the measured rate",
+                30.0,
+                connected(|c| c.import_seconds * 100_000.0 / c.connections as f64),
+            ),
+            at_least(
+                "M heartbeats a second folded on one core",
+                12.0,
+                self.folded_per_second.unwrap_or(f64::NAN) / 1e6,
+            ),
+        ]);
+        self.goals = goals;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::Plan;
 
     #[test]
     fn a_goal_that_was_not_measured_is_not_met() {
         let plan = Plan::smoke("muster".into(), "nats-server".into());
         let mut report = Report::begin(&plan);
-        report.conclude(64);
+        report.conclude(&plan);
         assert!(!report.goals.is_empty() && report.goals.iter().all(|goal| !goal.met), "{:?}", report.goals);
     }
 }

@@ -3,11 +3,11 @@
 
 use super::Plan;
 use super::plain_load::PlainLoad;
-use super::servers::{ask_jetstream, connect, is_stored};
+use super::servers::{ask_jetstream, connect, is_stored, tls};
 use anyhow::{Context as _, Result};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::children::Child;
 use testbed::cluster::nats::spawn_server;
@@ -21,6 +21,7 @@ const SERVERS: usize = 3;
 /// Three servers of one cluster.
 pub struct Servers {
     clients: Vec<SocketAddr>,
+    authority: Option<PathBuf>,
     _running: Vec<Child>,
 }
 
@@ -31,12 +32,13 @@ impl Servers {
         let routes = clients.split_off(SERVERS);
         let all: Vec<String> = routes.iter().map(|route| format!("\"nats-route://{route}\"")).collect();
         let sync = if always { "always" } else { "2m" };
+        let (tls, authority) = tls(plan, &dir.join("js-tls"))?;
         let mut running = Vec::new();
         for number in 0..SERVERS {
             let own = dir.join(format!("{}-{number}", if always { "js-always" } else { "js-default" }));
 
             let text = format!(
-                "listen: \"{}\"\nserver_name: \"{}\"\nmax_pending: 67108864\n\
+                "listen: \"{}\"\nserver_name: \"{}\"\nmax_pending: 67108864\n{tls}\
                  jetstream {{ store_dir: \"{}\", sync_interval: {sync} }}\n\
                  cluster {{ name: \"bench\", listen: \"{}\", routes: [{}] }}\n",
                 clients[number],
@@ -47,7 +49,7 @@ impl Servers {
             );
             running.push(spawn_server(&plan.nats_server, &own, &text)?);
         }
-        Ok(Servers { clients, _running: running })
+        Ok(Servers { clients, authority, _running: running })
     }
 
     /// Creates a stream of three replicas as soon as the servers agree on a leader among them; returns the URL of the
@@ -70,7 +72,8 @@ impl Servers {
 
     /// A stream, and connections to the server that leads it.
     pub async fn load(&self, plan: &Plan) -> Result<PlainLoad> {
-        PlainLoad::open(&self.create_stream(STREAM, SUBJECT, true).await?, plan, SUBJECT, is_stored).await
+        let url = self.create_stream(STREAM, SUBJECT, true).await?;
+        PlainLoad::open(&url, self.authority.as_deref(), plan, SUBJECT, is_stored).await
     }
 }
 

@@ -12,11 +12,13 @@ use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::time::timeout;
 
 /// Workers of the load generator, the same number for every system.
 pub const WORKERS: usize = 2;
 /// Connections that are opened at the same time.
 const OPENING: usize = 32;
+const OPEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// The time limit for an answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -73,21 +75,21 @@ pub struct Answer {
     pub at: Instant,
 }
 
-/// Opens `connections` in all, shared among the workers. `connect` opens one for a worker; `inbox` names the subject of
-/// the answers to a worker's connection.
+/// Opens `connections` in all, shared among the workers. `connect` opens a worker's connection, and `inbox` names the subject
+/// of its answers.
 pub async fn open<C: Future<Output = Result<Client>>>(
     connections: usize,
-    connect: impl Fn(usize) -> C,
+    connect: impl Fn(usize, usize) -> C,
     inbox: impl Fn(usize, usize) -> String,
 ) -> Result<Vec<Worker>> {
     let mut workers = Vec::with_capacity(WORKERS);
     for worker in 0..WORKERS {
         let opening = (0..connections_of(worker, connections)).map(|number| {
-            let (connecting, inbox) = (connect(worker), inbox(worker, number));
+            let (connecting, inbox) = (connect(worker, number), inbox(worker, number));
             async move {
                 let client = connecting.await?;
                 let answers = client.subscribe(inbox).await.context("subscribing to answers")?;
-                client.flush().await.context("flushing")?;
+                timeout(OPEN_WITHIN, client.flush()).await.context("a connection does not open")??;
                 Ok::<_, anyhow::Error>((client, answers))
             }
         });
@@ -197,7 +199,7 @@ async fn windowed(
         if table.in_flight() == 0 {
             break;
         }
-        let Ok(first) = tokio::time::timeout(ANSWER_WITHIN, worker.answers.next()).await else { break };
+        let Ok(first) = timeout(ANSWER_WITHIN, worker.answers.next()).await else { break };
         table.note(first.context("the connection was closed")?);
         while let Some(Some(message)) = worker.answers.next().now_or_never() {
             table.note(message);
@@ -236,7 +238,7 @@ async fn paced(
         }
     }
     while table.in_flight() > 0 {
-        let Ok(message) = tokio::time::timeout(ANSWER_WITHIN, worker.answers.next()).await else { break };
+        let Ok(message) = timeout(ANSWER_WITHIN, worker.answers.next()).await else { break };
         table.note(message.context("the connection was closed")?);
     }
     Ok((worker, table.close(began)))

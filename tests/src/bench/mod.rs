@@ -9,8 +9,10 @@
 //!   stage.rs       (c) three `muster node`s, real TLS              │
 //!   terminals.rs       sealed requests, answers opened            ─┘
 //!   activations.rs, heartbeats.rs, failover.rs   what is asked of (c)
+//!   connected.rs   (a), (b) and (c) with a connection and TLS for each terminal
+//!   changes.rs     operators' changes, in one region and between regions
 //!   servers.rs, plain_load.rs   what (a), (b) and (d) share
-//!   processes.rs   CPU by process      log_bytes.rs   what a heartbeat leaves on a disk
+//!   processes.rs   CPU and memory by process      log_bytes.rs   what a heartbeat leaves on a disk
 //!   open_files.rs  how many connections are possible
 //!   report.rs      one JSON document, or a table for people; goals.rs: what was to be reached; machine.rs: on what
 //!   alone.rs       (c) without the others, for whoever profiles it: `muster-bench alone`
@@ -30,6 +32,8 @@ mod activations;
 pub mod age;
 pub mod alone;
 pub mod back_test;
+mod changes;
+mod connected;
 pub mod detection;
 mod echo;
 mod engines;
@@ -61,7 +65,7 @@ pub use report::Report;
 use anyhow::{Context as _, Result};
 use load::Pace;
 use report::{Round, System};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The size of the measurement.
@@ -72,6 +76,12 @@ pub struct Plan {
     pub terminals: u32,
     /// NATS connections over which the terminals speak, the same number for every system.
     pub connections: usize,
+    /// Each terminal has its own connection with TLS, and logs in at the gate.
+    pub gate: bool,
+    /// Terminals of [`Part::Connected`].
+    pub connected: u32,
+    /// What is measured; everything if there is none.
+    pub only: Vec<Part>,
     pub windows: Vec<usize>,
     pub rounds: usize,
     /// How long each measurement sends.
@@ -88,6 +98,19 @@ pub struct Plan {
     pub smoke: bool,
 }
 
+/// A part of the benchmark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Part {
+    /// Heartbeats with a connection and TLS for each terminal, and the import
+    Connected,
+    /// Heartbeats over a few connections, activations, resumes and fail-over
+    Windows,
+    /// Operators' changes
+    Changes,
+    /// History folded again
+    Fold,
+}
+
 /// The folder for a run's files, relative to the working directory.
 const RUNS_FOLDER: &str = ".dev";
 /// The window for which the goals are defined.
@@ -101,6 +124,9 @@ impl Plan {
             nats_server,
             terminals: 4_000,
             connections: load::WORKERS,
+            gate: false,
+            connected: 10_000,
+            only: Vec::new(),
             windows: vec![64, GOAL_WINDOW, 8192],
             rounds: 3,
             measure_for: Duration::from_secs(3),
@@ -118,6 +144,7 @@ impl Plan {
         Plan {
             terminals: 48,
             connections: 10,
+            connected: 20,
             windows: vec![64],
             rounds: 1,
             measure_for: Duration::from_millis(300),
@@ -130,6 +157,12 @@ impl Plan {
         }
     }
 
+    /// This plan with the terminals of [`Part::Connected`].
+    #[must_use]
+    pub fn through_the_gate(&self) -> Self {
+        Plan { gate: true, terminals: self.connected, connections: self.connected as usize, ..self.clone() }
+    }
+
     /// The window of this plan for the goals.
     fn goal_window(&self) -> usize {
         if self.windows.contains(&GOAL_WINDOW) { GOAL_WINDOW } else { self.windows[0] }
@@ -138,11 +171,29 @@ impl Plan {
 
 /// Measures everything. `say` reports the progress.
 pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
-    let dir = own_folder()?;
     let mut report = Report::begin(plan);
+    let has = |part| plan.only.is_empty() || plan.only.contains(&part);
+    if has(Part::Connected) {
+        report.connected = Some(connected::measure(plan, own_folder()?.path(), say).await?);
+    }
+    if has(Part::Windows) {
+        windows(plan, own_folder()?.path(), &mut report, say).await?;
+    }
+    if has(Part::Changes) {
+        say("operators' changes");
+        report.changes = changes::measure(plan, own_folder()?.path()).await?;
+    }
+    if has(Part::Fold) {
+        say("folding a log");
+        report.folded_per_second = Some(replay::fold_rate(plan, own_folder()?.path())?);
+    }
+    report.conclude(plan);
+    Ok(report)
+}
 
+async fn windows(plan: &Plan, dir: &Path, report: &mut Report, say: &dyn Fn(&str)) -> Result<()> {
     say(&format!("burning {} terminals and starting three nodes", plan.terminals));
-    let mut stage = stage::Stage::set_up(plan, dir.path()).await?;
+    let mut stage = stage::Stage::set_up(plan, dir).await?;
     say("activations, and P-384 arithmetic before and after");
     let before = engines::measure(plan.engine_for);
     let activations = activations::activate(&mut stage).await?;
@@ -151,12 +202,12 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
     report.resumes = activations::resume(&mut stage, plan.resume_passes).await?;
 
     say("starting the servers that it is compared with");
-    let (mut echo, echo_processes) = echo::start(plan, &dir.path().join("echo")).await?;
-    let default_servers = jetstream::Servers::start(plan, dir.path(), false)?;
-    let always_servers = jetstream::Servers::start(plan, dir.path(), true)?;
+    let (mut echo, echo_processes) = echo::start(plan, &dir.join("echo")).await?;
+    let default_servers = jetstream::Servers::start(plan, dir, false)?;
+    let always_servers = jetstream::Servers::start(plan, dir, true)?;
     let mut default = default_servers.load(plan).await?;
     let mut always = always_servers.load(plan).await?;
-    let mut pipeline = pipeline::Pipeline::start(&always_servers, plan, &dir.path().join("pipeline")).await?;
+    let mut pipeline = pipeline::Pipeline::start(&always_servers, plan, &dir.join("pipeline")).await?;
     for number in 1..=plan.rounds {
         for &window in &plan.windows {
             say(&format!("round {number} of {}, window {window}", plan.rounds));
@@ -179,8 +230,7 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
 
     say(&format!("killing the leader {} times", plan.kills));
     report.failover = Some(failover::measure(&mut stage, plan.kills).await?);
-    report.conclude(window);
-    Ok(report)
+    Ok(())
 }
 
 fn own_folder() -> Result<tempfile::TempDir> {

@@ -10,9 +10,9 @@ const SYSTEMS: usize = 5;
 /// What it opens besides.
 const OTHER_FILES: usize = 256;
 
-/// Refuses a plan with more connections than terminals or than this process may open. It first raises its own limit
-/// as far as it may; the servers inherit that.
-pub fn check(plan: &Plan) -> Result<()> {
+/// Refuses a plan with more connections than terminals or than this process may open, and lets no more terminals connect
+/// through the gate than that. It first raises its own limit as far as it may; the servers inherit that.
+pub fn check(plan: &mut Plan) -> Result<()> {
     let (connections, terminals) = (plan.connections, plan.terminals as usize);
     ensure!(connections >= WORKERS, "--connections must be at least {WORKERS}");
     ensure!(
@@ -28,6 +28,7 @@ pub fn check(plan: &Plan) -> Result<()> {
         connections <= most,
         "--connections {connections} is too much: the limit of {allowed} open files (`ulimit -Hn`) allows {most}"
     );
+    plan.connected = plan.connected.min(u32::try_from(allowed - OTHER_FILES).unwrap_or(u32::MAX));
     Ok(())
 }
 
@@ -41,7 +42,7 @@ mod tests {
 
     fn refusal(connections: usize, terminals: u32) -> String {
         let plan = Plan::full("muster".into(), "nats-server".into());
-        check(&Plan { connections, terminals, ..plan }).unwrap_err().to_string()
+        check(&mut Plan { connections, terminals, ..plan }).unwrap_err().to_string()
     }
 
     #[test]

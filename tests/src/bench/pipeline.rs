@@ -53,7 +53,7 @@ impl Pipeline {
     pub async fn start(servers: &Servers, plan: &Plan, dir: &Path) -> Result<Self> {
         let url = servers.create_stream(STREAM, &format!("{SUBJECT}.>"), false).await?;
         let inbox = |worker, connection| format!("{INBOX}.{worker}.{connection}.>");
-        let workers = open(plan.connections, |_| connect(&url), inbox).await?;
+        let workers = open(plan.connections, |_, _| connect(&url), inbox).await?;
         let judge = spawn_self("--judge", &url, dir)?;
         let fleets = (0..WORKERS).map(|worker| Fleet::new(worker, plan)).collect();
         let mut pipeline = Pipeline { workers, fleets, _judge: judge };

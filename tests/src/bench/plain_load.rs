@@ -2,15 +2,18 @@
 
 use super::Plan;
 use super::load::{Pace, Request, WORKERS, Worker, connections_of, open, send};
+use super::processes::MemoryMark;
 use super::report::Measurement;
-use super::servers::connect;
+use super::servers::connect_terminal;
 use anyhow::Result;
-use async_nats::Subject;
+use async_nats::{ConnectOptions, Subject};
 use bytes::Bytes;
 use events::envelope::heartbeat::HEARTBEAT_BYTES;
+use std::path::Path;
 use std::sync::Arc;
 
 pub struct PlainLoad {
+    pub before_connections: MemoryMark,
     workers: Vec<Worker>,
     subject: Subject,
     is_good: fn(&[u8]) -> bool,
@@ -18,10 +21,18 @@ pub struct PlainLoad {
 
 impl PlainLoad {
     /// `is_good` checks each answer.
-    pub async fn open(url: &str, plan: &Plan, subject: &str, is_good: fn(&[u8]) -> bool) -> Result<Self> {
+    pub async fn open(
+        url: &str,
+        authority: Option<&Path>,
+        plan: &Plan,
+        subject: &str,
+        is_good: fn(&[u8]) -> bool,
+    ) -> Result<Self> {
         let inbox = |worker, connection| format!("answers.{worker}.{connection}.*");
+        let connect = |_, _| connect_terminal(ConnectOptions::new(), url, authority);
         Ok(PlainLoad {
-            workers: open(plan.connections, |_| connect(url), inbox).await?,
+            before_connections: MemoryMark::now(),
+            workers: open(plan.connections, connect, inbox).await?,
             subject: subject.into(),
             is_good,
         })

@@ -1,10 +1,11 @@
-//! Measures CPU time by process, from the kernel.
+//! Measures CPU time and memory by process, from the kernel.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 /// The kernel counts in hundredths of a second on every platform that muster runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
+const GENERATOR: &str = "load generator";
 
 /// The CPU time of this process and its children at one moment.
 pub struct CpuMark {
@@ -15,14 +16,14 @@ pub struct CpuMark {
 impl CpuMark {
     #[must_use]
     pub fn now() -> Self {
-        CpuMark { at: Instant::now(), seconds: by_name() }
+        CpuMark { at: Instant::now(), seconds: by_name(cpu_seconds) }
     }
 
     /// The cores used since, by process, without those that used almost nothing.
     #[must_use]
     pub fn cores_since(&self) -> BTreeMap<String, f64> {
         let elapsed = self.at.elapsed().as_secs_f64();
-        let used = by_name().into_iter().map(|(name, seconds)| {
+        let used = by_name(cpu_seconds).into_iter().map(|(name, seconds)| {
             let before = self.seconds.get(&name).copied().unwrap_or(0.0);
             (name, (seconds - before) / elapsed)
         });
@@ -30,29 +31,56 @@ impl CpuMark {
     }
 }
 
-fn by_name() -> BTreeMap<String, f64> {
+/// The resident memory of this process's children at one moment.
+#[derive(Clone)]
+pub struct MemoryMark(BTreeMap<String, f64>);
+
+impl MemoryMark {
+    #[must_use]
+    pub fn now() -> Self {
+        MemoryMark(by_name(resident_kib))
+    }
+
+    /// The growth since, in KiB for each of `connections`, by process.
+    #[must_use]
+    pub fn kib_each(&self, connections: usize) -> BTreeMap<String, f64> {
+        let servers = by_name(resident_kib).into_iter().filter(|(name, _)| name != GENERATOR);
+        let each = servers.filter_map(|(name, kib)| {
+            let grown = kib - self.0.get(&name)?;
+            Some((name, grown / connections as f64))
+        });
+        each.collect()
+    }
+}
+
+fn by_name(measure: fn(u32) -> Option<f64>) -> BTreeMap<String, f64> {
     let own = std::process::id();
     let mut found = BTreeMap::new();
     let Ok(processes) = std::fs::read_dir("/proc") else { return found };
     for pid in processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()) {
-        if let Some((parent, seconds)) = stat(pid)
-            && (pid == own || parent == own)
-        {
-            let name = if pid == own { "load generator".to_owned() } else { name_of(pid) };
-            *found.entry(name).or_default() += seconds;
+        if pid == own || stat(pid, 1) == Some(f64::from(own)) {
+            let name = if pid == own { GENERATOR.to_owned() } else { name_of(pid) };
+            *found.entry(name).or_default() += measure(pid).unwrap_or(0.0);
         }
     }
     found
 }
 
-/// Parent, and seconds of CPU in user and kernel.
-fn stat(pid: u32) -> Option<(u32, f64)> {
+/// In user and kernel.
+fn cpu_seconds(pid: u32) -> Option<f64> {
+    Some((stat(pid, 11)? + stat(pid, 12)?) / TICKS_PER_SECOND)
+}
+
+fn resident_kib(pid: u32) -> Option<f64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse().ok()
+}
+
+/// A field of `/proc/PID/stat`, counted after the name: 1 is the parent.
+fn stat(pid: u32, field: usize) -> Option<f64> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name is in brackets and may contain any character.
-    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-    let parent = fields.get(1)?.parse().ok()?;
-    let ticks: f64 = [11, 12].iter().filter_map(|&at| fields.get(at)?.parse::<f64>().ok()).sum();
-    Some((parent, ticks / TICKS_PER_SECOND))
+    text.rsplit_once(')')?.1.split_whitespace().nth(field)?.parse().ok()
 }
 
 /// `node 2`, `nats-server echo`: the program, and the folder that tells it from others of its kind.
@@ -73,8 +101,8 @@ fn name_of(pid: u32) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn our_own_time_is_counted() {
-        let used = super::by_name();
-        assert!(used.contains_key("load generator"), "{used:?}");
+    fn our_own_memory_is_counted() {
+        let used = super::by_name(super::resident_kib);
+        assert!(used["load generator"] > 0.0, "{used:?}");
     }
 }

@@ -1,6 +1,8 @@
 //! The report: one JSON document, or a table for people. It also says which goals were met.
 
 use super::Plan;
+use super::changes::ChangeFigures;
+use super::connected::ConnectedFigures;
 use super::goals::{self, Goal};
 use super::load::Run;
 use super::machine::Machine;
@@ -20,13 +22,13 @@ pub enum System {
 }
 
 impl System {
-    const fn name(self) -> &'static str {
+    pub(super) const fn name(self) -> &'static str {
         match self {
             System::Echo => "NATS echo",
             System::JetStreamDefault => "JetStream R3, default sync",
             System::JetStreamAlways => "JetStream R3, sync always",
             System::Pipeline => "the same, opened, judged, answered",
-            System::Muster => "muster heartbeats",
+            System::Muster => "muster",
         }
     }
 }
@@ -141,6 +143,10 @@ pub struct Report {
     /// Half of muster's median rate at the goals' window, sent steadily.
     pub half_load: BTreeMap<System, Measurement>,
     pub failover: Option<FailoverFigures>,
+    pub connected: Option<ConnectedFigures>,
+    pub changes: Vec<ChangeFigures>,
+    /// Heartbeats that one core folds, with 100,000 devices.
+    pub folded_per_second: Option<f64>,
     pub goals: Vec<Goal>,
 }
 
@@ -159,6 +165,9 @@ impl Report {
             rounds: Vec::new(),
             half_load: BTreeMap::new(),
             failover: None,
+            connected: None,
+            changes: Vec::new(),
+            folded_per_second: None,
             goals: Vec::new(),
         }
     }
@@ -193,20 +202,39 @@ impl Report {
     /// The report as a table.
     #[must_use]
     pub fn table(&self) -> String {
-        let mut text = format!(
-            "{}; {} terminals, {} connections, payload {} bytes{}\n\n",
-            self.machine,
-            self.terminals,
-            self.connections,
-            self.payload_bytes,
-            if self.smoke { "; a smoke run shows nothing about speed" } else { "" },
+        let smoke = if self.smoke { "; a smoke run shows nothing about speed" } else { "" };
+        let mut text = format!("{}; payload {} bytes{smoke}\n\n", self.machine, self.payload_bytes);
+        text.extend(self.connected.as_ref().map(ConnectedFigures::table));
+        if !self.rounds.is_empty() {
+            self.windows(&mut text);
+        }
+        for ChangeFigures { round_trip_ms, at_leader, at_follower } in &self.changes {
+            for (node, Measurement { per_second, p99_ms, cpu_cores, .. }) in
+                [("the leader", at_leader), ("a follower", at_follower)]
+            {
+                let _ = writeln!(
+                    text,
+                    "changes at {node}, {round_trip_ms} ms between nodes: {per_second:.0} per second, p99 {p99_ms:.0} ms; {}",
+                    by_process(cpu_cores)
+                );
+            }
+        }
+        self.failures(&mut text);
+        text + &goals::table(&self.goals)
+    }
+
+    fn windows(&self, text: &mut String) {
+        let _ = writeln!(
+            text,
+            "{} terminals over {} connections without TLS:\n",
+            self.terminals, self.connections
         );
         let windows: BTreeSet<usize> = self.rounds.iter().map(|round| round.window).collect();
         text.push_str("| window | what | per second | p50 ms | p99 ms | muster to it | log bytes each | cores used |\n|---|---|---|---|---|---|---|---|\n");
         for &window in &windows {
             let rounds = self.rounds.iter().filter(|round| round.window == window);
             let systems: BTreeSet<System> = rounds.flat_map(|round| round.systems.keys().copied()).collect();
-            systems.into_iter().for_each(|system| self.line(&mut text, window, system));
+            systems.into_iter().for_each(|system| self.line(text, window, system));
         }
         for (system, measured) in &self.half_load {
             let _ = writeln!(
@@ -217,7 +245,7 @@ impl Report {
                 measured.p50_ms,
                 measured.p99_ms,
                 measured.log_bytes_each.map_or_else(String::new, |bytes| format!("{bytes:.1}")),
-                cores(&measured.cpu_cores)
+                by_process(&measured.cpu_cores)
             );
         }
         text.push_str("\n| P-384 engine | ECDH µs | verify µs | sign µs | activations' arithmetic per second, all cores |\n|---|---|---|---|---|\n");
@@ -235,7 +263,7 @@ impl Report {
                 text,
                 "activations: {:.0} per second, {to_engine:.2} of the arithmetic; {}",
                 measured.per_second,
-                cores(&measured.cpu_cores)
+                by_process(&measured.cpu_cores)
             );
         }
         for pass in &self.resumes {
@@ -244,7 +272,7 @@ impl Report {
                 "resumes: {:.0} per second, p99 {:.1} ms; {}",
                 pass.per_second,
                 pass.p99_ms,
-                cores(&pass.cpu_cores)
+                by_process(&pass.cpu_cores)
             );
         }
         if let Some(figures) = &self.failover {
@@ -254,8 +282,6 @@ impl Report {
                 figures.kills, figures.p50_ms, figures.p99_ms
             );
         }
-        self.failures(&mut text);
-        text + &goals::table(&self.goals)
     }
 
     fn line(&self, text: &mut String, window: usize, system: System) {
@@ -267,7 +293,7 @@ impl Report {
         };
         let bytes = of(|m| m.log_bytes_each.unwrap_or(f64::NAN));
         let last = self.rounds.iter().rev().find(|round| round.window == window);
-        let cpu = last.and_then(|round| round.systems.get(&system)).map(|m| cores(&m.cpu_cores));
+        let cpu = last.and_then(|round| round.systems.get(&system)).map(|m| by_process(&m.cpu_cores));
         let _ = writeln!(
             text,
             "| {window} | {} | {:.0} | {:.2} | {:.2} | {ratio} | {} | {} |",
@@ -289,7 +315,13 @@ impl Report {
         let resumes = self.resumes.iter().map(|m| ("resumes".to_owned(), System::Muster, m));
         let activations =
             self.activations.iter().map(|a| ("activations".to_owned(), System::Muster, &a.measured));
-        for (what, system, measured) in activations.chain(resumes).chain(rounds).chain(half) {
+        let connected = self.connected.iter().flat_map(|figures| &figures.systems);
+        let connected =
+            connected.flat_map(|(s, all)| all.rounds.iter().map(|m| ("connected".to_owned(), *s, m)));
+        let changes = self.changes.iter().flat_map(|figures| [&figures.at_leader, &figures.at_follower]);
+        let changes = changes.map(|m| ("changes".to_owned(), System::Muster, m));
+        let all = connected.chain(activations).chain(resumes).chain(rounds).chain(half).chain(changes);
+        for (what, system, measured) in all {
             for (why, count) in &measured.failed {
                 let _ =
                     writeln!(text, "{what}, {}: {count} of {} failed: {why}", system.name(), measured.sent);
@@ -298,8 +330,8 @@ impl Report {
     }
 }
 
-fn cores(by_process: &BTreeMap<String, f64>) -> String {
-    by_process.iter().map(|(name, cores)| format!("{name} {cores:.2}")).collect::<Vec<_>>().join(", ")
+pub(super) fn by_process(figures: &BTreeMap<String, f64>) -> String {
+    figures.iter().map(|(name, figure)| format!("{name} {figure:.2}")).collect::<Vec<_>>().join(", ")
 }
 
 pub fn millis(duration: Duration) -> f64 {

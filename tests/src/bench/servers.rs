@@ -1,12 +1,14 @@
 //! Starts and asks the servers with which muster is compared.
 
+use super::Plan;
 use anyhow::{Context as _, Result, bail};
-use async_nats::Client;
+use async_nats::{Client, ConnectOptions};
 use serde_json::Value;
-use std::path::Path;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 use testbed::children::{Child, spawn};
-use testbed::cluster::nats::spawn_server;
+use testbed::cluster::nats::{Certified, certify, spawn_server};
 use testbed::ports;
 
 /// A nats-server without users, with these settings. Returns its URL, too.
@@ -18,6 +20,36 @@ pub fn plain_server(binary: &Path, dir: &Path, settings: &str) -> Result<(String
     ))
 }
 
+/// With `plan.gate`, terminals reach every system over TLS. Returns the settings for its servers, and the file of their authority.
+/// Other clients may connect without TLS, which nodes do not.
+pub fn tls(plan: &Plan, dir: &Path) -> Result<(String, Option<PathBuf>)> {
+    if !plan.gate {
+        return Ok((String::new(), None));
+    }
+    let Certified { authority, server } =
+        certify(&absolute(dir)?, (Ipv4Addr::LOCALHOST, 0).into(), u32::MAX)?;
+    let (certificate, key) = (server.certificate.display(), server.key.display());
+    let settings = format!(
+        "tls {{ cert_file: \"{certificate}\", key_file: \"{key}\", timeout: 5 }}\nallow_non_tls: true\n"
+    );
+    Ok((settings, Some(authority)))
+}
+
+/// Connects a terminal of the load generator; with `authority` over TLS, and with small buffers, since there are thousands.
+pub async fn connect_terminal(
+    options: ConnectOptions,
+    url: &str,
+    authority: Option<&Path>,
+) -> Result<Client> {
+    let options = match authority {
+        Some(file) => {
+            options.add_root_certificates(file.to_owned()).require_tls(true).read_buffer_capacity(1024)
+        }
+        None => options,
+    };
+    options.retry_on_initial_connect().connect(url).await.with_context(|| format!("connecting to {url}"))
+}
+
 /// Runs this program once more, as a client of the server at `url`.
 pub fn spawn_self(flag: &str, url: &str, dir: &Path) -> Result<Child> {
     control::files::create_dir(dir)?;
@@ -27,7 +59,7 @@ pub fn spawn_self(flag: &str, url: &str, dir: &Path) -> Result<Child> {
 }
 
 pub async fn connect(url: &str) -> Result<Client> {
-    let options = async_nats::ConnectOptions::new().retry_on_initial_connect().max_reconnects(None);
+    let options = ConnectOptions::new().retry_on_initial_connect().max_reconnects(None);
     let client = options.connect(url).await.with_context(|| format!("connecting to {url}"))?;
     client.flush().await.with_context(|| format!("connecting to {url}"))?;
     Ok(client)

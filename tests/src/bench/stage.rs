@@ -2,17 +2,21 @@
 
 use super::Plan;
 use super::load::{Pace, WORKERS, Worker, connections_of, open, send};
+use super::processes::MemoryMark;
+use super::servers::connect_terminal;
 use super::terminals::Terminal;
 use anyhow::{Context as _, Result};
+use async_nats::ConnectOptions;
 use events::envelope::Ticket;
 use events::envelope::ticket::encode_hello;
+use events::ids::GATE;
 use nodes::bus::subject::UpKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use testbed::attacker::ScriptedTerminal;
 use testbed::cluster::members::DevCluster;
-use testbed::cluster::nats::{NatsServer, connect};
+use testbed::cluster::nats::{NatsServer, User};
 use testbed::cluster::sales::{import, issue_codes};
 use testbed::cluster::{LocalCluster, LocalPlan, sources};
 use testbed::factory::burn;
@@ -20,6 +24,8 @@ use testbed::wait;
 
 /// The shortest interval that a cluster may grant. Nodes enforce it, and there are enough terminals to respect it.
 const HEARTBEAT_MILLIS: u32 = 100;
+/// Logins are not measured here, so the server need not pace them.
+const LOGINS_PER_SECOND: u32 = 100_000;
 const TICKET_WITHIN: Duration = Duration::from_secs(30);
 const HELLO_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
@@ -28,38 +34,58 @@ pub struct Stage {
     /// By worker.
     pub terminals: Vec<Vec<Terminal>>,
     pub workers: Vec<Worker>,
+    pub before_connections: MemoryMark,
+    /// How long the import of all terminals took.
+    pub import: Duration,
     _nats: NatsServer,
 }
 
 impl Stage {
     /// Each worker is a source. The terminals use the workers in turn, and those of a worker its connections in turn.
+    /// With `plan.gate` each terminal logs in by itself instead.
     pub async fn set_up(plan: &Plan, dir: &Path) -> Result<Self> {
         let names = (0..WORKERS).map(|worker| format!("b{worker}"));
         let users: Vec<_> = names.map(|name| sources::crowd_user(&name, &name)).collect();
         let local = LocalCluster::start(LocalPlan {
             users: &users,
-            gate: false,
+            gate: plan.gate,
+            tls_logins_per_second: plan.gate.then_some(LOGINS_PER_SECOND),
             rules: plan.rules,
             heartbeat_millis: HEARTBEAT_MILLIS,
             ..LocalPlan::new(&plan.muster, &plan.nats_server, dir, 3)
         });
         let LocalCluster { nodes: cluster, nats, public, .. } = local.await?;
         let burned = burn(dir, &public, plan.terminals, &|_| {}).await?;
+        let began = Instant::now();
         import(&cluster.api, &burned).await?;
+        let import = began.elapsed();
         let codes = issue_codes(&cluster.api, dir, plan.terminals).await?;
         cluster.settle().await?;
 
-        let (url, inbox) =
-            (nats.url(), |worker: usize, connection| format!("*.{}.{connection}.>", users[worker].name));
-        let workers = open(plan.connections, |worker| connect(&url, &users[worker]), inbox).await?;
+        let source = |worker: usize| if plan.gate { GATE } else { users[worker].name.as_str() };
         let mut terminals: Vec<Vec<Terminal>> = users.iter().map(|_| Vec::new()).collect();
         for ((terminal, code), worker) in burned.terminals.iter().zip(codes).zip((0..WORKERS).cycle()) {
             let mut scripted = ScriptedTerminal::open(terminal, &burned.lot_firmware, &public)?;
             scripted.code = Some(code.parse()?);
             let over = terminals[worker].len() % connections_of(worker, plan.connections);
-            terminals[worker].push(Terminal::new(scripted, &users[worker].name, over));
+            terminals[worker].push(Terminal::new(scripted, source(worker), over));
         }
-        Ok(Stage { cluster, terminals, workers, _nats: nats })
+
+        let (url, before_connections) = (nats.url(), MemoryMark::now());
+        let connect = |worker: usize, number: usize| {
+            let User { name, password, .. } = users[worker].clone();
+            let options = match plan.gate {
+                true => terminals[worker][number].scripted.login().options(),
+                false => ConnectOptions::with_user_and_password(name, password),
+            };
+            connect_terminal(options, &url, nats.authority.as_deref())
+        };
+        let inbox = |worker: usize, number: usize| match plan.gate {
+            true => format!("_INBOX_{}.>", terminals[worker][number].scripted.device),
+            false => format!("*.{}.{number}.>", source(worker)),
+        };
+        let workers = open(plan.connections, connect, inbox).await?;
+        Ok(Stage { cluster, terminals, workers, before_connections, import, _nats: nats })
     }
 
     /// A ticket, which is the same for all terminals. Nodes may not listen yet, or have no leader for a moment.

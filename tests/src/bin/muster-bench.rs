@@ -12,11 +12,11 @@ use tests::bench::age::{self, AgePlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
-use tests::bench::{Plan, alone, back_test, check_connections, detection, judge, replay, respond, run};
+use tests::bench::{Part, Plan, alone, back_test, check_connections, detection, judge, replay, respond, run};
 
 /// Compare muster with a NATS echo and JetStream R3, on this machine, in one interleaved run.
 ///
-/// Takes about five minutes and all cores; other load on the machine makes the results less exact. Exit code 0 means
+/// Takes about ten minutes and all cores; other load on the machine makes the results less exact. Exit code 0 means
 /// that it ran, not that the goals were met; the report shows those.
 #[derive(Parser)]
 struct Arguments {
@@ -39,6 +39,12 @@ struct Arguments {
     /// NATS connections over which the terminals speak, at most one for each; every system gets as many [default: 2]
     #[arg(long, value_name = "N")]
     connections: Option<usize>,
+    /// Terminals of the part `connected`; at most as many as there may be open files [default: 10000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
+    connected: Option<u32>,
+    /// Only these parts
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    only: Vec<Part>,
     /// Run as the echo's responder (this program starts it itself)
     #[arg(long, hide = true, value_name = "URL")]
     respond: Option<String>,
@@ -98,8 +104,12 @@ enum Command {
     /// Measure restart, upgrade, proofs, replay, verification and backup on one fleet with 1, 10 and 100 times the history;
     /// needs 5 GB of disk
     Age(Age),
-    /// Measure muster alone, at one window: rate, latency, and CPU time per heartbeat; for profiling
-    Alone,
+    /// Measure muster alone: rate, latency, and CPU time per heartbeat; for profiling
+    Alone {
+        /// With a connection and TLS for each terminal
+        #[arg(long)]
+        gate: bool,
+    },
 }
 
 #[derive(Args)]
@@ -208,7 +218,10 @@ async fn main() -> Result<()> {
             };
             show(json, &logins::run(&plan, &say).await?, |report| report.text())
         }
-        Some(Command::Alone) => alone::run(&plan_of(&arguments)?, &say).await,
+        Some(Command::Alone { gate: false }) => alone::run(&plan_of(&arguments)?, &say).await,
+        Some(Command::Alone { gate: true }) => {
+            alone::run(&plan_of(&arguments)?.through_the_gate(), &say).await
+        }
     }
 }
 
@@ -262,7 +275,9 @@ fn plan_of(arguments: &Arguments) -> Result<Plan> {
     plan.kills = arguments.kills.unwrap_or(plan.kills);
     plan.terminals = arguments.terminals.unwrap_or(plan.terminals).max(2);
     plan.connections = arguments.connections.unwrap_or(plan.connections);
-    check_connections(&plan)?;
+    plan.connected = arguments.connected.unwrap_or(plan.connected);
+    plan.only.clone_from(&arguments.only);
+    check_connections(&mut plan)?;
     if !arguments.windows.is_empty() {
         plan.windows.clone_from(&arguments.windows);
     }

@@ -83,7 +83,7 @@ fn message(row: &HeartbeatRow, stamp: u64) -> Bytes {
 }
 
 async fn publish(url: &str, messages: Vec<Bytes>) -> Result<usize> {
-    let mut workers = open(WORKERS, |_| connect(url), |worker, _| format!("{ANSWERS}.{worker}.*")).await?;
+    let mut workers = open(WORKERS, |_, _| connect(url), |worker, _| format!("{ANSWERS}.{worker}.*")).await?;
     let mut lists = vec![Arc::default(); WORKERS];
     let subject = Subject::from(SUBJECT);
     let share = messages.len().div_ceil(WORKERS).max(1);

@@ -23,7 +23,7 @@ use crate::generated::make_log;
 use anyhow::{Context as _, Result};
 use control::offline::read_keyring;
 use report::SizeFigures;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The size of the measurement.
 #[derive(Clone, Debug)]
@@ -67,6 +67,15 @@ impl ReplayPlan {
             ..ReplayPlan::full(muster, nats_server)
         }
     }
+}
+
+/// Heartbeats a second of CPU time that one core folds, with 100,000 devices.
+pub(super) fn fold_rate(plan: &super::Plan, dir: &Path) -> Result<f64> {
+    let (devices, heartbeats) = if plan.smoke { (50, 2_000) } else { (100_000, 10_000_000) };
+    let flags = format!("--devices {devices} --heartbeats {heartbeats} --batch 256");
+    let log = make_log(&plan.muster, &dir.join("data"), &flags)?;
+    let rates = (0..plan.rounds).map(|_| Ok(fold::measure(&log, 1)?.heartbeats_per_cpu_second));
+    Ok(super::report::median(rates.collect::<Result<_>>()?))
 }
 
 /// Measures everything. `say` reports the progress.

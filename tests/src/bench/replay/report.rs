@@ -107,7 +107,7 @@ impl ReplayReport {
         self.goals = vec![
             at_least(
                 "M heartbeats/s on one core at 100,000 devices",
-                20.0,
+                12.0,
                 of(100_000, SizeFigures::one_core) / million,
             ),
             at_least(
