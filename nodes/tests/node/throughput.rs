@@ -1,6 +1,7 @@
 //! How many batches without effect three members commit, to know what the rest stands on.
 
 use crate::support::PATIENCE;
+use crate::support::faulty::FaultyDisk;
 use crate::support::members::{Members, lot, lot_created, steady_timers};
 use crate::whole::House;
 use events::batch::{Batch, BatchId};
@@ -10,6 +11,7 @@ use futures::future::join_all;
 use nodes::node::core::Core;
 use nodes::proposer::Proposer;
 use projector::{Outcome, Projector};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Proposers at one time.
@@ -99,6 +101,25 @@ async fn many_changes_of_operators_are_in_flight_and_each_is_applied_once() {
     members.all_applied(last).await;
     let lots = |fold: &Projector| (0..CHANGES).filter(|number| fold.lot(&lot(*number)).is_some()).count();
     assert_eq!(members.core(leader).projector().read(lots), CHANGES as usize);
+}
+
+/// A follower syncs each message with entries before it gets the next one, so its syncs count the messages too.
+#[tokio::test]
+async fn entries_that_wait_share_their_fsyncs_and_their_messages_to_each_peer() {
+    const ENTRIES: u64 = 100;
+    let disks = [1, 2, 3].map(|node| (node, FaultyDisk::default()));
+    let of_members = disks.iter().map(|(node, disk)| (*node, Arc::new(disk.clone()) as _));
+    let members = Members::start_on(steady_timers(), of_members.collect()).await;
+    let leader = members.leader().await;
+    let before = disks.each_ref().map(|(_, disk)| disk.syncs());
+
+    let proposer = members.core(leader).proposer();
+    let committed = join_all((1..=ENTRIES).map(|boot| proposer.propose(batch(leader, boot, 1)))).await;
+    members.all_applied(committed.into_iter().map(|outcomes| outcomes.unwrap().index).max().unwrap()).await;
+    for ((node, disk), before) in disks.iter().zip(before) {
+        let syncs = disk.syncs() - before;
+        assert!(syncs <= ENTRIES / 4, "node {node} synced {syncs} times");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
