@@ -2,7 +2,7 @@
 //!
 //! The systems run one after the other, because the load generator may not have enough open files for all of them.
 
-use super::load::Pace;
+use super::load::{Pace, close};
 use super::processes::MemoryMark;
 use super::report::{Measurement, System, by_process, median};
 use super::stage::Stage;
@@ -42,6 +42,7 @@ pub async fn measure(plan: &Plan, dir: &Path, say: &dyn Fn(&str)) -> Result<Conn
     activations::activate(&mut stage).await?;
     let send = async || heartbeats::measure(&mut stage, plan, pace).await;
     systems.insert(System::Muster, SystemFigures { kib_after_login, ..rounds(plan, &memory, send).await? });
+    close(&mut stage.workers).await?;
     drop(stage);
 
     say(&format!("{connections} connections to JetStream"));
@@ -52,12 +53,14 @@ pub async fn measure(plan: &Plan, dir: &Path, say: &dyn Fn(&str)) -> Result<Conn
         System::JetStreamAlways,
         rounds(plan, &memory, async || load.measure(plan, pace).await).await?,
     );
-    drop((load, servers));
+    close(&mut load.workers).await?;
+    drop(servers);
 
     say(&format!("{connections} connections to the echo"));
     let (mut load, _processes) = echo::start(plan, &dir.join("echo")).await?;
     let memory = load.before_connections.clone();
     systems.insert(System::Echo, rounds(plan, &memory, async || load.measure(plan, pace).await).await?);
+    close(&mut load.workers).await?;
     Ok(ConnectedFigures { connections, window, systems, import_seconds })
 }
 

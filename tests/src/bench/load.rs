@@ -100,6 +100,16 @@ pub async fn open<C: Future<Output = Result<Client>>>(
     Ok(workers)
 }
 
+/// Closes all connections while their server runs. Without it they would try to connect again for ever, and take open files and CPU
+/// from the next system.
+pub async fn close(workers: &mut Vec<Worker>) -> Result<()> {
+    let open_files = || Ok::<_, std::io::Error>(std::fs::read_dir("/proc/self/fd")?.count());
+    let connections: usize = workers.iter().map(|worker| worker.clients.len()).sum();
+    let left = open_files()?.saturating_sub(connections) + OPENING;
+    workers.clear();
+    testbed::wait::until("the connections are closed", OPEN_WITHIN, || Ok(open_files()? <= left)).await
+}
+
 /// How many of `connections` belong to `worker`.
 pub fn connections_of(worker: usize, connections: usize) -> usize {
     (worker..connections).step_by(WORKERS).len()

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub struct PlainLoad {
     pub before_connections: MemoryMark,
-    workers: Vec<Worker>,
+    pub workers: Vec<Worker>,
     subject: Subject,
     is_good: fn(&[u8]) -> bool,
 }
