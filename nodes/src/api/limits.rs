@@ -80,7 +80,7 @@ pub(super) fn body_limit(large: Option<&LargePlace>) -> String {
 pub(super) struct Places {
     pub(super) requests: Arc<Shares>,
     pub(super) large: Arc<Shares>,
-    changes: Arc<Shares>,
+    pub(super) changes: Arc<Shares>,
     /// Proofs read the whole log. They have places of their own, so that they do not delay the factory's imports.
     proofs: Arc<Shares>,
     stories: Arc<Shares>,

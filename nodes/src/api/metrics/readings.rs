@@ -191,7 +191,8 @@ fn serving(state: &ApiState, page: &mut Page) {
     ];
     page.gauges("nats_state", "1 for how the connection to NATS stands", "state", states);
     page.gauge("ingress_joined", "1 if this node is in the NATS queue group", *state.deps.joined.borrow());
-    page.gauge("api_requests_under_way", "Requests under way", state.places.requests.taken());
+    let under_way = state.places.requests.taken() + state.places.changes.taken();
+    page.gauge("api_requests_under_way", "Requests under way", under_way);
     page.gauge("api_watchers", "Watchers of live changes", state.places.watchers.taken());
     let IngressLevels { queued_heartbeats, queued_events, p384_running, p384_waiting } =
         (state.deps.ingress_levels)();
