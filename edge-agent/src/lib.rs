@@ -8,10 +8,11 @@
 //! command line. [`platform`] reads the terminal's clock, randomness and flash. [`license`] gives apps the license
 //! token, [`hooks`] runs the vendor's programs when the terminal's rights change, and [`update`] installs software,
 //! which is all that a restricted terminal may do. `muster fleet` drives the same machine for many simulated
-//! terminals in one process.
+//! terminals in one process. [`access`] gets a player's access token from an authorizer.
 
 #![warn(clippy::print_stderr, reason = "it panics on a full disk, and the exit code is then useless")]
 
+pub mod access;
 pub mod cli;
 pub mod doctor;
 pub mod hooks;

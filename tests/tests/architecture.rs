@@ -186,7 +186,10 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 6] = [
             "node",
         ],
     ),
-    ("edge-agent", &["machine", "platform", "hooks", "license", "update", "shell", "doctor", "cli"]),
+    (
+        "edge-agent",
+        &["machine", "platform", "hooks", "license", "update", "access", "shell", "doctor", "cli"],
+    ),
     (
         "control",
         &[

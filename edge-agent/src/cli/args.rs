@@ -1,5 +1,6 @@
 //! The command line and its help.
 
+use crate::access::Site;
 use crate::license::wire::Nonce;
 use clap::{Parser, Subcommand};
 use events::ids::AppName;
@@ -28,7 +29,7 @@ Exit codes:
   1  failed; the message says what
   2  the command line, the config or a file that it names is wrong
   3  no answer in time
-  4  refused, by the cluster or by this terminal
+  4  refused, by the cluster, by an authorizer or by this terminal
   5  the boot check ended restricted
   6  another muster-agent works in the same state directory
   7  doctor found a problem
@@ -70,6 +71,13 @@ pub enum Verb {
     /// If it can be read, it says where the socket is.
     #[command(after_help = "Example:\n  sudo -u player muster-agent license --app player --json")]
     License(LicenseArgs),
+    /// Print an access token for a site that `muster authorizer` protects.
+    ///
+    /// The token is stored in a file. Later calls print the stored token, and renew the same session when that is due.
+    /// Run it as the app's user, which the agent's config must list. Needs a running agent, but no config.
+    #[command(after_help = "Examples:\n  muster-agent access-token --url https://tv.example\n  \
+                            muster-agent access-token --url https://tv.example --watch --file /run/player/token")]
+    AccessToken(AccessTokenArgs),
     /// Show what is on flash: device, epoch, standing, license. Reads only; safe beside a running agent.
     Status(StatusArgs),
 }
@@ -138,6 +146,38 @@ pub struct LicenseArgs {
     /// The agent's license socket [default: that of the config, or /run/muster/license.sock].
     #[arg(long, env = "MUSTER_LICENSE_SOCKET")]
     pub socket: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct AccessTokenArgs {
+    /// The site, such as `https://tv.example`. The authorizer's routes are below URL/muster/.
+    #[arg(long)]
+    pub url: Site,
+    /// The app that asks.
+    #[arg(long, default_value = "player")]
+    pub app: AppName,
+    /// The agent's license socket [default: that of the config, or /run/muster/license.sock].
+    #[arg(long, env = "MUSTER_LICENSE_SOCKET")]
+    pub socket: Option<PathBuf>,
+    /// CA certificates (PEM) to trust instead of the system's.
+    #[arg(long)]
+    pub ca_file: Option<PathBuf>,
+    /// A file that contains the URL of an HTTP proxy. No proxy is used while it is missing or empty.
+    #[arg(long)]
+    pub proxy_file: Option<PathBuf>,
+    /// Where to store the token. FILE.session and FILE.lock are created next to it [default: in a private directory
+    /// below $XDG_RUNTIME_DIR or /tmp].
+    #[arg(long)]
+    pub file: Option<PathBuf>,
+    /// Keep the token in the file fresh until SIGTERM, and do not print it.
+    #[arg(long)]
+    pub watch: bool,
+    /// Renew now. Use this after the site answered 401.
+    #[arg(long)]
+    pub renew: bool,
+    /// The time limit for one renewal: seconds, or a span such as 2min.
+    #[arg(long, default_value_t = 10, value_parser = timeout)]
+    pub timeout: u64,
 }
 
 #[cfg(test)]

@@ -15,14 +15,8 @@ use std::path::{Path, PathBuf};
 pub fn show(wanted: &LicenseArgs, config_file: &Path, output: Output) -> Result<(), Failure> {
     let nonce = wanted.nonce.unwrap_or_else(fresh_nonce);
     let socket = wanted.socket.clone().unwrap_or_else(|| socket_of(config_file));
-    let answer = client::ask(&socket, &wanted.app, nonce).map_err(|error| {
-        let code = match error {
-            ClientError::Refused { .. } | ClientError::Mistyped(_) => REFUSED,
-            ClientError::Socket { .. } => UNREACHABLE,
-            ClientError::Answer(_) | ClientError::Proof(_) => FAILED,
-        };
-        Failure::new(code, error)
-    })?;
+    let answer =
+        client::ask(&socket, &wanted.app, nonce).map_err(|error| Failure::new(exit_code(&error), error))?;
     output.answer(&answer, || {
         format!(
             "token    {}\nlease    until {}\njudged   at {}\nproof    valid for this app and nonce, signed with the device key",
@@ -32,8 +26,16 @@ pub fn show(wanted: &LicenseArgs, config_file: &Path, output: Output) -> Result<
     Ok(())
 }
 
+pub fn exit_code(error: &ClientError) -> u8 {
+    match error {
+        ClientError::Refused { .. } | ClientError::Mistyped(_) => REFUSED,
+        ClientError::Socket { .. } => UNREACHABLE,
+        ClientError::Answer(_) | ClientError::Proof(_) => FAILED,
+    }
+}
+
 /// Apps may not read the config: they use the usual socket.
-fn socket_of(config_file: &Path) -> PathBuf {
+pub fn socket_of(config_file: &Path) -> PathBuf {
     Config::load(config_file).map_or_else(|_| LICENSE_SOCKET.into(), |config| config.license.socket)
 }
 

@@ -1,5 +1,6 @@
 //! The commands. Answers go to stdout, logs to stderr.
 
+mod access_token;
 mod args;
 mod exit;
 mod license;
@@ -63,6 +64,7 @@ fn dispatch(args: &Args) -> Result<(), Failure> {
             Some(file) => block_on(update::install(&config()?, file, output)),
         },
         Verb::Doctor(wanted) => block_on(examine(&args.config, wanted, output)),
+        Verb::AccessToken(wanted) => access_token::run(wanted, &args.config, output),
         Verb::License(wanted) => license::show(wanted, &args.config, output),
     }
 }

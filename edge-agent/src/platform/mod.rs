@@ -1,6 +1,7 @@
 //! Access to the terminal's clocks, randomness and flash. Each has a file of its own.
 
 pub mod authorities;
+pub mod boot_clock;
 pub mod certificate_clock;
 pub mod clock;
 pub mod entropy;

@@ -1,6 +1,11 @@
 //! The HTTP(S) client for updates: a GET request, perhaps for a range, with a streamed body. It has no cookies and no
 //! compression. The caller checks the body against a signed offer, so it need not trust the server; TLS only hides
 //! what the terminal fetches. It follows a few redirects (`redirect.rs`), and may use a proxy (`proxy.rs`).
+//! `http/post.rs` adds the POST request for access tokens.
+
+mod post;
+
+pub use post::PostResponse;
 
 use super::proxy::{Proxy, ProxySetting, refusal};
 use super::redirect::{Reach, place_beside};
@@ -8,13 +13,14 @@ use crate::platform::authorities;
 use crate::platform::certificate_clock::CertificateClock;
 use bytes::Bytes;
 use futures::future::select_ok;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::header::{
     CONTENT_LENGTH, CONTENT_RANGE, DATE, HOST, HeaderMap, HeaderName, LOCATION, PROXY_AUTHORIZATION, RANGE,
     RETRY_AFTER, USER_AGENT,
 };
+use hyper::http::request::Builder;
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
@@ -75,6 +81,14 @@ pub struct HttpClient {
     proxy: Option<ProxySetting>,
 }
 
+/// A request that was sent, and the head of its response.
+struct Sent {
+    response: hyper::Response<Incoming>,
+    connection: Connection,
+    /// The proxy that read the request, if any.
+    proxy: Option<Proxy>,
+}
+
 /// The head of an answer.
 enum Answer {
     Here(Response),
@@ -122,8 +136,12 @@ impl HttpClient {
         let mut place = place_of(url).ok_or_else(|| HttpError::Url(url.to_owned()))?;
         let mut reach = None;
         for _ in 0..=REDIRECTS_MAX {
-            let (answer, reached) = self.ask(&place, from, reach).await?;
-            let to = match answer {
+            let mut request = Request::builder();
+            if from > 0 {
+                request = request.header(RANGE, format!("bytes={from}-"));
+            }
+            let (sent, reached) = self.send(&place, reach, request, Bytes::new()).await?;
+            let to = match self.answer(sent, from)? {
                 Answer::Here(response) => return Ok(response),
                 Answer::Elsewhere(to) => to,
             };
@@ -135,13 +153,14 @@ impl HttpClient {
         Err(HttpError::Redirects)
     }
 
-    /// Requests one URL. A redirect must not lead further into a private network than `reach`.
-    async fn ask(
-        &mut self,
+    /// Sends one request. A redirect must not lead further into a private network than `reach`.
+    async fn send(
+        &self,
         place: &Endpoint,
-        from: u64,
         reach: Option<Reach>,
-    ) -> Result<(Answer, Reach), HttpError> {
+        request: Builder,
+        body: Bytes,
+    ) -> Result<(Sent, Reach), HttpError> {
         let named = Reach::of_name(&place.host);
         // A proxy cannot reach a server on this terminal.
         let proxy = if named == Reach::Link { None } else { self.proxy()? };
@@ -153,46 +172,19 @@ impl HttpClient {
             Some(proxy) => (connect_through(proxy, place).await.map_err(|why| of_proxy(proxy, why))?, named),
         };
         let Some(name) = place.tls.clone() else {
-            return Ok((self.exchange(stream, &place.uri, from, proxy.as_ref()).await?, reached));
+            return Ok((exchange(stream, &place.uri, request, body, proxy).await?, reached));
         };
         let connector = self.connector()?;
         let stream = within(connector.connect(name, stream)).await?.map_err(HttpError::Connect)?;
-        Ok((self.exchange(stream, &place.uri, from, None).await?, reached))
+        Ok((exchange(stream, &place.uri, request, body, None).await?, reached))
     }
 
-    /// `proxy` is who reads the request, if that is not the server.
-    async fn exchange<S>(
-        &self,
-        stream: S,
-        uri: &Uri,
-        from: u64,
-        proxy: Option<&Proxy>,
-    ) -> Result<Answer, HttpError>
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        let (mut sender, connection) =
-            within(http1::handshake(TokioIo::new(stream))).await?.map_err(broke)?;
-        let connection = Connection(tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "an HTTP connection ended");
-            }
-        }));
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let host = uri.authority().map_or("", |authority| authority.as_str());
-        let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
-        let mut request = Request::get(target).header(HOST, host).header(USER_AGENT, AGENT);
-        if let Some(login) = proxy.and_then(|proxy| proxy.login.as_ref()) {
-            request = request.header(PROXY_AUTHORIZATION, login.as_str());
-        }
-        if from > 0 {
-            request = request.header(RANGE, format!("bytes={from}-"));
-        }
-        let request = request.body(Empty::<Bytes>::new()).map_err(|e| HttpError::Url(e.to_string()))?;
-        let response = within(sender.send_request(request)).await?.map_err(broke)?;
+    /// Interprets the response to a GET request for the bytes from `from` on.
+    fn answer(&self, sent: Sent, from: u64) -> Result<Answer, HttpError> {
+        let Sent { response, connection, proxy } = sent;
         let headers = response.headers();
         // In the server's place, a proxy answers 403 for a forbidden host, and some answer 401 for a wrong login.
-        if let (Some(proxy), status @ (401 | 403 | 407)) = (proxy, response.status().as_u16()) {
+        if let (Some(proxy), status @ (401 | 403 | 407)) = (&proxy, response.status().as_u16()) {
             return Err(of_proxy(proxy, refusal(status)));
         }
         let (starts, total) = match response.status() {
@@ -269,6 +261,35 @@ impl Response {
             }
         }
     }
+}
+
+/// `proxy` is who reads the request, if that is not the server.
+async fn exchange<S>(
+    stream: S,
+    uri: &Uri,
+    request: Builder,
+    body: Bytes,
+    proxy: Option<Proxy>,
+) -> Result<Sent, HttpError>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    let (mut sender, connection) = within(http1::handshake(TokioIo::new(stream))).await?.map_err(broke)?;
+    let connection = Connection(tokio::spawn(async move {
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "an HTTP connection ended");
+        }
+    }));
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let host = uri.authority().map_or("", |authority| authority.as_str());
+    let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
+    let mut request = request.uri(target).header(HOST, host).header(USER_AGENT, AGENT);
+    if let Some(login) = proxy.as_ref().and_then(|proxy| proxy.login.as_ref()) {
+        request = request.header(PROXY_AUTHORIZATION, login.as_str());
+    }
+    let request = request.body(Full::new(body)).map_err(|e| HttpError::Url(e.to_string()))?;
+    let response = within(sender.send_request(request)).await?.map_err(broke)?;
+    Ok(Sent { response, connection, proxy })
 }
 
 /// A direct connection, to an address that is not further inside a private network than `reach`.

@@ -45,7 +45,7 @@ pub use crate::machine::UpdateEvent;
 pub use config::{Delivery, OfferUrl, UpdateConfig};
 pub use download::{Download, DownloadOutcome};
 pub use free_space::free_space_for_state;
-pub use http::{HttpClient, HttpError};
+pub use http::{HttpClient, HttpError, PostResponse};
 pub use job::{Job, Source, StartOutcome, Step};
 pub use journal::{
     InstalledVersion, Journal, JournalError, ReportState, UnsettledVersion, UpdateState, read,

@@ -1,0 +1,183 @@
+//! One exchange of the license token and a proof for an access token.
+
+use super::{AccessError, Refusal, Site};
+use crate::license::client::{Client, ClientError};
+use crate::license::wire::{Answer, Nonce};
+use crate::platform::certificate_clock::CertificateClock;
+use crate::platform::entropy::Entropy;
+use crate::update::{HttpClient, ProxySetting};
+use events::ids::AppName;
+use events::license::LicenseRefusal;
+use events::license::proof::NONCE_BYTES;
+use events::time::Timestamp;
+use rand_core::Rng;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const TOKEN_BYTES_MAX: usize = 4096;
+/// A token, and the entitlements once more.
+const RESPONSE_BYTES_MAX: usize = 16 * 1024;
+/// A longer `Retry-After` is shortened, so that one wrong response cannot lock a player out for days.
+const RETRY_AFTER_SECONDS_MAX: u64 = 3600;
+/// After a burst, the agent gives each user one license token per second.
+const AGENT_RATE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A token that is safe to put into an HTTP header or a URL. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct AccessToken(String);
+
+/// The authorizer's response to a session request.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Grant {
+    pub access_token: AccessToken,
+    /// Seconds until the token expires.
+    pub expires_in: u32,
+    /// Seconds until it should be renewed.
+    pub renew_in: u32,
+    #[serde(default)]
+    pub device: String,
+    #[serde(default)]
+    pub plan: String,
+    #[serde(default)]
+    pub entitlements: Vec<String>,
+}
+
+/// The client of one site for one app. It keeps no session; [`super::TokenFile`] does.
+pub struct Exchange {
+    pub site: Site,
+    pub app: AppName,
+    /// The agent's license socket.
+    pub socket: PathBuf,
+    /// Replaces the system's CA certificates.
+    pub ca_file: Option<PathBuf>,
+    pub proxy: Option<ProxySetting>,
+    /// For a whole exchange, including its retries.
+    pub time_limit: Duration,
+}
+
+impl Exchange {
+    /// Renews the session of `previous`, which may have expired, or opens a new one.
+    pub async fn run(&self, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
+        let result = tokio::time::timeout(self.time_limit, self.with_retries(previous)).await;
+        result.unwrap_or(Err(AccessError::Timeout(self.time_limit)))
+    }
+
+    async fn with_retries(&self, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
+        let clock = CertificateClock::knowing(Timestamp::ZERO);
+        let http = HttpClient::new(self.ca_file.as_deref(), clock.clone()).through(self.proxy.clone());
+        let (mut may_ask_time, mut may_retry_nonce) = (true, true);
+        loop {
+            match self.attempt(&http, previous).await {
+                // The terminal's clock may be unset. The agent knows the cluster's time.
+                Err(error) if may_ask_time && error.is_about_certificate() => {
+                    may_ask_time = false;
+                    let mut nonce = [0; NONCE_BYTES];
+                    Entropy.fill_bytes(&mut nonce);
+                    let Ok(answer) = self.ask_agent(Nonce(nonce)).await else { return Err(error) };
+                    clock.learn(answer.at);
+                }
+                Err(error) if may_retry_nonce && error.is_about_nonce() => may_retry_nonce = false,
+                result => return result,
+            }
+        }
+    }
+
+    async fn attempt(&self, http: &HttpClient, previous: Option<&AccessToken>) -> Result<Grant, AccessError> {
+        #[derive(Deserialize)]
+        struct NonceResponse {
+            nonce: Nonce,
+        }
+        let NonceResponse { nonce } = self.post(http, "nonce", previous, Vec::new()).await?;
+        let Answer { token, device_key, at, proof, .. } = self.ask_agent(nonce).await?;
+        let request = json!({
+            "app": self.app, "nonce": nonce, "token": token, "device_key": device_key, "at": at, "proof": proof,
+        });
+        self.post(http, "session", None, request.to_string().into_bytes()).await
+    }
+
+    async fn ask_agent(&self, nonce: Nonce) -> Result<Answer, ClientError> {
+        let ask = || async {
+            let (socket, app, time_limit) = (self.socket.clone(), self.app.clone(), self.time_limit);
+            let task = tokio::task::spawn_blocking(move || {
+                Client { socket: &socket, time_limit }.token(&app, nonce)
+            });
+            task.await
+                .map_err(|error| ClientError::Socket { path: self.socket.clone(), source: error.into() })?
+        };
+        match ask().await {
+            Err(ClientError::Refused { refused: LicenseRefusal::RateExceeded, .. }) => {
+                tokio::time::sleep(AGENT_RATE_INTERVAL).await;
+                ask().await
+            }
+            result => result,
+        }
+    }
+
+    async fn post<T: DeserializeOwned>(
+        &self,
+        http: &HttpClient,
+        route: &str,
+        bearer: Option<&AccessToken>,
+        json: Vec<u8>,
+    ) -> Result<T, AccessError> {
+        let url = self.site.route(route);
+        let response = http.post(&url, bearer.map(AccessToken::as_str), json, RESPONSE_BYTES_MAX).await;
+        let response = response.map_err(|source| AccessError::Http { url: url.clone(), source })?;
+        let (status, body) = (response.status, response.body.unwrap_or_default());
+        if status == 200 {
+            // The parser's message could quote the token.
+            return serde_json::from_slice(&body).map_err(|_| AccessError::BadResponse { url, status });
+        }
+        Err(refusal(status, response.retry_after, &body)
+            .map_or(AccessError::BadResponse { url, status }, Into::into))
+    }
+}
+
+fn refusal(status: u16, retry_after: Option<Duration>, body: &[u8]) -> Option<Refusal> {
+    #[derive(Deserialize)]
+    struct Body {
+        error: String,
+        #[serde(default)]
+        message: String,
+    }
+    let is_reason = |text: &str| {
+        (1..32).contains(&text.len())
+            && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+    };
+    let (reason, message) = match (status, serde_json::from_slice(body)) {
+        (400.., Ok(Body { error, message })) if is_reason(&error) => (error, message),
+        (429 | 500.., _) => ("unavailable".to_owned(), "the server cannot handle the request now".to_owned()),
+        _ => return None,
+    };
+    let message = message.chars().filter(|letter| !letter.is_control()).take(200).collect();
+    let retry_after = retry_after.map(|after| after.as_secs().min(RETRY_AFTER_SECONDS_MAX));
+    Some(Refusal { status, reason, message, retry_after })
+}
+
+impl AccessToken {
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for AccessToken {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let is_safe = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let is_valid = is_safe && (1..=TOKEN_BYTES_MAX).contains(&text.len());
+        is_valid.then_some(AccessToken(text)).ok_or("expected a JWT of at most 4096 bytes")
+    }
+}
+
+impl fmt::Debug for AccessToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AccessToken(..)")
+    }
+}

@@ -1,0 +1,121 @@
+//! `muster-agent access-token`: prints an access token, or keeps one fresh in a file.
+
+use super::args::AccessTokenArgs;
+use super::exit::{FAILED, Failure, REFUSED, UNREACHABLE, USAGE};
+use super::license::{exit_code, socket_of};
+use super::output::Output;
+use crate::access::{AccessError, Current, Exchange, Grant, TokenFile};
+use crate::platform::authorities;
+use crate::update::ProxySetting;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Timers stop during suspend, so `--watch` checks the boot clock at least this often.
+const WATCH_INTERVAL_MAX: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+pub fn run(wanted: &AccessTokenArgs, config_file: &Path, output: Output) -> Result<(), Failure> {
+    if let Some(file) = &wanted.ca_file {
+        check_ca_file(file)?;
+    }
+    let exchange = Exchange {
+        site: wanted.url.clone(),
+        app: wanted.app.clone(),
+        socket: wanted.socket.clone().unwrap_or_else(|| socket_of(config_file)),
+        ca_file: wanted.ca_file.clone(),
+        proxy: wanted.proxy_file.clone().map(ProxySetting::File),
+        time_limit: Duration::from_secs(wanted.timeout),
+    };
+    let file = TokenFile::new(exchange, wanted.file.clone())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::new(FAILED, error))?;
+    let result = runtime.block_on(async {
+        match wanted.watch {
+            true => watch_until_stopped(&file, wanted.renew, output).await,
+            false => print(&file, wanted.renew, output).await,
+        }
+    });
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    result
+}
+
+fn check_ca_file(file: &Path) -> Result<(), Failure> {
+    let why = match authorities::read(Some(file)) {
+        Ok(roots) if !roots.is_empty() => return Ok(()),
+        Ok(_) => "it contains no PEM certificate".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::new(USAGE, format!("cannot use --ca-file `{}`: {why}", file.display())))
+}
+
+async fn print(file: &TokenFile, renew: bool, output: Output) -> Result<(), Failure> {
+    let Current { grant, renewal_error } = file.get(renew).await?;
+    if let Some(error) = renewal_error {
+        tracing::warn!("cannot renew the access token, which is still valid: {error}");
+    }
+    let mut answer = describe(&grant, file);
+    answer["access_token"] = grant.access_token.as_str().into();
+    output.answer(&answer, || grant.access_token.as_str().to_owned());
+    Ok(())
+}
+
+async fn watch_until_stopped(file: &TokenFile, renew: bool, output: Output) -> Result<(), Failure> {
+    let listen = |kind| signal(kind).map_err(|error| Failure::new(FAILED, error));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    tokio::select! {
+        result = watch(file, renew, output) => result,
+        _ = terminate.recv() => Ok(()),
+        _ = interrupt.recv() => Ok(()),
+    }
+}
+
+/// Returns only if the files cannot be used. It prints no token, because a service's output goes to a log.
+async fn watch(file: &TokenFile, mut renew: bool, output: Output) -> Result<(), Failure> {
+    let mut announced = None;
+    loop {
+        match file.get(std::mem::take(&mut renew)).await {
+            Err(error @ AccessError::File { .. }) => return Err(error.into()),
+            Err(error) | Ok(Current { renewal_error: Some(error), .. }) => {
+                tracing::warn!("cannot get a new access token, will retry: {error}");
+            }
+            Ok(Current { grant, .. }) if announced.as_ref() != Some(&grant.access_token) => {
+                output.answer(&describe(&grant, file), || {
+                    format!("{}: access token valid for {} s", file.path().display(), grant.expires_in)
+                });
+                announced = Some(grant.access_token);
+            }
+            Ok(_) => {}
+        }
+        loop {
+            tokio::time::sleep(file.due_in()?.clamp(WATCH_INTERVAL_MIN, WATCH_INTERVAL_MAX)).await;
+            if file.due_in()?.is_zero() {
+                break;
+            }
+        }
+    }
+}
+
+fn describe(grant: &Grant, file: &TokenFile) -> Value {
+    let Grant { access_token: _, expires_in, renew_in, device, plan, entitlements } = grant;
+    json!({
+        "expires_in": expires_in, "renew_in": renew_in, "device": device, "plan": plan, "entitlements": entitlements,
+        "file": file.path().to_string_lossy(),
+    })
+}
+
+impl From<AccessError> for Failure {
+    fn from(error: AccessError) -> Self {
+        let code = match &error {
+            AccessError::Agent(error) => exit_code(error),
+            AccessError::Refused(refusal) if refusal.status < 500 => REFUSED,
+            AccessError::BadResponse { .. } => FAILED,
+            AccessError::Http { .. } if error.is_about_certificate() => FAILED,
+            AccessError::Refused(_) | AccessError::Http { .. } | AccessError::Timeout(_) => UNREACHABLE,
+            AccessError::File { .. } => USAGE,
+        };
+        Failure::new(code, error)
+    }
+}
