@@ -19,12 +19,25 @@
 #include <openssl/x509.h>
 #endif
 
+#ifdef MUSTER_WITH_CURL
+#include <curl/curl.h>
+#endif
+
 #define DEFAULT_SOCKET "/run/muster/license.sock"
 #define DEFAULT_TIMEOUT_MS 6000
 #define CONNECT_AGAIN_MS 10
 /* The longest lines, with their line feed. */
 #define QUESTION_BYTES_MAX 256
 #define ANSWER_BYTES_MAX 4096
+
+#define URL_BYTES_MAX 512
+#define SESSION_REQUEST_BYTES_MAX 2560
+#define RESPONSE_BYTES_MAX 16384
+#define RETRY_AFTER_SECONDS_MAX 3600
+#define BACKOFF_FIRST_MS 2000
+#define BACKOFF_MAX_MS 60000
+/* After a burst, the agent gives each user one license token per second. */
+#define AGENT_RATE_INTERVAL_MS 1000
 
 /* Reading JSON. The text ends with a zero byte. A null pointer means "not found", and each function accepts it. */
 
@@ -237,13 +250,13 @@ muster_result muster_activate(muster_client *client, const char *code, muster_st
     return result;
 }
 
-#ifdef MUSTER_WITH_OPENSSL
 static bool from_hex(const char *text, uint8_t *bytes, size_t count) {
     if (strspn(text, "0123456789abcdef") != 2 * count || text[2 * count]) return false;
     for (size_t at = 0; at < count; at++) sscanf(text + 2 * at, "%2hhx", &bytes[at]);
     return true;
 }
 
+#ifdef MUSTER_WITH_OPENSSL
 /* docs/protocol.md 6.3 has the signed bytes. */
 static bool proves(const muster_token *token, const char *app, const uint8_t *nonce) {
     static const char label[] = "muster v1 license proof";
@@ -299,4 +312,252 @@ muster_result muster_get_token(muster_client *client, const char *app, const uin
 #endif
     if (result != MUSTER_OK) memset(token, 0, sizeof *token);
     return result;
+}
+
+/* Access tokens. docs/authorizer-reference.md has the protocol. */
+
+#ifdef MUSTER_WITH_CURL
+static size_t collect_body(char *bytes, size_t size, size_t count, void *context) {
+    muster_http_response *response = (muster_http_response *)context;
+    const size_t length = size * count;
+    if (response->length + length > response->capacity) {
+        response->length = response->capacity + 1;
+        return 0;
+    }
+    memcpy(response->body + response->length, bytes, length);
+    response->length += length;
+    return length;
+}
+
+static muster_result post_with_curl(void *context, const muster_http_request *request, muster_http_response *response) {
+    CURL *curl = curl_easy_init();
+    struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
+    CURLcode code = curl && headers && curl_slist_append(headers, "Expect:") ? CURLE_OK : CURLE_OUT_OF_MEMORY;
+    long status = 0;
+    curl_off_t retry_after = 0;
+    (void)context;
+#define SET(option, value) code = code == CURLE_OK ? curl_easy_setopt(curl, option, value) : code
+    SET(CURLOPT_URL, request->url);
+    SET(CURLOPT_POSTFIELDS, request->body);
+    SET(CURLOPT_HTTPHEADER, headers);
+    SET(CURLOPT_USERAGENT, "muster-c");
+    SET(CURLOPT_TIMEOUT_MS, (long)request->timeout_ms);
+    SET(CURLOPT_NOSIGNAL, 1L);
+    SET(CURLOPT_WRITEFUNCTION, collect_body);
+    SET(CURLOPT_WRITEDATA, (void *)response);
+    if (request->bearer) {
+        SET(CURLOPT_HTTPAUTH, (long)CURLAUTH_BEARER);
+        SET(CURLOPT_XOAUTH2_BEARER, request->bearer);
+    }
+    if (request->ca_file) {
+        SET(CURLOPT_CAINFO, request->ca_file);
+        /* Otherwise the system's certificates stay trusted. Some TLS back ends do not have this option. */
+        if (code == CURLE_OK) (void)curl_easy_setopt(curl, CURLOPT_CAPATH, (char *)NULL);
+    }
+#undef SET
+    if (code == CURLE_OK) {
+        code = curl_easy_perform(curl);
+        curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+        curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &retry_after);
+    }
+    curl_easy_cleanup(curl);
+    curl_slist_free_all(headers);
+    response->status = (int)status;
+    response->retry_after = (long)(retry_after < RETRY_AFTER_SECONDS_MAX ? retry_after : RETRY_AFTER_SECONDS_MAX);
+    if (code == CURLE_OK || response->length > response->capacity) return MUSTER_OK;
+    snprintf(response->error, sizeof response->error, "%s", curl_easy_strerror(code));
+    return code == CURLE_OPERATION_TIMEDOUT ? MUSTER_TIMEOUT : MUSTER_NO_SERVER;
+}
+#define DEFAULT_POST post_with_curl
+#else
+#define DEFAULT_POST NULL
+#endif
+
+/* The state of one renewal. */
+typedef struct {
+    muster_client *client;
+    muster_session *session;
+    muster_http_post post;
+    int url_length; /* Without a trailing "/" or "/muster". */
+    int64_t deadline;
+    long retry_after;
+    char response[RESPONSE_BYTES_MAX + 1];
+} exchange;
+
+/* Unlike the wall clock, it cannot be set. Unlike now_ms, it counts during suspend. */
+static int64_t boot_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Terminals differ in the nanoseconds since their boot, which is enough to spread their retries. */
+static int64_t jitter_ms(int64_t bound) {
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return (int64_t)(((uint32_t)now.tv_nsec * 2654435761u) >> 8) % bound;
+}
+
+static bool consists_of(const char *text, const char *letters) { return *text && !text[strspn(text, letters)]; }
+
+/* A number of seconds in milliseconds, at least 1000. False if `value` is not such a number. */
+static bool read_seconds(const char *value, int64_t *ms) {
+    const size_t digits = value ? strspn(value, "0123456789") : 0;
+    if (digits == 0 || digits > 9) return false;
+    *ms = number(value) ? (int64_t)number(value) * 1000 : 1000;
+    return true;
+}
+
+static muster_result out_of_time(exchange *x) { return fail(x->client, MUSTER_TIMEOUT, "", "no access token in time"); }
+
+static muster_result bad_response(exchange *x, int status) {
+    x->client->refused[0] = 0;
+    snprintf(x->client->explained, sizeof x->client->explained,
+             "the response (HTTP %d) is not from a muster authorizer; check the URL, and that the proxy forwards /muster/",
+             status);
+    return MUSTER_BAD_ANSWER;
+}
+
+static muster_result read_refusal(exchange *x, const muster_http_response *response) {
+    muster_client *client = x->client;
+    if (response->status >= 400 && COPY_TEXT(x->response, "error", client->refused) &&
+        consists_of(client->refused, "abcdefghijklmnopqrstuvwxyz0123456789_"))
+        COPY_TEXT(x->response, "message", client->explained);
+    else if (response->status == 429 || response->status >= 500)
+        fail(client, MUSTER_REFUSED, "unavailable", "the server cannot handle the request now");
+    else
+        return bad_response(x, response->status);
+    x->session->renewal.http_status = response->status;
+    x->retry_after = response->retry_after < RETRY_AFTER_SECONDS_MAX ? response->retry_after : RETRY_AFTER_SECONDS_MAX;
+    return MUSTER_REFUSED;
+}
+
+/* MUSTER_OK if the status is 200. `x->response` is then one line, which is empty unless it ends like a JSON object. */
+static muster_result post_to(exchange *x, const char *route, const char *bearer, const char *body) {
+    char url[URL_BYTES_MAX + sizeof "/muster/session"];
+    snprintf(url, sizeof url, "%.*s/muster/%s", x->url_length, x->session->url, route);
+    const muster_http_request request = {url, bearer, body, x->session->ca_file, (int)(x->deadline - now_ms())};
+    muster_http_response response = {0, 0, x->response, RESPONSE_BYTES_MAX, 0, ""};
+    if (request.timeout_ms <= 0) return out_of_time(x);
+    const muster_result result = x->post(x->session->context, &request, &response);
+    if (result == MUSTER_TIMEOUT) return out_of_time(x);
+    if (result != MUSTER_OK) {
+        snprintf(x->client->explained, sizeof x->client->explained, "request to %.100s failed: %.127s", url, response.error);
+        return MUSTER_NO_SERVER;
+    }
+    size_t length = response.length <= RESPONSE_BYTES_MAX ? response.length : 0;
+    for (size_t at = 0; at < length; at++)
+        if ((unsigned char)x->response[at] < ' ') x->response[at] = ' ';
+    while (length > 0 && x->response[length - 1] == ' ') length--;
+    x->response[length > 0 && x->response[length - 1] == '}' ? length : 0] = 0;
+    return response.status == 200 ? MUSTER_OK : read_refusal(x, &response);
+}
+
+static muster_result ask_agent(exchange *x, const char *app, const uint8_t *nonce, muster_token *token) {
+    const int timeout_ms = x->client->timeout_ms;
+    const int64_t left = x->deadline - now_ms();
+    if (left <= 0) return out_of_time(x);
+    x->client->timeout_ms = (int)left;
+    const muster_result result = muster_get_token(x->client, app, nonce, token);
+    x->client->timeout_ms = timeout_ms;
+    return result;
+}
+
+/* Changes the session's token and times only if it succeeds. */
+static muster_result attempt(exchange *x) {
+    muster_session *session = x->session;
+    const char *app = session->app ? session->app : "player";
+    char nonce_hex[2 * MUSTER_NONCE_BYTES + 1], body[SESSION_REQUEST_BYTES_MAX], granted[sizeof session->access_token];
+    uint8_t nonce[MUSTER_NONCE_BYTES];
+    muster_token token;
+    int64_t expires_in, renew_in;
+    x->client->refused[0] = x->client->explained[0] = 0;
+    x->retry_after = session->renewal.http_status = 0;
+
+    muster_result result = post_to(x, "nonce", session->access_token[0] ? session->access_token : NULL, "");
+    if (result != MUSTER_OK) return result;
+    if (!COPY_TEXT(x->response, "nonce", nonce_hex) || !from_hex(nonce_hex, nonce, sizeof nonce)) return bad_response(x, 200);
+
+    result = ask_agent(x, app, nonce, &token);
+    if (strcmp(x->client->refused, "RATE_EXCEEDED") == 0 && x->deadline - now_ms() > AGENT_RATE_INTERVAL_MS) {
+        poll(NULL, 0, AGENT_RATE_INTERVAL_MS);
+        result = ask_agent(x, app, nonce, &token);
+    }
+    if (result != MUSTER_OK) return result;
+
+    /* The agent accepted the name of the app, so it needs no escaping. */
+    snprintf(body, sizeof body,
+             "{\"app\":\"%.64s\",\"nonce\":\"%s\",\"token\":\"%s\",\"device_key\":\"%s\",\"at\":%llu,\"proof\":\"%s\"}", app,
+             nonce_hex, token.token, token.device_key, (unsigned long long)token.at, token.proof);
+    result = post_to(x, "session", NULL, body);
+    if (result != MUSTER_OK) return result;
+    /* The token goes into headers and URLs, so it may contain only the characters of a JWT. */
+    if (!COPY_TEXT(x->response, "access_token", granted) ||
+        !consists_of(granted, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.") ||
+        !read_seconds(member(x->response, "expires_in"), &expires_in) ||
+        !read_seconds(member(x->response, "renew_in"), &renew_in))
+        return bad_response(x, 200);
+    const int64_t now = boot_ms();
+    memcpy(session->access_token, granted, strlen(granted) + 1);
+    session->expires_at = now + expires_in;
+    session->due_at = now + (renew_in < expires_in ? renew_in : expires_in);
+    return MUSTER_OK;
+}
+
+static void schedule_retry(muster_session *session, long retry_after) {
+    int64_t backoff = (int64_t)BACKOFF_FIRST_MS << (session->failures < 16 ? session->failures : 16);
+    if (backoff > BACKOFF_MAX_MS) backoff = BACKOFF_MAX_MS;
+    const int64_t half = backoff / 2, asked = (int64_t)retry_after * 1000;
+    session->due_at = boot_ms() + (asked > half ? asked : half) + jitter_ms(half);
+    session->failures++;
+}
+
+/* The length of `url` without a trailing "/" or "/muster". 0 if it is not usable. */
+static int site_length(const char *url) {
+    const size_t host = is(url, "https://") ? 8 : is(url, "http://") ? 7 : 0, suffix = strlen("/muster");
+    size_t length = host ? strlen(url) : 0;
+    if (!host || length > URL_BYTES_MAX || strchr("/:", url[host]) || strpbrk(url, "@?# \t\r\n")) return 0;
+    while (url[length - 1] == '/') length--;
+    if (length > host + suffix && is(url + length - suffix, "/muster")) length -= suffix;
+    return (int)length;
+}
+
+static muster_result renew(muster_client *client, muster_session *session) {
+    exchange x;
+    x.client = client;
+    x.session = session;
+    x.post = session->post;
+    if (!x.post) x.post = DEFAULT_POST;
+    x.url_length = site_length(session->url);
+    x.deadline = now_ms() + (client->timeout_ms > 0 ? client->timeout_ms : DEFAULT_TIMEOUT_MS);
+    if (!x.url_length)
+        return fail(client, MUSTER_BAD_SESSION, "", "expected a url such as https://tv.example, without a login or query");
+    if (!x.post) return fail(client, MUSTER_BAD_SESSION, "", "set `post`, or compile with -DMUSTER_WITH_CURL");
+
+    muster_result result = attempt(&x);
+    if (!strcmp(client->refused, "invalid_nonce") || !strcmp(client->refused, "nonce_expired") ||
+        !strcmp(client->refused, "nonce_used"))
+        result = attempt(&x);
+    if (session->renewal.http_status == 403) session->expires_at = 0;
+    if (result == MUSTER_OK)
+        session->failures = 0;
+    else
+        schedule_retry(session, x.retry_after);
+    return result;
+}
+
+muster_result muster_get_access_token(muster_client *client, muster_session *session) {
+    if (boot_ms() >= session->due_at) {
+        session->renewal.result = renew(client, session);
+        memcpy(session->renewal.refused, client->refused, sizeof client->refused);
+        memcpy(session->renewal.explained, client->explained, sizeof client->explained);
+    }
+    if (session->renewal.result == MUSTER_OK || boot_ms() < session->expires_at) return fail(client, MUSTER_OK, "", "");
+    return fail(client, session->renewal.result, session->renewal.refused, session->renewal.explained);
+}
+
+muster_result muster_renew_access_token(muster_client *client, muster_session *session) {
+    session->expires_at = 0;
+    if (session->failures == 0) session->due_at = 0;
+    return muster_get_access_token(client, session);
 }

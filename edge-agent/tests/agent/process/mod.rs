@@ -1,5 +1,6 @@
 //! The real `muster-agent` process over a real nats-server, in front of the model cluster of the machine's tests.
 
+mod access_token;
 mod agent;
 mod bus;
 mod doctor;

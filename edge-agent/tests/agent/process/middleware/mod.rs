@@ -1,6 +1,6 @@
 //! What the terminal's own software asks on the socket, in Rust and in C.
 
-mod clients;
+pub mod clients;
 
 use super::agent::Terminal;
 use super::bus::Bus;
