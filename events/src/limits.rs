@@ -97,6 +97,12 @@ pub const SPOOL_BODIES_MAX: usize = 512;
 pub const REJECTION_ENTRIES_MAX: usize = 64;
 /// Entries of one `CodesRefused`; what does not fit is counted in its overflow.
 pub const REFUSED_CODES_MAX: usize = 32;
+/// Entries of one `UsageReported`.
+pub const USAGE_ENTRIES_MAX: usize = 512;
+/// The longest window of a usage report, in seconds.
+pub const USAGE_WINDOW_SECONDS_MAX: u32 = 300;
+/// The longest lifetime of an access token, in seconds.
+pub const ACCESS_TOKEN_SECONDS_MAX: u64 = 3_600;
 /// The text of all scenarios that are in force, in bytes.
 pub const SCENARIOS_BYTES_MAX: usize = 48 * 1024;
 /// Exceptions from scenarios at the same time.

@@ -1,9 +1,11 @@
 //! Changes of the state, for live watchers. The fold publishes them and never waits. The last ones are kept, so that
 //! a watcher whose connection broke can continue where it was.
 
+mod changed_devices;
 mod event_kind;
 mod restore;
 
+pub use changed_devices::ChangedDevices;
 pub use event_kind::EventKind;
 pub use restore::{LastRestore, index_of};
 

@@ -2,7 +2,7 @@
 
 use crate::applied_tree::AppliedTree;
 use crate::clock::Clock;
-use crate::feed::{ChangeFeed, LastRestore};
+use crate::feed::{ChangeFeed, ChangedDevices, LastRestore};
 use crate::telemetry::measures::Measures;
 use crate::telemetry::traced_batches::TracedBatches;
 use events::ids::LogIndex;
@@ -45,6 +45,8 @@ struct Inner {
     applied: watch::Sender<LogIndex>,
     effects: broadcast::Sender<EntryEffect>,
     feed: ChangeFeed,
+    /// Written under the lock of `fold`, so that a reader sees both at the same index.
+    changed_devices: ChangedDevices,
     traced: TracedBatches,
     measures: Arc<Measures>,
     /// The node's clock, and its monotonic time at the start.
@@ -82,11 +84,14 @@ impl SharedProjector {
     ) -> Self {
         let applied = watch::Sender::new(fold.applied());
         let effects = broadcast::Sender::new(EFFECTS_KEPT);
+        let changed_devices = ChangedDevices::default();
+        changed_devices.restart_at(fold.applied());
         SharedProjector(Arc::new(Inner {
             fold: RwLock::new(fold),
             applied,
             effects,
             feed: ChangeFeed::default(),
+            changed_devices,
             traced: TracedBatches::default(),
             measures,
             started: clock.map(|clock| (clock.clone(), clock.monotonic_millis())),
@@ -125,6 +130,11 @@ impl SharedProjector {
         &self.0.feed
     }
 
+    #[must_use]
+    pub fn changed_devices(&self) -> &ChangedDevices {
+        &self.0.changed_devices
+    }
+
     /// Batches that came with a trace.
     #[must_use]
     pub fn traced(&self) -> &TracedBatches {
@@ -150,6 +160,7 @@ impl SharedProjector {
         let began = std::time::Instant::now();
         let mut fold = self.0.fold.write();
         let applied = fold.apply(index, payload)?;
+        self.0.changed_devices.add(index, &applied.changed_devices);
         self.note_digest(index, &mut fold);
         let (restore, now) = (LastRestore::of(&fold), fold.stamp());
         let (heartbeats, interval) = (fold.heartbeats(), fold.heartbeat_millis());
@@ -208,6 +219,7 @@ impl SharedProjector {
         let mut own = self.0.fold.write();
         self.0.digests.lock().clear();
         self.0.feed.stand_at(fold.applied());
+        self.0.changed_devices.restart_at(fold.applied());
         self.0.feed.tell_restore(LastRestore::of(&fold));
         let before = std::mem::replace(&mut *own, fold);
         drop(own);

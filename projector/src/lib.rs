@@ -48,6 +48,7 @@ pub use state::flag::{Flag, Participant, Review, ScenarioMatch};
 pub use state::level::{LEVELS as SNAPSHOT_LEVELS, VERSION as SNAPSHOT_VERSION};
 pub use state::order::{Order, OrderResult};
 pub use state::row::{HOT_ROW_BYTES, HeardHeader};
+pub use state::usage::AuthorizerKeyNumbers;
 pub use text::names;
 pub use view::breaker::PartView;
 pub use view::case::{ApprovalView, AskView, CaseStanding, CaseView, DecisionView};

@@ -42,6 +42,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
             slot.and_then(|slot| projector.device(slot)).map(|device| device.id()).into_iter().collect()
         }
         Event::CodesRefused(event) => event.entries.iter().map(|entry| entry.device).collect(),
+        Event::UsageReported(event) => event.entries.iter().map(|entry| entry.device).collect(),
         Event::ConnectionSeen(event) => vec![event.device],
         Event::AbilitiesSeen(event) => vec![event.device],
         Event::ChallengeOrdered(event) => vec![event.device],
@@ -85,6 +86,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         | Event::BreakerTripped(_)
         | Event::WriteKeyed(_)
         | Event::WriteAttributed(_)
+        | Event::AuthorizerKeysRotated(_)
         | Event::LoginRevoked(_)
         | Event::LoginRestored(_)
         | Event::WriteConditioned(_)
@@ -150,6 +152,9 @@ pub(super) fn in_words(event: &Event) -> String {
         Event::DeviceProvisioned(event) => format!("{name} by {} as unit {}", event.station, event.unit),
         Event::TamperReported(event) => format!("{name} {} at {}", event.reason, event.source),
         Event::CodesRefused(event) => format!("{name}: {} of them", event.entries.len()),
+        Event::UsageReported(event) => {
+            format!("{name}: {} observations of an authorizer", event.entries.len())
+        }
         Event::ConnectionSeen(event) => format!("{name} at {}", event.source),
         Event::SubjectAllowed(event) => {
             format!("{name} {} until {} by {}: {}", event.subject, event.until, event.by, event.reason)

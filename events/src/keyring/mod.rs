@@ -3,6 +3,7 @@
 //! The keyring is one JSON file that lies beside, never in, the data directory (protocol.md rule 19). Its public
 //! part is what agents and stations pin.
 
+mod authorizer;
 pub mod engine;
 mod file;
 mod gate;
@@ -10,6 +11,7 @@ pub mod hpke;
 pub mod rotation;
 
 pub use self::hpke::{HpkeError, HpkePublicKey, HpkeSecretKey, hpke_open, hpke_seal};
+pub use authorizer::AuthorizerSecret;
 pub use file::KeyringError;
 pub use gate::GateSecret;
 

@@ -9,6 +9,7 @@
 
 use crate::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
 use crate::ids::AppName;
+use crate::keyring::engine::{P384Engine, PureEngine};
 use crate::time::Timestamp;
 use sha2::{Digest, Sha384};
 
@@ -38,7 +39,17 @@ impl ProofStatement<'_> {
     /// Checks that the holder of `device_key` made this statement. The caller must also check the token, and that it
     /// names this key.
     pub fn verify(&self, device_key: &PublicKey, proof: &Signature) -> Result<(), BadSignature> {
-        device_key.verify(&self.encode(), proof)
+        self.verify_with(&PureEngine, device_key, proof)
+    }
+
+    /// The same with another engine's arithmetic.
+    pub fn verify_with(
+        &self,
+        engine: &dyn P384Engine,
+        device_key: &PublicKey,
+        proof: &Signature,
+    ) -> Result<(), BadSignature> {
+        engine.verify(device_key, &self.encode(), proof)
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -114,6 +114,16 @@ pub fn plan_fits(plan: &Plan) -> Result<(), TokenError> {
 
 /// Checks header, signature and lease, in this order. The payload is parsed only after its signature was verified.
 pub fn verify(license_key: &PublicKey, token: &str, now: Timestamp) -> Result<Claims, TokenError> {
+    verify_with(&PureEngine, license_key, token, now)
+}
+
+/// The same with another engine's arithmetic.
+pub fn verify_with(
+    engine: &dyn P384Engine,
+    license_key: &PublicKey,
+    token: &str,
+    now: Timestamp,
+) -> Result<Claims, TokenError> {
     if token.len() > LICENSE_TOKEN_BYTES_MAX {
         return Err(TokenError::TooLong(token.len()));
     }
@@ -124,7 +134,7 @@ pub fn verify(license_key: &PublicKey, token: &str, now: Timestamp) -> Result<Cl
     }
     let signature = BASE64URL_NOPAD.decode(signature.as_bytes()).map_err(|_| TokenError::Signature)?;
     let signature = Signature::try_from(&signature[..]).map_err(|_| TokenError::Signature)?;
-    license_key.verify(signed.as_bytes(), &signature).map_err(|_| TokenError::Signature)?;
+    engine.verify(license_key, signed.as_bytes(), &signature).map_err(|_| TokenError::Signature)?;
     let claims = read_claims(payload)?;
     if now >= claims.expires { Err(TokenError::Expired(claims.expires)) } else { Ok(claims) }
 }

@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod activation;
+pub mod authorizer;
 pub mod ban;
 pub mod challenge;
 pub mod cluster;
@@ -32,6 +33,7 @@ pub mod update;
 
 pub use access::{LoginRestored, LoginRevoked, WriteAttributed};
 pub use activation::DeviceActivated;
+pub use authorizer::{AuthorizerKeysRotated, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
 pub use cluster::{
@@ -224,6 +226,8 @@ vocabulary! {
     122 => LicenseCancelled since 11,
     123 => SaleVoided since 11,
     124 => CodeReplaced since 11,
+    130 => UsageReported since 12,
+    131 => AuthorizerKeysRotated since 12,
     old:
 }
 

@@ -423,5 +423,24 @@ pub fn samples() -> Vec<Event> {
             reason: "new boards".into(),
         }
         .into(),
+        events::vocabulary::UsageReported {
+            window_seconds: 30,
+            entries: vec![events::vocabulary::authorizer::UsageEntry {
+                device: device(),
+                kind: events::vocabulary::authorizer::UsageKind::RateLimited,
+                amount: 5_400,
+                lease: 3,
+                address: events::ids::AddressDigest::from_bytes([9; 8]),
+                elsewhere: true,
+            }],
+            overflow: 2,
+        }
+        .into(),
+        events::vocabulary::AuthorizerKeysRotated {
+            revoke_previous: true,
+            by: "kim".into(),
+            reason: "a host was stolen".into(),
+        }
+        .into(),
     ]
 }

@@ -70,6 +70,9 @@ impl Caller {
             return Ok(());
         }
         let (kind, able): (_, Vec<_>) = match self.role {
+            CallerRole::Person(_) if right == Right::Authorize => {
+                ("role", vec![AccessRole::Authorizer.as_str()])
+            }
             CallerRole::Role(_) => (
                 "role",
                 AccessRole::ALL.into_iter().filter(|role| role.may(right)).map(AccessRole::as_str).collect(),

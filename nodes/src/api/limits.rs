@@ -23,6 +23,10 @@ const LARGE_AT_ONCE: usize = 2;
 const WAITS_FOR_A_PLACE: u32 = 4;
 /// Changes that wait for the log at one time. The share of one caller is as many as the proposer has lanes.
 const CHANGES_AT_ONCE: usize = 512;
+/// Authorizers that wait for changes at one time.
+const AUTHORIZERS_AT_ONCE: usize = 1024;
+/// Usage reports that are read at one time.
+const USAGE_REPORTS_AT_ONCE: usize = 8;
 /// Proofs that are made at one time.
 const PROOFS_AT_ONCE: usize = 2;
 /// Whole histories that are folded at one time; each takes as much memory as the state.
@@ -86,6 +90,9 @@ pub(super) struct Places {
     stories: Arc<Shares>,
     /// Who watches live changes.
     pub(super) watchers: Arc<Shares>,
+    pub(super) authorizers: Arc<Shares>,
+    /// Usage reports have places of their own, so that they do not delay the factory's imports.
+    usage_reports: Arc<Shares>,
 }
 
 impl Places {
@@ -97,6 +104,8 @@ impl Places {
             proofs: Shares::of(PROOFS_AT_ONCE),
             stories: Shares::of(STORIES_AT_ONCE),
             watchers: Shares::of(limits.watchers),
+            authorizers: Shares::of(AUTHORIZERS_AT_ONCE),
+            usage_reports: Shares::of(USAGE_REPORTS_AT_ONCE),
         }
     }
 }
@@ -108,6 +117,7 @@ pub(super) enum Bounds {
     Large,
     /// Small or large, by `Content-Length`, so that single codes do not wait behind issues of thousands.
     BySize,
+    UsageReports,
     /// It reads the whole log.
     Proofs,
     /// It folds the whole log.
@@ -128,6 +138,7 @@ pub(super) async fn bound(
         Bounds::Small => (&state.places.requests, "requests", 1),
         Bounds::BySize if is_short => (&state.places.requests, "requests", 1),
         Bounds::Large | Bounds::BySize => (&state.places.large, "large requests", LARGE_TIMES),
+        Bounds::UsageReports => (&state.places.usage_reports, "usage reports", LARGE_TIMES),
         Bounds::Proofs => (&state.places.proofs, "proofs", LARGE_TIMES),
         Bounds::Stories => (&state.places.stories, "whole stories", LARGE_TIMES),
         Bounds::Watching => return super::freshness::end_streams(state, request, next).await,

@@ -14,6 +14,7 @@
 
 mod access;
 mod audit;
+mod authorizer;
 mod bans;
 mod breaker;
 mod cases;
@@ -73,6 +74,9 @@ mod write_guard;
 mod write_request;
 
 pub use access::{FEW_DEVICES_AN_HOUR, FEW_DEVICES_AT_ONCE};
+pub use authorizer::feed::{FeedCursor, feed_page};
+pub use authorizer::keys::authorizer_keys;
+pub use authorizer::usage::usage_entries;
 pub use early_health::EarlyHealth;
 pub use live::UNBUFFERED;
 pub use serve::{TlsFiles, serve_https};
@@ -177,6 +181,7 @@ struct StateInner {
     counters: ApiCounters,
     places: Places,
     census: census::Census,
+    usage_budgets: authorizer::LogBudgets,
     last_read: past_events::PastChangesCache,
     /// What the last look found, at most a second ago.
     last_troubles: parking_lot::Mutex<Vec<Finding>>,
@@ -285,6 +290,7 @@ impl ApiServer {
             counters,
             places,
             census: census::Census::default(),
+            usage_budgets: authorizer::LogBudgets::default(),
             last_read: past_events::PastChangesCache::default(),
             last_troubles: parking_lot::Mutex::default(),
             draining: draining.clone(),

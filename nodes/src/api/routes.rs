@@ -1,5 +1,6 @@
 //! The table of routes: what each needs, and its place in the OpenAPI document.
 
+use super::authorizer::{feed, keys, usage};
 use super::limits::{Bounds, bound};
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
@@ -120,6 +121,9 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             group![large_changes::confirm, large_changes::reject, large_changes::undo],
         ),
         (Right::Read, Bounds::Watching, group![live::events]),
+        (Right::Authorize, Bounds::Watching, group![feed::follow]),
+        (Right::Authorize, Bounds::Small, group![keys::show]),
+        (Right::Authorize, Bounds::UsageReports, group![usage::report]),
         (Right::Identify, Bounds::Small, group![logins::me]),
         (Right::Read, Bounds::Small, group![audit::list, logins::list]),
         // An order that takes something from a device also needs `Right::Operate`.
@@ -197,6 +201,7 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 cluster::transfer_leader,
                 cluster::snapshot,
                 cluster::keys,
+                keys::rotate,
                 logins::revoke,
                 logins::restore,
                 members::add,
@@ -213,7 +218,9 @@ fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
         let allowed = routes.route_layer(from_fn_with_state((state.clone(), right), access::allow));
         let allowed = match bounds {
             Bounds::Small => allowed.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)),
-            Bounds::Large | Bounds::BySize => allowed.layer(DefaultBodyLimit::max(LARGE_BODY_BYTES_MAX)),
+            Bounds::Large | Bounds::BySize | Bounds::UsageReports => {
+                allowed.layer(DefaultBodyLimit::max(LARGE_BODY_BYTES_MAX))
+            }
             Bounds::Proofs | Bounds::Stories => allowed,
             Bounds::Watching => allowed.layer(from_fn_with_state(state.clone(), access::end_when_revoked)),
         };

@@ -32,10 +32,12 @@ use projector::view::FlagSubject;
 pub(super) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
     Json(state.read(|fold| {
         let mut standings = standings(fold);
-        if let (true, Some(adopted), Some(set)) =
-            (is_older_client(&heads), &mut standings.adopted, fold.scenarios())
-        {
-            adopted.text = set.for_level_10().text();
+        if let (Some(adopted), Some(set)) = (&mut standings.adopted, fold.scenarios()) {
+            match client_level(&heads) {
+                10 => adopted.text = set.for_level_11().for_level_10().text(),
+                11 => adopted.text = set.for_level_11().text(),
+                _ => {}
+            }
         }
         standings
     }))
@@ -50,7 +52,7 @@ pub(super) async fn check(
     heads: HeaderMap,
     Write { body, .. }: Write<ScenarioText>,
 ) -> Answer<ScenarioReport> {
-    let set = read(&state, &heads, &body.text)?;
+    let (set, _) = read(&state, &heads, &body.text)?;
     let (answered_by, unknown_names, policies, copy) = state.read(|fold| {
         let answered_by = set.iter().map(|scenario| (scenario.name.clone(), fold.policies_for(scenario)));
         let unknown = set.iter().map(|scenario| (scenario.name.clone(), fold.unknown_names_in(scenario)));
@@ -77,7 +79,10 @@ pub(super) async fn adopt(
     since: UnchangedSince,
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> Answer<Done> {
-    let set = read(&state, &heads, &adopt.text)?;
+    let (set, kept) = read(&state, &heads, &adopt.text)?;
+    if set.needs_level_12() {
+        super::levels::require(&state, 12, "a scenario on a `service_…` signal")?;
+    }
     if set.needs_level_11() {
         super::levels::require(
             &state,
@@ -85,7 +90,7 @@ pub(super) async fn adopt(
             "a scenario with `tell_customer`, `known`, `share` or another newer field",
         )?;
     }
-    if set.is_empty() {
+    if set.len() == kept.len() {
         let why = "the set names no scenario: nothing would be found any more";
         return Err(Refused::new(RefusalCode::Malformed, why, "name those that are to be in force"));
     }
@@ -95,7 +100,14 @@ pub(super) async fn adopt(
         state.read(Projector::trial_copy).with_scenarios(&set).devices,
     );
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
-    commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await
+    let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
+    let warning = (!kept.is_empty()).then(|| {
+        format!(
+            "these scenarios stay in force; only muster 0.2.0 or later can remove them: {}",
+            kept.join(", ")
+        )
+    });
+    Ok(Json(Done { warning, ..done }))
 }
 
 /// What these scenarios would have found in this node's whole log, and what these policies would have done about it, beside
@@ -108,7 +120,8 @@ pub(super) async fn back_test(
     heads: HeaderMap,
     Write { body: tried, .. }: Write<TryScenarios>,
 ) -> Answer<BackTestReport> {
-    let scenarios = tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?;
+    let scenarios =
+        tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?.map(|(set, _)| set);
     if let Some(text) = &tried.policies {
         let mut there = state.read(Projector::selectable);
         if let Some(set) = &scenarios {
@@ -205,20 +218,32 @@ pub(super) async fn allow(
     })
 }
 
-/// Scenarios that are in force already may stay as they are.
-fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<ScenarioSet, Refused> {
+/// Scenarios that are in force already may stay as they are. Also returns the names of those that were kept because an
+/// older client cannot have sent them.
+fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
     let in_force = state.read(|fold| fold.scenarios().cloned()).unwrap_or_default();
     let malformed = |error| Refused::malformed(format!("`text`: {error}"));
-    match is_older_client(heads) {
-        true => {
-            ScenarioSet::read_beside(text, &in_force.for_level_10()).map(|set| set.completed_from(&in_force))
-        }
-        false => ScenarioSet::read_beside(text, &in_force),
+    let (level, of_11) = (client_level(heads), in_force.for_level_11());
+    let mut set = match level {
+        10 => ScenarioSet::read_beside(text, &of_11.for_level_10()).map(|set| set.completed_from(&of_11)),
+        11 => ScenarioSet::read_beside(text, &of_11),
+        _ => ScenarioSet::read_beside(text, &in_force),
     }
-    .map_err(malformed)
+    .map_err(malformed)?;
+    let kept = if level < 12 { set.restore_level_12(&in_force) } else { Vec::new() };
+    if !kept.is_empty() {
+        // Together they may exceed the limits of a set.
+        ScenarioSet::read_adopted(&set.text()).map_err(malformed)?;
+    }
+    Ok((set, kept))
 }
 
-/// The command line of release `8917827` sends no `User-Agent`. It reads the text in force, so it gets one that it can read.
-fn is_older_client(heads: &HeaderMap) -> bool {
-    !heads.contains_key(USER_AGENT)
+/// The feature level whose scenarios the client can parse. Released command lines parse the text in force: that of
+/// `8917827` sends no `User-Agent`, and that of `07bd963f` sends version 0.1.0.
+fn client_level(heads: &HeaderMap) -> u16 {
+    match heads.get(USER_AGENT) {
+        None => 10,
+        Some(agent) if agent == "muster/0.1.0" => 11,
+        Some(_) => projector::SNAPSHOT_VERSION,
+    }
 }

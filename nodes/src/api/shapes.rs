@@ -9,6 +9,7 @@
 
 mod access;
 mod archive;
+mod authorizer;
 mod bans;
 pub mod calendar;
 mod codes;
@@ -33,6 +34,7 @@ mod update;
 
 pub use access::*;
 pub use archive::*;
+pub use authorizer::*;
 pub use bans::*;
 pub use codes::*;
 pub use evidence::*;

@@ -66,6 +66,8 @@ named! {
         Provision => "provision",
         /// Change members, move the leadership, make snapshots, revoke logins.
         Administer => "administer",
+        /// Fetch the authorizers' keys, follow who may play, and report usage.
+        Authorize => "authorize",
     }
 }
 
@@ -86,6 +88,8 @@ named! {
         Support => "support",
         /// `muster console --serve`: it may name the person for whom it asks, and nothing else.
         Console => "console",
+        /// `muster authorizer`, and nothing else.
+        Authorizer => "authorizer",
     }
 }
 
@@ -110,11 +114,13 @@ impl AccessRole {
         let rights: &[Right] = match self {
             AccessRole::Viewer => &[Look, Read, Support],
             AccessRole::Operator => &[Look, Read, Support, Assist, License, Name, Detect, Operate, Many],
-            AccessRole::Admin => &Right::ALL,
+            // Only authorizers get the key that signs access tokens.
+            AccessRole::Admin => return right != Right::Authorize,
             AccessRole::Factory => &[Look, Void, Sell, Name, Many, Provision],
             AccessRole::Seller => &[Void, Sell, Many],
             AccessRole::Support => &[Look, Support],
             AccessRole::Console => &[],
+            AccessRole::Authorizer => &[Right::Authorize],
         };
         right == Right::Identify || rights.contains(&right)
     }
@@ -130,7 +136,7 @@ impl Job {
             Job::Billing => &[License, Void, Sell, Name, Many],
             Job::Analyst => &[Assist, Detect, Many],
             Job::Operator => &[Assist, License, Void, Name, Detect, Operate, Many],
-            Job::Admin => &Right::ALL,
+            Job::Admin => return AccessRole::Admin.may(right),
         };
         AccessRole::Viewer.may(right) || changes.contains(&right)
     }

@@ -56,7 +56,8 @@ use admission::Admission;
 use cutter::Cutter;
 use events::keyring::{GateSecret, Keyring};
 use events::limits::REGION_NAME_BYTES_MAX;
-use networks::{NetworkKey, RecentLogins};
+pub(crate) use networks::NetworkKey;
+use networks::RecentLogins;
 use parking_lot::Mutex;
 use service::GateService;
 use std::sync::Arc;
@@ -111,7 +112,7 @@ impl Drop for Gate {
 async fn run(deps: GateDeps, counters: Arc<GateCounters>) {
     let GateDeps { config, keyring, projector, clock, entropy, serving, networks } = deps;
     let measures = projector.measures().clone();
-    let network_key = Arc::new(NetworkKey(keyring.gate_secret(GateSecret::Networks)));
+    let network_key = Arc::new(NetworkKey::of(&keyring));
     let recent_logins = Arc::<RecentLogins>::default();
     let name = format!("muster node {} ({}), gate", config.node, config.name);
     let options = NatsOptions { config: with_login(&config.nats, &keyring), name };

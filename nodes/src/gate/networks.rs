@@ -14,6 +14,7 @@ use crate::shared_projector::SharedProjector;
 use async_nats::Client;
 use bytes::Bytes;
 use events::ids::{DeviceId, Slot};
+use events::keyring::{GateSecret, Keyring};
 use futures::StreamExt;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
@@ -35,9 +36,13 @@ const TAG_BYTES: usize = 16;
 const GATHERS_FOR: Duration = Duration::from_millis(10);
 
 /// The key for digests of networks, and for the messages that share them.
-pub(super) struct NetworkKey(pub Zeroizing<[u8; 32]>);
+pub(crate) struct NetworkKey(Zeroizing<[u8; 32]>);
 
 impl NetworkKey {
+    pub fn of(keyring: &Keyring) -> Self {
+        NetworkKey(keyring.gate_secret(GateSecret::Networks))
+    }
+
     /// Addresses with the same /24 (IPv4) or /48 (IPv6) are one network.
     pub fn digest(&self, address: IpAddr) -> Network {
         let tag = match address.to_canonical() {

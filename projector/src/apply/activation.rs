@@ -32,6 +32,8 @@ impl Step<'_> {
         }
         let seen = self.take_seen(&event.device, &event.boot);
         let brings_code = event.code.is_some();
+        let license = self.state.records.get(slot).and_then(|record| record.license);
+        let usage_flags = self.state.answerable_usage_flags(slot);
         let (place, outcome) = match self.state.place_of(slot, &event.boot) {
             HolderPlace::Device => (HolderPlace::Device, self.begin_root(slot, event, transcript, seen)),
             HolderPlace::Beside(at) => {
@@ -56,6 +58,11 @@ impl Step<'_> {
         };
         let Outcome::Activated(mut grant) = outcome else { return outcome };
         self.weigh_answer(slot, place, brings_code);
+        let has_same_license = self.state.records.get(slot).is_some_and(|record| record.license == license);
+        // A terminal that is still beside the device's row has not won the identity.
+        if self.state.holder_of(slot, grant.epoch).is_none() {
+            self.resolve_usage_flags(slot, &usage_flags, brings_code && has_same_license);
+        }
         // This proof may have changed it.
         if let Some((row, _)) = self.state.speaker(slot, grant.epoch) {
             grant.legitimacy = row.legitimacy;
@@ -203,6 +210,7 @@ impl Step<'_> {
             expires,
             leases: 0,
             source,
+            floor: Default::default(),
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         self.state.timers.set(expires, Timer::LicenseExpires, slot);

@@ -98,6 +98,9 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
     let none = String::new;
     Some(match event {
         Event::RequestKeyed(_) | Event::WriteKeyed(_) | Event::WriteConditioned(_) => return None,
+        // Routine reports of programs would push people's changes out of the audit log.
+        Event::UsageReported(_) => return None,
+        Event::AuthorizerKeysRotated(event) => (none(), &event.reason),
         Event::MemberAdded(event) => (format!("node {}", event.node), &event.reason),
         Event::MemberRemoved(event) => (format!("node {}", event.node), &event.reason),
         Event::LotCreated(event) => (event.lot.to_string(), ""),

@@ -125,6 +125,7 @@ impl Step<'_> {
         record.incidents.contest.challenge =
             Some(Challenge { order, factors, asked_at: now, since, within_ms, judged });
         self.require_proof(slot, factors);
+        self.ask_anew_for_usage(slot, order, factors);
         self.for_others(slot, |step| step.require_proof(slot, factors));
         self.forget_forks(slot);
         self.suspect(slot);

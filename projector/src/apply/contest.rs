@@ -79,6 +79,11 @@ impl WorkingState {
         }
     }
 
+    /// Whether a challenge, the code or the likely owner's place decided for the terminal in the device's row.
+    pub(crate) fn is_decided_for_one(&self, slot: Slot) -> bool {
+        self.challenge_at(slot).is_some_and(|challenge| challenge.judged == ChallengeResult::ForOne)
+    }
+
     /// Whether the challenge could not decide, since the software of some terminals answers none.
     pub(crate) fn is_left_to_people(&self, slot: Slot) -> bool {
         self.challenge_at(slot).is_some_and(|challenge| challenge.judged == ChallengeResult::ForPeople)
@@ -152,6 +157,7 @@ impl Step<'_> {
         match (count(Claim::Proven), count(Claim::Failed), count(Claim::Unable)) {
             (2.., _, _) => self.leave_undecided(slot),
             _ if count(Claim::Asked) > 0 => {}
+            (0, 0, 0) if self.fails_by_silence(slot, &asked) => self.leave_undecided(slot),
             (0, 0, _) => {}
             (1, 0, 0) if may_show_up => {}
             (1, _, 0) => {
@@ -179,6 +185,8 @@ impl Step<'_> {
         if let HolderPlace::Beside(at) = winner {
             self.give_place_to(slot, at);
         }
+        // Also without a rival, since a copy may use the service and never contact the cluster.
+        self.supersede_when_renewed(slot);
         self.signal_challenge(slot, SignalKind::ChallengePassed, factors);
         self.end_challenge(slot, Settlement::Obeyed);
         self.judge(slot, if has_rival { ChallengeResult::ForOne } else { ChallengeResult::Undecided });
@@ -260,6 +268,7 @@ impl Step<'_> {
     /// Applies the restriction to the other terminals only.
     pub(crate) fn spare(&mut self, slot: Slot) {
         self.judge(slot, ChallengeResult::ForOne);
+        self.supersede_when_renewed(slot);
         self.clear_name(slot);
         self.relieve_owner(slot);
     }
@@ -361,7 +370,7 @@ impl Step<'_> {
         self.clear_flag(at, POLICY, why);
     }
 
-    fn signal_challenge(&mut self, slot: Slot, kind: SignalKind, factors: Factors) {
+    pub(super) fn signal_challenge(&mut self, slot: Slot, kind: SignalKind, factors: Factors) {
         let Some(device) = self.state.device_at(slot) else { return };
         for factor in factors.iter() {
             self.signal(Signal::of_device(kind, device).with(Detail::Factor(factor)));

@@ -7,7 +7,7 @@ use super::outcome::Outcomes;
 use crate::state::checkpoints::CheckpointView;
 use crate::state::flag::Flag;
 use crate::vocabulary::DirectiveView;
-use events::ids::{DeviceId, LogIndex, RolloutId, SourceId};
+use events::ids::{DeviceId, LogIndex, RolloutId, Slot, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
@@ -21,6 +21,8 @@ pub struct AppliedEntry {
     pub effects: Vec<Effect>,
     /// Changes for live watchers.
     pub changes: Vec<Change>,
+    /// Devices whose right to use the service may have changed. A device can be listed more than once.
+    pub changed_devices: Vec<Slot>,
     /// The input of scenarios; empty unless the fold keeps signals.
     pub noted: Vec<Note>,
 }

@@ -49,7 +49,11 @@ impl Step<'_> {
         if let Some(flag) = open.and_then(|at| self.state.flags.get_mut(at)) {
             flag.count = flag.count.saturating_add(count);
             add_evidence(flag, evidence);
-            let counts_now = flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
+            // An open flag about heartbeats must not shield a device from the rules about the service.
+            let is_usage = |found: &ScenarioMatch| found.is_about_usage() && !found.reports_only;
+            let takes_over = found.as_deref().is_some_and(is_usage) && !flag.is_about_usage();
+            let counts_now =
+                takes_over || flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
             // What only an experimental scenario sees leads to no step for the finding of a stable one.
             let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
             if counts_now {
@@ -165,6 +169,7 @@ impl Step<'_> {
                 self.forget_forks(slot);
                 self.let_suspicion_end(slot);
             }
+            self.end_usage_challenge(slot, at);
         }
         self.state.index.close_flag(kind, &subject);
         self.note_cleared(kind, &subject, by);

@@ -16,6 +16,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn device_changed(&mut self, slot: Slot) {
+        self.changed_devices.push(slot);
         self.note_time(|changes, now| changes.devices.set(slot, now));
     }
 
@@ -28,6 +29,8 @@ impl Step<'_> {
         if let Some(slot) = source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
             self.device_changed(slot);
         } else if let Some(&at) = self.state.index.sources.get(source) {
+            self.changed_devices
+                .extend(self.state.on_sources(std::iter::once(source)).into_values().flatten());
             self.note_time(|changes, now| changes.bans.set(at, now));
         }
     }

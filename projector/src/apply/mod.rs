@@ -10,6 +10,7 @@ mod activation;
 mod affected;
 mod approval;
 mod audit;
+mod authorizer_keys;
 mod ban;
 mod cancel;
 mod case;
@@ -32,6 +33,7 @@ mod impact;
 pub(crate) mod judgement;
 mod large_change;
 mod last_changes;
+mod lease_floor;
 mod license;
 pub(crate) mod lookup;
 mod members;
@@ -56,6 +58,8 @@ pub(crate) mod step;
 mod time;
 pub(crate) mod trial;
 mod update;
+pub(crate) mod usage;
+mod usage_challenge;
 pub(crate) mod working_state;
 
 use crate::state::level::VERSION;
@@ -126,7 +130,13 @@ pub(crate) fn entry(
     }
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };
     let noted = step.take_notes();
-    Ok(AppliedEntry { outcomes, effects: step.effects, changes: step.changes, noted })
+    Ok(AppliedEntry {
+        outcomes,
+        effects: step.effects,
+        changes: step.changes,
+        changed_devices: step.changed_devices,
+        noted,
+    })
 }
 
 fn is_later_level(event: &Event) -> bool {
@@ -141,7 +151,13 @@ pub(crate) fn order_unlogged(state: &mut WorkingState, want: WantOperation, ordi
     let events = vec![step.operation_ordered(ordinal, OperationOrdered { kind, device, cause, expires })];
     let heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     let outcomes = Outcomes { index, stamp: step.now, duplicate: false, events, heartbeats };
-    AppliedEntry { outcomes, effects: step.effects, changes: step.changes, noted: Vec::new() }
+    AppliedEntry {
+        outcomes,
+        effects: step.effects,
+        changes: step.changes,
+        changed_devices: step.changed_devices,
+        noted: Vec::new(),
+    }
 }
 
 impl Step<'_> {
@@ -188,6 +204,8 @@ impl Step<'_> {
             Event::TamperReported(event) => self.tamper_reported(&event),
             Event::CodesRefused(event) => self.codes_refused(&event),
             Event::ConnectionSeen(event) => self.connection_seen(&event),
+            Event::UsageReported(event) => self.usage_reported(&event),
+            Event::AuthorizerKeysRotated(event) => self.authorizer_keys_rotated(&event),
             Event::FlagCleared(event) => self.flag_cleared(&event),
             Event::FlagConfirmed(event) => self.flag_confirmed(&event),
             Event::ConfirmationWithdrawn(event) => self.confirmation_withdrawn(&event),

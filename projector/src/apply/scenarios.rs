@@ -23,7 +23,9 @@ impl Step<'_> {
             return Outcome::Declined(Decline::Malformed);
         };
         // Older members cannot read it, and all members must agree. A back-test may try it on any past.
-        if set.needs_level_11() && !self.state.has_level(11) && self.state.trial.is_none() {
+        let lacks_level = set.needs_level_11() && !self.state.has_level(11)
+            || set.needs_level_12() && !self.state.has_level(12);
+        if lacks_level && self.state.trial.is_none() {
             return Outcome::Declined(Decline::Malformed);
         }
         if self.state.trial.as_ref().is_some_and(|trial| trial.scenarios_are_given) {

@@ -100,6 +100,9 @@ impl Step<'_> {
                 Err(RejectionReason::EpochStale)
             }
             Standing::Current(_) => Ok(Resumption { branch, root, confirms: false, forks: false, abilities }),
+            Standing::Superseded(_) if self.state.is_ended_by_code(slot, event.from_epoch) => {
+                Err(RejectionReason::EpochStale)
+            }
             Standing::Superseded(old) if old.generation != self.state.generation => {
                 Ok(Resumption::apart(event.epoch, false, abilities))
             }
@@ -205,7 +208,7 @@ impl Step<'_> {
         row.window = Window::default();
         row.epoch = epoch;
         row.generation = generation;
-        let (source, firmware, heard) = (link.source, link.firmware, row.last_heard);
+        let (source, firmware, lease, heard) = (link.source, link.firmware, link.lease, row.last_heard);
         let source_before = std::mem::replace(&mut row.source, source);
         row.boot_count = link.boot_count;
         let firmware_before = std::mem::replace(&mut row.firmware, firmware);
@@ -213,6 +216,7 @@ impl Step<'_> {
             self.device_changed(slot);
         }
         self.add_history(slot, HistoryEvent::Confirmed { epoch });
+        self.lease_arrived(slot, lease);
         self.keep_other_starts(slot, others);
         self.note_source(slot, source_before, source, heard);
         rollback::runs(self, slot, firmware_before, firmware);

@@ -29,6 +29,7 @@ pub(crate) struct Step<'a> {
     pub now: Timestamp,
     pub effects: Vec<Effect>,
     pub changes: Vec<Change>,
+    pub changed_devices: Vec<Slot>,
     /// Facts for detectors, judged at the end.
     pub signals: Vec<Signal>,
     /// Decisions of people, for folds that keep signals.
@@ -58,6 +59,7 @@ impl<'a> Step<'a> {
             now,
             effects: Vec::new(),
             changes: Vec::new(),
+            changed_devices: Vec::new(),
             signals: Vec::new(),
             noted: Vec::new(),
             recalls: Vec::new(),
@@ -166,6 +168,10 @@ impl<'a> Step<'a> {
         match self.state.rows.get(slot)?.legitimacy {
             Legitimacy::Provisioned | Legitimacy::Legitimate | Legitimacy::Suspect => {}
             Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired => return None,
+        }
+        // A new token would let a copy pass the lease floor of the terminal that owns the identity.
+        if self.beside && self.state.has_level(12) && self.state.is_decided_for_one(slot) {
+            return None;
         }
         let at = self.state.records.get(slot)?.license?;
         let license = self.state.licenses.get_mut(at).filter(|l| l.state == LicenseState::Active)?;

@@ -118,7 +118,11 @@ impl Step<'_> {
         }
         let subject = FlagSubject::Device(record.factory.device);
         record.incidents.suspect_until = Timestamp::ZERO;
-        if self.state.open_flag(FlagKind::Clone, &subject).is_none() {
+        // The challenge for a usage flag ends with that flag.
+        let asked = self.state.challenge_at(slot).and_then(|asked| self.state.usage_flag_of(asked.order));
+        if self.state.open_flag(FlagKind::Clone, &subject).is_none()
+            && !asked.is_some_and(|at| self.state.is_open(at))
+        {
             self.end_contest(slot);
             self.heal_forks(slot);
             if self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect) {

@@ -220,6 +220,7 @@ impl Step<'_> {
         let code = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(license) });
         self.state.index.add_code(&self.state.stored.codes, code);
         self.state.licenses.push(License {
+            floor: Default::default(),
             code,
             slot,
             state: LicenseState::Active,

@@ -1,6 +1,7 @@
 //! Findings with their evidence.
 
 use super::level::Since;
+use crate::rules::signal::SignalKind;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, FlagId, LogIndex, LotId};
 use events::time::Timestamp;
@@ -73,7 +74,19 @@ pub struct Participant {
     pub index: LogIndex,
 }
 
+impl ScenarioMatch {
+    /// Whether the scenario counts usage reports of authorizers.
+    pub(crate) fn is_about_usage(&self) -> bool {
+        SignalKind::named(&self.signal).is_some_and(SignalKind::is_usage)
+    }
+}
+
 impl Flag {
+    /// Whether it was raised from usage reports of authorizers.
+    pub(crate) fn is_about_usage(&self) -> bool {
+        self.found.as_ref().is_some_and(|found| found.is_about_usage())
+    }
+
     /// The time of its latest evidence.
     pub(crate) fn last_seen(&self) -> Timestamp {
         self.seen_again.max(self.raised_at)

@@ -4,6 +4,7 @@ use super::holder::Contest;
 use super::level::Since;
 use super::rare_list::RareList;
 use super::update::UpdateAttempt;
+use super::usage::UsageRecord;
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -34,6 +35,9 @@ pub(crate) struct Incidents {
     /// Bit n is set if the component of kind n differed from what was burned, at the last activation or re-key.
     #[serde(with = "Since::<11>")]
     pub differing_parts: u16,
+    /// What authorizers reported, one record for each kind.
+    #[serde(with = "Since::<12>")]
+    pub usage: RareList<UsageRecord>,
 }
 
 /// A longer heartbeat interval for a while.
@@ -86,6 +90,7 @@ static NONE: Incidents = Incidents {
     throttle: None,
     contest: LazyBox::EMPTY,
     differing_parts: 0,
+    usage: RareList::EMPTY,
 };
 
 impl EmptyValue for Incidents {

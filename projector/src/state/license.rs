@@ -3,6 +3,7 @@
 //! Invariant: a license and the code that created it name each other, and so do a license and its device.
 
 use super::level::Since;
+use super::usage::LeaseFloor;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeBatchId, CodeDigest, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
@@ -54,6 +55,8 @@ pub(crate) struct License {
     /// session that was kept when the level was raised.
     #[serde(with = "Since::<11>")]
     pub source: Option<u32>,
+    #[serde(with = "Since::<12>")]
+    pub floor: LeaseFloor,
 }
 
 /// One thing that a person did to a license.

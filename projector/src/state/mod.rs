@@ -56,6 +56,7 @@ pub(crate) mod steering;
 pub(crate) mod story;
 pub(crate) mod timers;
 pub(crate) mod update;
+pub(crate) mod usage;
 pub(crate) mod window;
 
 use crate::vocabulary::subject::FlagSubject;
@@ -96,6 +97,7 @@ use source::Source;
 use std::collections::BTreeMap;
 use timers::Timers;
 use update::Rollout;
+use usage::AuthorizerKeyNumbers;
 
 /// Everything that is derived from the log. Equal logs give equal states, byte for byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,6 +171,8 @@ pub(crate) struct Additions {
     pub log_times: LogTimes,
     #[serde(with = "Since::<11>")]
     pub census: Census,
+    #[serde(with = "Since::<12>")]
+    pub authorizer_keys: AuthorizerKeyNumbers,
 }
 
 impl State {

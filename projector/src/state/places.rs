@@ -47,6 +47,11 @@ impl Places {
         &self.here
     }
 
+    /// Whether the device connected from this network last, or before that; none if no network is known.
+    pub(crate) fn includes(&self, network: &Network) -> Option<bool> {
+        (self.here != UNKNOWN).then(|| *network == self.here || *network == self.other)
+    }
+
     /// The network that the device has just left, if it lived there.
     pub(crate) fn just_left(&self, now: Timestamp) -> Option<&Network> {
         self.has_just_moved(now).then_some(&self.other)

@@ -1,5 +1,6 @@
 //! The view of one device for ingress and operators.
 
+pub(super) mod authorization;
 mod explain;
 mod holders;
 mod order_in_force;

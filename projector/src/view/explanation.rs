@@ -23,6 +23,21 @@ pub struct Explanation {
     /// The last software update that it was offered, while it does not run that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<UnfinishedUpdate>,
+    /// What authorizers reported about its use of the service, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub usage: Vec<UsageView>,
+}
+
+/// The reports of one kind about a device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct UsageView {
+    /// Such as `rate_limited`. Later versions may add more.
+    pub kind: String,
+    /// The last report, for people.
+    pub summary: String,
+    pub reports: u32,
+    pub last: Timestamp,
 }
 
 /// A software update that failed on a device, or that the device has not installed yet.

@@ -31,6 +31,7 @@ mod story;
 mod undo;
 mod unknown_names;
 pub(crate) mod updates;
+mod usage;
 pub(crate) mod whole_story;
 
 pub use crate::apply::changes::LicenseMoveView;
@@ -44,11 +45,13 @@ pub use crate::vocabulary::{
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar};
+pub use device::authorization::Authorization;
 pub use device::service::{CustomerAction, Service, ServiceReason};
-pub use explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate};
+pub use explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, UsageView};
 pub use impact::{Impact, ImpactEffect};
 pub use large_change::{LargeChangeStep, LargeChangeView};
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};
 pub use scenario::{AdoptionView, AllowanceView, Member, ScenarioFinding};
 pub use shapes::*;
 pub use story::StoryLine;
+pub use usage::{CROWD_MIN, SessionSeen, SessionSurvey};

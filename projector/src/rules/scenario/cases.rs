@@ -15,7 +15,9 @@
 use super::limits::LEAK_MILLIS_MAX;
 use super::read::has_no;
 use crate::rules::file::{Item, Mistakes, Read, Reader, RuleError};
-use crate::rules::signal::{CodeTrouble, Detail, Field, SIZED, Signal, SignalKind, Value, WEEKDAYS};
+use crate::rules::signal::{
+    CodeTrouble, Detail, Field, SIZED, SharingReason, Signal, SignalKind, Value, WEEKDAYS,
+};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, StationId};
 use events::vocabulary::rejection::TamperReason;
@@ -255,6 +257,7 @@ impl Signal {
             Field::Hour => self.hour = Some(number()?),
             Field::Firmware => self.firmware = Some(number()?),
             Field::BootCount => self.boot_count = Some(number()?),
+            Field::Amount => self.amount = Some(number()?),
             Field::Mismatched => self.mismatched = yes()?,
             Field::Directed => self.directed = yes()?,
             Field::First => self.first = yes()?,
@@ -286,6 +289,7 @@ fn detail(field: Field, text: &str) -> Option<Detail> {
         Field::Part => named(ComponentKind::ALL, ComponentKind::as_str, text).map(Detail::Part),
         _ => {
             let code = CodeTrouble::named(text).map(Detail::Code);
+            let code = code.or_else(|| SharingReason::named(text).map(Detail::Sharing));
             code.or_else(|| named(TamperReason::ALL, TamperReason::as_str, text).map(Detail::Tamper))
         }
     }

@@ -11,6 +11,7 @@ pub(crate) mod alteration;
 pub mod cases;
 pub(crate) mod compare;
 mod level_10;
+mod level_11;
 mod loops;
 mod read;
 pub(crate) mod set;

@@ -33,6 +33,7 @@ shipped! {
     "parts",
     "replay",
     "rollback",
+    "service",
     "silence",
     "simulator",
     "zombie",

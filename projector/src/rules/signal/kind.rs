@@ -73,6 +73,16 @@ words! {
         Flag => "flag",
         /// A hardware component of a device in use differs from what was burned, and did not before.
         PartExchanged => "part_exchanged",
+        /// Requests of a device exceeded its rate limit at the protected service.
+        ServiceRateLimited => "service_rate_limited",
+        /// More players used a device's identity than it may have.
+        ServiceShared => "service_shared",
+        /// A device uses the service and sends no heartbeats.
+        ServiceWithoutHeartbeats => "service_without_heartbeats",
+        /// Somebody used an older license token than the terminal that sends the device's heartbeats holds.
+        ServiceOutdatedToken => "service_outdated_token",
+        /// A device is one of many at an address from which they send no heartbeats.
+        ServiceCrowdedAddress => "service_crowded_address",
     }
 }
 
@@ -118,7 +128,7 @@ words! {
         Subject => "subject",
         /// Whether the refused code exists. It is false before level 11.
         Known => "known",
-        /// Whether the terminal that owns the refused code is running at another place.
+        /// Whether the terminal that owns the refused code, or that sends the device's heartbeats, is at another place.
         Elsewhere => "elsewhere",
         /// The plan that the license, or the refused code, was sold with.
         Plan => "plan",
@@ -126,6 +136,16 @@ words! {
         Weekday => "weekday",
         /// The hardware component that was exchanged.
         Part => "part",
+        /// The size of what an authorizer reported: requests a minute, networks or devices.
+        Amount => "amount",
+    }
+}
+
+words! {
+    /// How an authorizer noticed that an identity is shared.
+    SharingReason {
+        Sessions => "sessions",
+        Networks => "networks",
     }
 }
 
@@ -193,6 +213,18 @@ impl SignalKind {
             SignalKind::PartExchanged => {
                 &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Hour, Plan, Weekday, Part]
             }
+            SignalKind::ServiceRateLimited | SignalKind::ServiceCrowdedAddress => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Plan, Amount]
+            }
+            SignalKind::ServiceShared => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Plan, Amount, Reason]
+            }
+            SignalKind::ServiceWithoutHeartbeats => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Plan, Amount, Elsewhere]
+            }
+            SignalKind::ServiceOutdatedToken => {
+                &[Device, Source, Region, Address, Lot, Station, Reseller, Batch, Plan, Elsewhere]
+            }
             SignalKind::Flag => {
                 &[Kind, Subject, Device, Source, Region, Address, Lot, Station, Reseller, Batch, Code, Record]
             }
@@ -202,6 +234,19 @@ impl SignalKind {
     #[must_use]
     pub fn has(self, field: Field) -> bool {
         self.fields().contains(&field)
+    }
+
+    /// Whether it comes from usage reports of authorizers, which need level 12.
+    #[must_use]
+    pub const fn is_usage(self) -> bool {
+        matches!(
+            self,
+            SignalKind::ServiceRateLimited
+                | SignalKind::ServiceShared
+                | SignalKind::ServiceWithoutHeartbeats
+                | SignalKind::ServiceOutdatedToken
+                | SignalKind::ServiceCrowdedAddress
+        )
     }
 
     /// Whether an honest terminal causes it each time somebody switches it off and on.
@@ -242,6 +287,7 @@ impl Field {
             | Field::Plan
             | Field::Weekday
             | Field::Part
+            | Field::Amount
             | Field::Kind => false,
         }
     }

@@ -12,7 +12,7 @@ mod kind;
 mod sizes;
 mod value;
 
-pub use kind::{CodeTrouble, Field, SignalKind};
+pub use kind::{CodeTrouble, Field, SharingReason, SignalKind};
 pub use sizes::GroupSizes;
 pub(crate) use sizes::SIZED;
 pub use value::Value;
@@ -52,6 +52,7 @@ pub struct Signal {
     pub plan: Option<String>,
     pub firmware: Option<u32>,
     pub boot_count: Option<u32>,
+    pub amount: Option<u32>,
     pub mismatched: bool,
     pub directed: bool,
     pub first: bool,
@@ -77,6 +78,7 @@ pub enum Detail {
     Factor(Factor),
     Flag(FlagKind),
     Part(ComponentKind),
+    Sharing(SharingReason),
 }
 
 /// How long something lasted, as a signal says it.
@@ -94,6 +96,7 @@ impl Detail {
             Detail::Factor(factor) => factor.as_str(),
             Detail::Flag(kind) => kind.as_str(),
             Detail::Part(part) => part.as_str(),
+            Detail::Sharing(reason) => reason.as_str(),
         }
     }
 }
@@ -122,6 +125,7 @@ impl Signal {
             plan: None,
             firmware: None,
             boot_count: None,
+            amount: None,
             mismatched: false,
             directed: false,
             first: false,

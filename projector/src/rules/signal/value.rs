@@ -1,6 +1,6 @@
 //! Values of a signal's fields, and their text form.
 
-use super::{CodeTrouble, Field, Signal, SignalKind};
+use super::{CodeTrouble, Field, SharingReason, Signal, SignalKind};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{IdError, RegionName, SourceId};
 use events::vocabulary::rejection::TamperReason;
@@ -93,6 +93,7 @@ impl Signal {
             Field::Hour => return number(self.hour),
             Field::Firmware => return number(self.firmware),
             Field::BootCount => return number(self.boot_count),
+            Field::Amount => return number(self.amount),
             Field::Mismatched => return Some(Value::YesNo(self.mismatched)),
             Field::Directed => return Some(Value::YesNo(self.directed)),
             Field::First => return Some(Value::YesNo(self.first)),
@@ -116,6 +117,9 @@ impl SignalKind {
         match field {
             Field::Reason if self == SignalKind::Tampered => {
                 TamperReason::ALL.iter().map(|reason| reason.as_str()).collect()
+            }
+            Field::Reason if self == SignalKind::ServiceShared => {
+                SharingReason::ALL.iter().map(|reason| reason.as_str()).collect()
             }
             Field::Reason => CodeTrouble::ALL.iter().map(|trouble| trouble.as_str()).collect(),
             Field::Operation => OperationKind::ALL.iter().map(|kind| kind.as_str()).collect(),
@@ -145,7 +149,9 @@ impl SignalKind {
             Field::Record => FlagSubject::Record(id(text)?),
             Field::Subject => text.parse()?,
             Field::From => return id::<RegionName>(text).map(|region| Value::Word(region.to_string())),
-            Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount => return number(text),
+            Field::Minutes | Field::Hour | Field::Firmware | Field::BootCount | Field::Amount => {
+                return number(text);
+            }
             Field::Plan => return Ok(Value::Word(text.to_owned())),
             Field::Mismatched
             | Field::Directed

@@ -68,6 +68,7 @@ impl DeviceView<'_> {
             refusals,
             holders,
             update,
+            usage: self.usage(),
         }
     }
 
@@ -208,6 +209,9 @@ impl DeviceView<'_> {
         } else {
             "nothing is open against it any more".to_owned()
         };
+        if let Some(next) = self.by_answer() {
+            return (format!("suspect: {why}"), Some(next));
+        }
         (format!("suspect: {why}{ends}"), None)
     }
 
@@ -262,9 +266,28 @@ impl DeviceView<'_> {
         };
         let next = match self.open_clone() {
             true => self.by_code(),
-            false => format!("`muster device reinstate {device}` ends it, once the reason is gone"),
+            false => self.by_answer().unwrap_or_else(|| {
+                format!("`muster device reinstate {device}` ends it, once the reason is gone")
+            }),
         };
         (sentence, Some(next))
+    }
+
+    /// How the owner resolves a usage flag for which the terminal is challenged.
+    fn by_answer(&self) -> Option<String> {
+        let flag = self.state.usage_flag_of(self.record.incidents.contest.challenge?.order)?;
+        let is_cause = self.taken().is_none_or(|taken| {
+            self.state.flags.get(flag).is_some_and(|flag| taken.order.cause == Cause::Flag(flag.id))
+        });
+        let asks = Some(self.asks(self.epoch())).filter(|asks| is_cause && !asks.is_empty())?;
+        let how = match asks.has(Factor::Code) {
+            true => "the customer types the activation code at the terminal",
+            false => "the customer switches the terminal on and connects it",
+        };
+        Some(format!(
+            "{how}: it plays, and its copies stop. `muster device reinstate {}` lets the copies play too",
+            self.id()
+        ))
     }
 
     /// How the owner of a copied identity gets the service back. Whoever calls may hold the copy, so the question that

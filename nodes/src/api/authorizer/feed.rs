@@ -1,0 +1,196 @@
+//! The feed of who may play. It carries each device's current state instead of events, so a page can be repeated, and
+//! a reader can continue at any node.
+//!
+//! A reader that is up to date gets the devices that recent entries changed. Otherwise the node scans the fleet for changes
+//! since the reader's last scan, page by page. Every reader gets such a scan once a minute, because a ban at the NATS auth
+//! callout also ends when the device's heartbeats arrive another way, which no entry lists as a change.
+
+use super::require_level;
+use crate::api::ApiState;
+use crate::api::access::Caller;
+use crate::api::extract::QueryParams;
+use crate::api::refusal::Refused;
+use crate::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
+use crate::api::{freshness, limits};
+use crate::feed::ChangedDevices;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use events::ids::{Generation, LogIndex, Slot};
+use events::time::Timestamp;
+use projector::view::ServiceReason;
+use projector::{DeviceView, Projector};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// An answer without changes comes after this time, which is less than a client waits before it asks another node.
+const WAIT_FOR_CHANGE: Duration = Duration::from_secs(1);
+const SCAN_EVERY_MILLIS: u64 = 60_000;
+/// The projector waits while a page is made, so a page lists and examines a bounded number of devices.
+const LISTED_MAX: usize = 5_000;
+const EXAMINED_MAX: u32 = 100_000;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct FeedQuery {
+    /// `cursor` of the last page. Without it, a listing of all devices begins.
+    cursor: Option<String>,
+}
+
+/// The position of a reader in the feed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FeedCursor {
+    generation: Generation,
+    /// The reader has all changes up to this entry, or will have when its scan ends.
+    index: LogIndex,
+    /// The log time at which its last complete scan began; zero before the first.
+    scanned: Timestamp,
+    /// Of a scan in progress: when it began, and its next slot. The slot is zero if there is none.
+    began: Timestamp,
+    next_slot: Slot,
+}
+
+impl std::fmt::Display for FeedCursor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let FeedCursor { generation, index, scanned, began, next_slot } = self;
+        write!(f, "{generation}.{index}.{}.{}.{next_slot}", scanned.as_millis(), began.as_millis())
+    }
+}
+
+impl FeedCursor {
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let numbers: Vec<u64> = text.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let [generation, index, scanned, began, next_slot] = numbers.try_into().ok()?;
+        Some(FeedCursor {
+            generation: generation.try_into().ok()?,
+            index,
+            scanned: Timestamp::from_millis(scanned),
+            began: Timestamp::from_millis(began),
+            next_slot: next_slot.try_into().ok()?,
+        })
+    }
+}
+
+/// The devices whose right to use the service changed since `cursor`. Waits up to a second for a change.
+#[utoipa::path(get, path = "/v1/authorizer/devices", tag = "authorizer", operation_id = "follow_authorizations",
+    params(FeedQuery), responses((status = 200, body = AuthorizationPage)))]
+pub(in crate::api) async fn follow(
+    state: ApiState,
+    Extension(caller): Extension<Caller>,
+    QueryParams(query): QueryParams<FeedQuery>,
+) -> Result<Response, Refused> {
+    require_level(&state)?;
+    let invalid = || Refused::malformed("query: `cursor` is not the cursor of a page");
+    let cursor = query.cursor.map(|text| FeedCursor::parse(&text).ok_or_else(invalid)).transpose()?;
+    let _place = match state.places.authorizers.enter(&caller.name) {
+        Ok(place) => place,
+        Err(full) => return Ok(limits::refuse(&state, full, "requests for the feed")),
+    };
+    if cursor.is_some_and(|cursor| cursor.index > state.read(Projector::applied)) {
+        // Either this node is behind the reader's last one, or the log was restored from a backup.
+        freshness::require_current(&state).await?;
+    }
+    let deadline = tokio::time::Instant::now() + WAIT_FOR_CHANGE;
+    let mut applied = state.deps.projector.applied();
+    let mut keys_version = None;
+    loop {
+        applied.mark_unchanged();
+        let page = state.read(|fold| feed_page(fold, state.deps.projector.changed_devices(), cursor));
+        let has_news = !page.devices.is_empty()
+            || page.reset
+            || page.as_of.is_none()
+            || *keys_version.get_or_insert(page.keys_version) != page.keys_version
+            || cursor.is_none_or(|cursor| {
+                FeedCursor::parse(&page.cursor).is_none_or(|next| next.scanned != cursor.scanned)
+            });
+        if has_news || !matches!(tokio::time::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
+            return Ok(Json(page).into_response());
+        }
+    }
+}
+
+/// The next page for a reader.
+#[must_use]
+pub fn feed_page(
+    fold: &Projector,
+    changed: &ChangedDevices,
+    cursor: Option<FeedCursor>,
+) -> AuthorizationPage {
+    let (generation, applied, now) = (fold.generation(), fold.applied(), fold.stamp());
+    let known = cursor.filter(|cursor| cursor.generation == generation && cursor.index <= applied);
+    let mut cursor = known.unwrap_or(FeedCursor { generation, ..FeedCursor::default() });
+    let mut page = PageBuilder::default();
+    let needs_scan =
+        known.is_none() || cursor.next_slot > 0 || now.millis_since(cursor.scanned) >= SCAN_EVERY_MILLIS;
+    let recent = if needs_scan { None } else { changed.after(cursor.index) };
+    let as_of = match recent.filter(|slots| slots.len() <= LISTED_MAX) {
+        Some(slots) => {
+            slots.into_iter().filter_map(|slot| fold.device(slot)).for_each(|device| page.add(&device));
+            cursor.index = applied;
+            Some(now)
+        }
+        None => scan(fold, &mut cursor, &mut page),
+    };
+    let mut plans: Vec<_> = page.plans.into_iter().collect();
+    plans.sort_by_key(|(_, number)| *number);
+    let plan = |((name, entitlements), _): ((&str, &[String]), u32)| AuthorizedPlan {
+        name: name.to_owned(),
+        entitlements: entitlements.to_vec(),
+    };
+    AuthorizationPage {
+        cursor: cursor.to_string(),
+        reset: known.is_none(),
+        as_of,
+        keys_version: fold.authorizer_keys().rotated,
+        plans: plans.into_iter().map(plan).collect(),
+        devices: page.devices,
+    }
+}
+
+/// Continues or begins a scan. Returns the time at which it began if it ends with this page.
+fn scan<'a>(fold: &'a Projector, cursor: &mut FeedCursor, page: &mut PageBuilder<'a>) -> Option<Timestamp> {
+    if cursor.next_slot == 0 {
+        (cursor.index, cursor.began) = (fold.applied(), fold.stamp());
+    }
+    let end = cursor.next_slot.saturating_add(EXAMINED_MAX);
+    while cursor.next_slot < end && page.devices.len() < LISTED_MAX {
+        let Some(device) = fold.device(cursor.next_slot) else {
+            (cursor.scanned, cursor.next_slot) = (cursor.began, 0);
+            return Some(cursor.began);
+        };
+        cursor.next_slot += 1;
+        // A first listing leaves out the stock that was never sold.
+        let is_listed = match cursor.scanned {
+            Timestamp::ZERO => device.service().reason != Some(ServiceReason::NoLicense),
+            scanned => device.changed_at().is_none_or(|changed| changed >= scanned),
+        };
+        if is_listed {
+            page.add(&device);
+        }
+    }
+    None
+}
+
+#[derive(Default)]
+struct PageBuilder<'a> {
+    plans: BTreeMap<(&'a str, &'a [String]), u32>,
+    devices: Vec<DeviceAuthorization>,
+}
+
+impl<'a> PageBuilder<'a> {
+    fn add(&mut self, device: &DeviceView<'a>) {
+        let authorization = device.authorization();
+        let next = u32::try_from(self.plans.len()).unwrap_or(u32::MAX);
+        let (license, plan) = authorization.license.unzip();
+        self.devices.push(DeviceAuthorization {
+            device: device.id(),
+            refusal: authorization.refusal,
+            license,
+            plan: plan.map(|plan| *self.plans.entry((&plan.name, &plan.entitlements)).or_insert(next)),
+            min_lease_to_open: authorization.min_lease_to_open,
+            min_lease_to_continue: authorization.min_lease_to_continue,
+        });
+    }
+}

@@ -1,0 +1,61 @@
+//! Bounds what usage reports add to the log: less than 1 MB an hour for each authorizer, at this node.
+
+use events::limits::USAGE_ENTRIES_MAX;
+use events::time::Timestamp;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+/// Upper bounds of the stored size of an entry, and of a report without entries, in bytes.
+const ENTRY_BYTES: u64 = 36;
+const REPORT_BYTES: u64 = 700;
+const BURST_BYTES: u64 = 60_000;
+const BYTES_AN_HOUR: u64 = 900_000;
+const HOUR_MILLIS: u64 = 3_600_000;
+/// Further instances of one login share one budget.
+const INSTANCES_MAX: usize = 32;
+
+/// For each login and instance, the time at which its budget is full again.
+#[derive(Default)]
+pub(in crate::api) struct LogBudgets(Mutex<BTreeMap<String, BTreeMap<String, Timestamp>>>);
+
+impl LogBudgets {
+    /// Takes the bytes for up to `wanted` entries, and returns how many may be logged.
+    pub(super) fn take(&self, login: &str, instance: &str, wanted: usize, now: Timestamp) -> usize {
+        let mut logins = self.0.lock();
+        let instances = logins.entry(login.to_owned()).or_default();
+        instances.retain(|_, full_at| *full_at > now);
+        let has_room = instances.len() < INSTANCES_MAX || instances.contains_key(instance);
+        let full_at = instances.entry(if has_room { instance } else { "" }.to_owned()).or_insert(now);
+        let left = BURST_BYTES.saturating_sub(full_at.millis_since(now) * BYTES_AN_HOUR / HOUR_MILLIS);
+        let entries =
+            (left.saturating_sub(REPORT_BYTES) / ENTRY_BYTES).min(wanted.min(USAGE_ENTRIES_MAX) as u64);
+        if entries > 0 {
+            *full_at =
+                full_at.plus_millis((REPORT_BYTES + entries * ENTRY_BYTES) * HOUR_MILLIS / BYTES_AN_HOUR);
+        }
+        usize::try_from(entries).unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The bytes that a reporter gets logged in an hour if it sends a full report every `every` milliseconds.
+    fn logged(every: usize, instance: impl Fn(u64) -> String) -> u64 {
+        let budgets = LogBudgets::default();
+        let taken = (0..HOUR_MILLIS).step_by(every).map(|millis| {
+            budgets.take("edge", &instance(millis), 3_000, Timestamp::from_millis(1_000 + millis)) as u64
+        });
+        taken.filter(|entries| *entries > 0).map(|entries| REPORT_BYTES + entries * ENTRY_BYTES).sum()
+    }
+
+    #[test]
+    fn an_authorizer_gets_less_than_a_megabyte_an_hour_and_a_login_a_bounded_multiple() {
+        for every in [100, 1_000, 30_000] {
+            let bytes = logged(every, |_| "one".to_owned());
+            assert!((850_000..1_000_000).contains(&bytes), "{bytes} at {every} ms");
+        }
+        assert!(logged(100, |millis| millis.to_string()) < 33 * 1_000_000);
+    }
+}

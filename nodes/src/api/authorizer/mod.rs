@@ -1,0 +1,15 @@
+//! The routes of authorizers.
+
+pub(super) mod feed;
+pub(super) mod keys;
+mod log_budget;
+pub(super) mod usage;
+
+pub(super) use log_budget::LogBudgets;
+
+use super::ApiState;
+use super::refusal::Refused;
+
+fn require_level(state: &ApiState) -> Result<(), Refused> {
+    super::levels::require(state, 12, "an authorizer")
+}

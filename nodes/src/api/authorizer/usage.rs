@@ -1,0 +1,111 @@
+//! Usage reports: the node keeps what is unusual, replaces addresses by digests, and logs a bounded part.
+
+use super::require_level;
+use crate::api::ApiState;
+use crate::api::extract::Write;
+use crate::api::refusal::{Answer, Refused};
+use crate::api::shapes::{DeviceLimit, SESSIONS_MAX, UsageReceipt, UsageReport, VIOLATIONS_MAX};
+use crate::api::write::commit;
+use crate::gate::NetworkKey;
+use crate::shared_projector::SharedProjector;
+use axum::Json;
+use events::ids::AddressDigest;
+use events::keyring::Keyring;
+use events::limits::USAGE_WINDOW_SECONDS_MAX;
+use events::vocabulary::UsageReported;
+use events::vocabulary::authorizer::{UsageEntry, UsageKind};
+use projector::Projector;
+use projector::view::{SessionSeen, SessionSurvey};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const INSTANCE_BYTES_MAX: usize = 64;
+/// Sessions that are compared with the state at once, while the projector waits.
+const SESSIONS_AT_ONCE: usize = 1_000;
+
+/// Reports how devices used the service. Scenarios count what is logged as `service_…` signals.
+#[utoipa::path(post, path = "/v1/authorizer/usage", tag = "authorizer", operation_id = "report_usage",
+    request_body = UsageReport, responses((status = 200, body = UsageReceipt)))]
+pub(in crate::api) async fn report(
+    state: ApiState,
+    Write { body: report, caller, key, large, .. }: Write<UsageReport>,
+) -> Answer<UsageReceipt> {
+    require_level(&state)?;
+    Refused::unless_at_most("violations", report.violations.len(), VIOLATIONS_MAX)?;
+    Refused::unless_at_most("sessions", report.sessions.len(), SESSIONS_MAX)?;
+    if !(1..=USAGE_WINDOW_SECONDS_MAX).contains(&report.window_seconds) {
+        return Err(Refused::malformed(format!(
+            "`window_seconds` must be from 1 to {USAGE_WINDOW_SECONDS_MAX}"
+        )));
+    }
+    if !(1..=INSTANCE_BYTES_MAX).contains(&report.instance.len()) {
+        return Err(Refused::malformed(format!("`instance` must have 1 to {INSTANCE_BYTES_MAX} bytes")));
+    }
+    let (instance, window_seconds) = (report.instance.clone(), report.window_seconds);
+    let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.clone());
+    let select = move || usage_entries(&projector, &keyring, &report);
+    let mut entries = match large {
+        Some(place) => place.work(select).await?,
+        None => select(),
+    };
+    let (now, has_rules) =
+        state.read(|fold| (fold.stamp(), fold.scenarios().is_some_and(|set| set.needs_level_12())));
+    let logged = state.usage_budgets.take(&caller.name, &instance, entries.len(), now);
+    let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let receipt = UsageReceipt { logged: count(logged), dropped: count(entries.len() - logged), has_rules };
+    if logged > 0 {
+        entries.truncate(logged);
+        let _ =
+            commit(&state, key, UsageReported { window_seconds, entries, overflow: receipt.dropped }.into())
+                .await?;
+    }
+    Ok(Json(receipt))
+}
+
+/// The entries that a report gives, the most important first: the kinds take turns, so that one attack cannot hide
+/// another, and within a kind the largest amounts come first.
+#[must_use]
+pub fn usage_entries(
+    projector: &SharedProjector,
+    keyring: &Keyring,
+    report: &UsageReport,
+) -> Vec<UsageEntry> {
+    let network_key = NetworkKey::of(keyring);
+    let digest = |address| AddressDigest::from_bytes(network_key.digest(address));
+    let mut survey = SessionSurvey::default();
+    for sessions in report.sessions.chunks(SESSIONS_AT_ONCE) {
+        let seen = sessions.iter().map(|session| SessionSeen {
+            device: session.device,
+            address: digest(session.address),
+            lease: session.lease,
+            age_seconds: session.age_seconds,
+            renewed_seconds_ago: session.renewed_seconds_ago,
+            refused: session.refused,
+        });
+        let seen: Vec<_> = seen.collect();
+        projector.read(|fold| fold.survey(&mut survey, &seen, report.window_seconds));
+    }
+    let violations =
+        report.violations.iter().filter(|violation| violation.amount > 0).map(|violation| UsageEntry {
+            device: violation.device,
+            kind: match violation.limit {
+                DeviceLimit::Requests => UsageKind::RateLimited,
+                DeviceLimit::Sessions => UsageKind::TooManySessions,
+                DeviceLimit::Networks => UsageKind::ManyNetworks,
+            },
+            amount: violation.amount,
+            lease: violation.lease,
+            address: violation.address.map_or(AddressDigest::from_bytes([0; AddressDigest::BYTES]), digest),
+            elsewhere: false,
+        });
+    let mut entries: Vec<_> = violations.collect();
+    projector.read(|fold| entries.retain(|entry| fold.slot_of(&entry.device).is_some()));
+    entries.extend(survey.entries(&projector.read(Projector::silent_regions)));
+    entries.sort_by_key(|entry| Reverse(entry.amount));
+    let mut taken = BTreeMap::<UsageKind, usize>::new();
+    let mut ranked: Vec<_> = (entries.into_iter())
+        .map(|entry| (*taken.entry(entry.kind).and_modify(|rank| *rank += 1).or_default(), entry))
+        .collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, entry)| entry).collect()
+}

@@ -1,0 +1,24 @@
+//! Rotation of the keys that authorizers sign with.
+
+use super::outcome::{Decline, Outcome};
+use super::step::Step;
+use events::limits::ACCESS_TOKEN_SECONDS_MAX;
+use events::vocabulary::AuthorizerKeysRotated;
+
+/// Earlier keys that still verify. With more rotations within an hour, the oldest stops early.
+const PREVIOUS_MAX: usize = 8;
+
+impl Step<'_> {
+    pub(crate) fn authorizer_keys_rotated(&mut self, event: &AuthorizerKeysRotated) -> Outcome {
+        if !self.state.has_level(12) {
+            return Outcome::Declined(Decline::Malformed);
+        }
+        let (now, keys) = (self.now, &mut self.state.additions.authorizer_keys);
+        keys.previous.push((keys.current, now.plus_millis(ACCESS_TOKEN_SECONDS_MAX * 1000)));
+        keys.previous.retain(|(_, until)| *until > now && !event.revoke_previous);
+        keys.previous.drain(..keys.previous.len().saturating_sub(PREVIOUS_MAX));
+        keys.current = keys.current.saturating_add(1);
+        keys.rotated = self.index;
+        Outcome::Accepted
+    }
+}

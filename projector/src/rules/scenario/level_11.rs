@@ -1,0 +1,72 @@
+//! Scenarios for readers of feature level 11: members and command lines of release `07bd963f`. They reject a whole text
+//! that names a usage signal, so they get a placeholder for each such scenario.
+
+use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};
+use super::{Scenario, ScenarioSet, Status};
+use crate::rules::signal::{Field, SignalKind};
+
+impl Scenario {
+    /// Whether it uses a signal of authorizers.
+    #[must_use]
+    pub fn needs_level_12(&self) -> bool {
+        self.signals().any(SignalKind::is_usage)
+    }
+
+    /// A placeholder finds nothing. It keeps name, flag and subject, so that policies that name it pass the reader's checks.
+    fn for_level_11(&self) -> Scenario {
+        if !self.needs_level_12() {
+            return self.clone();
+        }
+        let on = SignalKind::RateExceeded;
+        Scenario {
+            status: Status::Experimental,
+            says: "a rule that only a newer version of muster can show".to_owned(),
+            tell_customer: String::new(),
+            on,
+            conditions: Vec::new(),
+            except: Vec::new(),
+            after: None,
+            without: None,
+            utc_offset_minutes: None,
+            group_by: if on.has(self.group_by) { self.group_by } else { Field::Source },
+            distinct: None,
+            capacity: CAPACITY_MAX,
+            share: None,
+            leak_every_millis: LEAK_MILLIS_MIN,
+            ..self.clone()
+        }
+    }
+}
+
+impl ScenarioSet {
+    /// This set with a placeholder for each scenario that needs level 12.
+    #[must_use]
+    pub fn for_level_11(&self) -> ScenarioSet {
+        ScenarioSet { scenarios: self.iter().map(|one| (one.name.clone(), one.for_level_11())).collect() }
+    }
+
+    /// Whether a reader of level 11 would reject its text.
+    #[must_use]
+    pub fn needs_level_12(&self) -> bool {
+        self.iter().any(Scenario::needs_level_12)
+    }
+
+    /// Completes a set that an older reader sent. Unchanged placeholders become their scenarios again. If it sent no
+    /// placeholder at all, it adopts files that cannot contain such scenarios, so all of them are kept. Returns the names
+    /// of those that were kept this way.
+    pub fn restore_level_12(&mut self, in_force: &ScenarioSet) -> Vec<String> {
+        let newer = || in_force.iter().filter(|one| one.needs_level_12());
+        let has_placeholders = newer().any(|one| self.get(&one.name).is_some());
+        let mut kept = Vec::new();
+        for whole in newer() {
+            let restores = match self.get(&whole.name) {
+                Some(sent) => *sent == whole.for_level_11(),
+                None => !has_placeholders,
+            };
+            if restores && self.scenarios.insert(whole.name.clone(), whole.clone()).is_none() {
+                kept.push(whole.name.clone());
+            }
+        }
+        kept
+    }
+}

@@ -1,0 +1,63 @@
+//! What an authorizer must know about a device, and what authorizers reported about it.
+
+use super::DeviceView;
+use super::service::ServiceReason;
+use crate::apply::projector::Projector;
+use crate::state::usage::AuthorizerKeyNumbers;
+use crate::view::explanation::UsageView;
+use events::ids::LicenseId;
+use events::vocabulary::authorizer::UsageKind;
+use events::vocabulary::license::Plan;
+
+/// A device's right to use the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Authorization<'a> {
+    /// Why it may not play; the same as `reason` of [`DeviceView::service`].
+    pub refusal: Option<ServiceReason>,
+    pub license: Option<(LicenseId, &'a Plan)>,
+    /// A license token with a lower lease counter opens no session.
+    pub min_lease_to_open: u32,
+    /// Sessions that were opened with a lower lease counter are refused.
+    pub min_lease_to_continue: u32,
+}
+
+impl<'a> DeviceView<'a> {
+    #[must_use]
+    pub fn authorization(&self) -> Authorization<'a> {
+        let license = self.state.license_at(self.slot);
+        let plan = license.and_then(|license| self.state.batch_of(license)).map(|batch| &batch.plan);
+        let floor = license.map(|license| license.floor).unwrap_or_default();
+        Authorization {
+            refusal: self.service().reason,
+            license: self.license().zip(plan),
+            min_lease_to_open: floor.to_open,
+            min_lease_to_continue: floor.to_continue,
+        }
+    }
+
+    /// The latest first.
+    pub(super) fn usage(&self) -> Vec<UsageView> {
+        let views = self.record.incidents.usage.iter().map(|usage| {
+            let amount = usage.amount;
+            let summary = match usage.kind {
+                UsageKind::RateLimited => format!("{amount} requests a minute above its rate limit"),
+                UsageKind::TooManySessions => format!("{amount} requests a minute above its session limit"),
+                UsageKind::ManyNetworks => format!("used from {amount} networks at the same time"),
+                UsageKind::WithoutHeartbeats => "used while it sent no heartbeats".to_owned(),
+                UsageKind::OutdatedToken => "a copy presented an outdated license token".to_owned(),
+                UsageKind::CrowdedAddress => format!("one of {amount} devices at one address"),
+            };
+            UsageView { kind: usage.kind.to_string(), summary, reports: usage.reports, last: usage.last }
+        });
+        let mut views: Vec<_> = views.collect();
+        views.sort_by_key(|view| std::cmp::Reverse(view.last));
+        views
+    }
+}
+
+impl Projector {
+    #[must_use]
+    pub fn authorizer_keys(&self) -> &AuthorizerKeyNumbers {
+        &self.state.additions.authorizer_keys
+    }
+}

@@ -1,0 +1,170 @@
+//! Turns what an authorizer saw into the entries that are worth logging. An authorizer knows nothing about heartbeats, so it
+//! reports its active sessions, and the node compares them with the state. Ordinary sessions give no entry.
+
+use crate::apply::projector::Projector;
+use crate::apply::working_state::WorkingState;
+use events::ids::{AddressDigest, DeviceId, Slot};
+use events::time::Timestamp;
+use events::vocabulary::authorizer::{UsageEntry, UsageKind};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An address is crowded with this many devices whose heartbeats come from other places.
+pub const CROWD_MIN: usize = 10;
+/// A device sends no heartbeats if it missed this many while it used the service.
+const MISSED_HEARTBEATS: u64 = 3;
+/// A report may arrive this late, in milliseconds, which makes its sessions look younger than they are.
+const REPORT_DELAY_MILLIS: u64 = 60_000;
+/// A region needs this many other active devices before their silence indicates an outage.
+const BASELINE_MIN: usize = 5;
+
+/// A session that was active at an authorizer, or that was refused because its license token is superseded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionSeen {
+    pub device: DeviceId,
+    pub address: AddressDigest,
+    pub lease: u32,
+    /// Since the session was opened.
+    pub age_seconds: u32,
+    /// Since its license token was presented last.
+    pub renewed_seconds_ago: u32,
+    pub refused: bool,
+}
+
+/// The sessions of one report, with what the state says about each. It is filled in parts, so that no read of the state
+/// takes long.
+#[derive(Default)]
+pub struct SessionSurvey {
+    sessions: BTreeMap<(AddressDigest, DeviceId), Surveyed>,
+    outdated: Vec<UsageEntry>,
+}
+
+struct Surveyed {
+    region: String,
+    is_silent: bool,
+    elsewhere: bool,
+    /// The entry that it gets if its address qualifies; none if the log has a recent one.
+    entry: Option<UsageEntry>,
+}
+
+impl Projector {
+    /// Adds sessions to a survey.
+    pub fn survey(&self, survey: &mut SessionSurvey, sessions: &[SessionSeen], window_seconds: u32) {
+        // After a restore, terminals need time to come back, and lease counters may have gone back.
+        if self.state.stamp >= self.state.quiet_until {
+            for session in sessions {
+                survey.add(&self.state, session, window_seconds);
+            }
+        }
+    }
+
+    /// The regions from which no heartbeat arrives.
+    #[must_use]
+    pub fn silent_regions(&self) -> BTreeSet<String> {
+        let mut is_heard = BTreeMap::<_, bool>::new();
+        for source in self.state.sources.iter() {
+            *is_heard.entry(source.name.region().unwrap_or_default()).or_default() |=
+                self.state.is_recent(source.licensed_heard);
+        }
+        is_heard.into_iter().filter(|(_, is_heard)| !is_heard).map(|(region, _)| region.to_owned()).collect()
+    }
+}
+
+impl WorkingState {
+    fn is_recent(&self, heard: Timestamp) -> bool {
+        self.stamp.millis_since(heard) <= MISSED_HEARTBEATS * u64::from(self.heartbeat_millis)
+    }
+
+    fn is_outdated_token(&self, slot: Slot, session: &SessionSeen) -> bool {
+        if session.refused {
+            return self.license_at(slot).is_some_and(|license| session.lease < license.floor.to_open);
+        }
+        let shown_ago = u64::from(session.renewed_seconds_ago) * 1000 + REPORT_DELAY_MILLIS;
+        self.held_lease(slot)
+            .is_some_and(|(held, given)| session.lease < held && self.stamp.millis_since(given) > shown_ago)
+    }
+}
+
+impl SessionSurvey {
+    fn add(&mut self, state: &WorkingState, session: &SessionSeen, window_seconds: u32) -> Option<()> {
+        let slot = state.slot_of(&session.device)?;
+        let (row, license) = (state.rows.get(slot)?, state.license_at(slot)?);
+        let source = state.sources.get(row.source).or_else(|| state.sources.get(license.source?))?;
+        let heard = row.last_heard.max(license.created_at).max(state.round.listens_since);
+        let unheard = state.stamp.millis_since(heard);
+        let patience = MISSED_HEARTBEATS * u64::from(state.interval_of(slot));
+        let is_silent = unheard > patience;
+        // Without addresses, a NATS user that is silent as a whole is one site with a broken uplink.
+        let elsewhere = match row.places.includes(session.address.as_bytes()) {
+            Some(is_home) => !is_home,
+            None => state.is_recent(source.licensed_heard),
+        };
+        let SessionSeen { device, address, lease, .. } = *session;
+        let due = |kind| {
+            let entry = UsageEntry { device, kind, amount: 1, lease, address, elsewhere };
+            state.is_signal_due(slot, &entry, window_seconds).then_some(entry)
+        };
+        if state.is_outdated_token(slot, session) {
+            self.outdated.extend(due(UsageKind::OutdatedToken));
+        } else if !session.refused {
+            let entry = match is_silent {
+                // A terminal that was just switched on plays before its first heartbeat.
+                true if u64::from(session.age_seconds) * 1000 <= patience => None,
+                true => due(UsageKind::WithoutHeartbeats),
+                false => due(UsageKind::CrowdedAddress).filter(|_| elsewhere),
+            };
+            let region = source.name.region().unwrap_or_default().to_owned();
+            self.sessions.insert((address, device), Surveyed { region, is_silent, elsewhere, entry });
+        }
+        Some(())
+    }
+
+    /// The entries to log. Silence counts only where an outage does not explain it: nearly all devices at the address are
+    /// silent, while most other active devices of their region are heard.
+    #[must_use]
+    pub fn entries(self, silent_regions: &BTreeSet<String>) -> Vec<UsageEntry> {
+        let in_regions = Silence::by_region(self.sessions.values());
+        let mut by_address = BTreeMap::<_, Vec<&Surveyed>>::new();
+        for ((address, _), session) in &self.sessions {
+            by_address.entry(address).or_default().push(session);
+        }
+        let mut entries = self.outdated;
+        for sessions in by_address.values() {
+            let here = Silence::by_region(sessions.iter().copied());
+            let silent = sessions.iter().filter(|session| session.is_silent).count();
+            let crowd = sessions.iter().filter(|session| session.elsewhere).count();
+            let is_outage = |region: &str| {
+                let (all, here) = (in_regions[region], here[region]);
+                let (others, silent_others) = (all.devices - here.devices, all.silent - here.silent);
+                silent_regions.contains(region) || others >= BASELINE_MIN && 2 * silent_others > others
+            };
+            for session in sessions {
+                let amount = match session.is_silent {
+                    true if 10 * silent >= 9 * sessions.len() && !is_outage(&session.region) => silent,
+                    false if crowd >= CROWD_MIN => crowd,
+                    _ => continue,
+                };
+                let amount = u32::try_from(amount).unwrap_or(u32::MAX);
+                entries.extend(session.entry.map(|entry| UsageEntry { amount, ..entry }));
+            }
+        }
+        entries
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Silence {
+    devices: usize,
+    silent: usize,
+}
+
+impl Silence {
+    fn by_region<'a>(sessions: impl Iterator<Item = &'a Surveyed>) -> BTreeMap<&'a str, Silence> {
+        let mut regions = BTreeMap::<_, Silence>::new();
+        for session in sessions {
+            let region = regions.entry(session.region.as_str()).or_default();
+            region.devices += 1;
+            region.silent += usize::from(session.is_silent);
+        }
+        regions
+    }
+}
