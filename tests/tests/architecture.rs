@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "events",
     "fileio",
     "projector",
@@ -16,6 +16,7 @@ const CRATES: [&str; 11] = [
     "provisioning",
     "simulation",
     "control",
+    "authorizer",
     "testbed",
     "ops",
     "tests",
@@ -31,7 +32,17 @@ fn may_import(member: &str) -> &'static [&'static str] {
         "nodes" => &["events", "fileio", "projector"],
         "simulation" => &["events", "projector", "nodes", "edge-agent"],
         "control" => &["events", "fileio", "projector", "nodes", "provisioning"],
-        "testbed" => &["events", "projector", "nodes", "edge-agent", "provisioning", "simulation", "control"],
+        "authorizer" => &["events", "fileio", "projector", "nodes", "control"],
+        "testbed" => &[
+            "authorizer",
+            "events",
+            "projector",
+            "nodes",
+            "edge-agent",
+            "provisioning",
+            "simulation",
+            "control",
+        ],
         "ops" => &[
             "events",
             "fileio",
@@ -41,11 +52,20 @@ fn may_import(member: &str) -> &'static [&'static str] {
             "provisioning",
             "simulation",
             "control",
+            "authorizer",
             "testbed",
         ],
-        "tests" => {
-            &["events", "projector", "nodes", "edge-agent", "provisioning", "control", "testbed", "ops"]
-        }
+        "tests" => &[
+            "events",
+            "projector",
+            "nodes",
+            "edge-agent",
+            "provisioning",
+            "control",
+            "authorizer",
+            "testbed",
+            "ops",
+        ],
         other => panic!("{other} is no crate of this workspace"),
     }
 }
@@ -149,7 +169,8 @@ const PROJECTOR_LAYERS: &[&str] =
     &["parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
 
 /// The top-level modules of a crate: each may import those before it.
-const MODULES_IN_ORDER: [(&str, &[&str]); 6] = [
+const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
+    ("authorizer", &["config", "decision", "cluster", "server"]),
     ("projector", PROJECTOR_LAYERS),
     (
         "nodes",

@@ -274,7 +274,7 @@ pub(super) fn human_present(story: &Story) -> String {
 
 /// The state of a device, what to do next, and the most important facts.
 pub(super) fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> String {
-    let Explanation { sentence, next_step, offline_since, refusals, holders, update } = explanation;
+    let Explanation { sentence, next_step, offline_since, refusals, holders, update, usage } = explanation;
     let mut text = format!("{} is {sentence}\n", summary.device);
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
     next_step.iter().for_each(|step| say("next step", step.clone()));
@@ -284,6 +284,10 @@ pub(super) fn human_explanation(summary: &DeviceSummary, explanation: &Explanati
         let result = update.failure.clone().unwrap_or_else(|| control::output::name_of(&update.state));
         say("update", format!("to firmware {} by {}: {result}", update.firmware, update.rollout));
         update.words.iter().for_each(|words| say("it said", words.clone()));
+    }
+    for seen in usage {
+        let reports = counted(u64::from(seen.reports), "report");
+        say("service", format!("{} ({reports}, the last {})", seen.summary, seen.last));
     }
     for RefusedView { reason, source, count, last } in refusals {
         say("refused", format!("{} as {reason} at {source}, the last {last}", counted(*count, "time")));

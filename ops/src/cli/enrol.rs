@@ -24,7 +24,7 @@ pub(crate) struct EnrolArguments {
     /// The person's name: a to z, 0 to 9 and `-`
     #[arg(long, value_name = "NAME")]
     name: String,
-    /// The role: viewer, operator, admin, factory, seller, support, or console for `muster console --serve`
+    /// The role: viewer, operator, admin, factory, seller, support, console for `muster console --serve`, or authorizer
     #[arg(long, value_name = "ROLE", value_parser = parse_role)]
     role: AccessRole,
     /// The last day of the certificate, such as 2027-06-30 or 90d

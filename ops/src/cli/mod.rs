@@ -3,6 +3,7 @@
 mod access;
 mod adoption;
 mod answer;
+mod authorizer;
 mod back_test;
 mod birth;
 mod case;
@@ -193,6 +194,7 @@ fn fitted<T: TryFrom<u64>>(count: Result<u64, events::span::SpanError>) -> Resul
 #[derive(Subcommand)]
 enum Command {
     Node(node::NodeArguments),
+    Authorizer(authorizer::AuthorizerArguments),
     /// Create the files of a new cluster; show the state of a running one
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -310,6 +312,7 @@ pub fn run() -> ExitCode {
 async fn dispatch(global: Global, command: Command) -> Result<()> {
     match command {
         Command::Node(arguments) => node::run(&global, arguments).await,
+        Command::Authorizer(arguments) => authorizer::run(&global, arguments).await,
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Member(command) => member::run(&global, command).await,
         Command::Access(command) => access::run(&global, command).await,

@@ -73,6 +73,11 @@ const fn brings(signal: SignalKind) -> &'static str {
         SignalKind::Silent => "time, until their license tokens end",
         SignalKind::ChallengeFailed => "what each license allows to a suspect terminal",
         SignalKind::PartExchanged => "a part of his own in a terminal that goes on",
+        SignalKind::ServiceRateLimited => "nothing, since requests above the limit are refused",
+        SignalKind::ServiceShared | SignalKind::ServiceOutdatedToken => "at most the sessions of one device",
+        SignalKind::ServiceWithoutHeartbeats | SignalKind::ServiceCrowdedAddress => {
+            "what each license allows, until its license token ends"
+        }
         SignalKind::Flag => "what each license allows, until the policy for its own flag acts",
     }
 }

@@ -75,6 +75,7 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, now: Timestamp) -
                 }
                 div {
                     section.panel #device { h2 { "Device" } (facts(summary, now)) (others(device_acts(forms, summary, ends))) }
+                    (usage(detail.explanation.as_ref(), now))
                     (refusals(detail.explanation.as_ref(), now))
                     (ended_cases(&detail.cases))
                     (flags(&detail.flags, summary.label.as_deref()))
@@ -213,6 +214,21 @@ fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
             dt { "Station" } dd { (summary.station) }
         }
     }
+}
+
+/// What authorizers reported. Most devices have no reports, and no panel.
+fn usage(why: Option<&Explanation>, now: Timestamp) -> Markup {
+    let items = why.iter().flat_map(|why| &why.usage).map(|seen| {
+        html! {
+                li {
+                    strong { (seen.summary) }
+                    br;
+                    small { (counted(u64::from(seen.reports), "report")) ", the last " (since(seen.last, now)) }
+                }
+        }
+    });
+    let items: Vec<_> = items.collect();
+    html! { @if !items.is_empty() { (list_panel("Use of the service", items)) } }
 }
 
 fn refusals(why: Option<&Explanation>, now: Timestamp) -> Markup {

@@ -1,0 +1,103 @@
+//! The authorizer's side of its connection to the cluster: keys, the feed, and usage reports.
+
+mod cache;
+
+pub use cache::Cache;
+
+use crate::decision::{Authorizer, KeySet};
+use anyhow::{Context as _, Result, ensure};
+use control::api::Api;
+use control::exit::{UNREACHABLE, coded, refusal_of};
+use events::ids::{ClusterId, LogIndex};
+use nodes::api::shapes::{AuthorizationPage, AuthorizerKeys, RefusalCode, UsageReceipt, UsageReport};
+use nodes::clock::Clock;
+use std::sync::Arc;
+
+/// Keeps an authorizer's state current.
+pub struct Follower {
+    api: Api,
+    cluster: ClusterId,
+    authorizer: Arc<Authorizer>,
+    clock: Arc<dyn Clock>,
+    cache: Option<Cache>,
+    cursor: Option<String>,
+    /// None until the keys were fetched by this process.
+    keys_version: Option<LogIndex>,
+}
+
+impl Follower {
+    /// With a cache, it continues from the state that [`Cache::open`] restored.
+    #[must_use]
+    pub fn new(
+        api: &Api,
+        cluster: ClusterId,
+        authorizer: Arc<Authorizer>,
+        clock: Arc<dyn Clock>,
+        cache: Option<Cache>,
+    ) -> Self {
+        let cursor = cache.as_ref().and_then(Cache::cursor);
+        // With the short timeouts of pages, a node that hangs delays a revocation less.
+        Follower {
+            api: api.clone().for_pages(),
+            cluster,
+            authorizer,
+            clock,
+            cache,
+            cursor,
+            keys_version: None,
+        }
+    }
+
+    /// Fetches and applies one page. Waits up to a second if nothing changed. Returns true if the state is current now.
+    pub async fn step(&mut self) -> Result<bool> {
+        let query = Vec::from_iter(self.cursor.clone().map(|cursor| ("cursor", cursor)));
+        let page: AuthorizationPage =
+            self.api.get_where("/v1/authorizer/devices", &query).await.map_err(|error| {
+                if refusal_of(&error) == Some(RefusalCode::Malformed) {
+                    // The cursor comes from another version.
+                    self.cursor = None;
+                }
+                explain(error)
+            })?;
+        ensure!(self.api.old_state().is_none(), "no node with a quorum answers");
+        // A restore can change the keys without changing their version.
+        if page.reset || self.keys_version != Some(page.keys_version) {
+            let keys = fetch_keys(&self.api, self.cluster).await?;
+            self.authorizer.set_keys(KeySet::new(&keys)?);
+            self.keys_version = Some(keys.version);
+            self.cache.iter().for_each(|cache| cache.store_keys(keys.clone()));
+        }
+        let (received, is_current) = (self.clock.now(), page.as_of.is_some());
+        self.authorizer.apply(&page, received);
+        self.cursor = Some(page.cursor.clone());
+        if let Some(cache) = &self.cache {
+            cache.store_page(page, received);
+        }
+        Ok(is_current)
+    }
+}
+
+/// Fetches the keys, which also checks the login.
+pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys> {
+    let keys: AuthorizerKeys = api.get("/v1/authorizer/keys").await.map_err(explain)?;
+    ensure!(
+        keys.cluster == cluster,
+        "the nodes belong to cluster {}, but the context names {cluster}",
+        keys.cluster
+    );
+    Ok(keys)
+}
+
+/// Sends a usage report. A report that fails is not sent again: an attack that goes on is in the next one.
+pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt> {
+    api.post("/v1/authorizer/usage", report).await.map_err(explain).context("sending a usage report")
+}
+
+fn explain(error: anyhow::Error) -> anyhow::Error {
+    match refusal_of(&error) {
+        Some(RefusalCode::NotFound) => {
+            coded(UNREACHABLE, "the node is older than muster 0.2.0; upgrade all nodes first")
+        }
+        _ => error,
+    }
+}

@@ -1,0 +1,181 @@
+//! The settings of an authorizer.
+
+use events::ids::AppName;
+use events::limits::{ACCESS_TOKEN_SECONDS_MAX, USAGE_WINDOW_SECONDS_MAX};
+use ipnet::IpNet;
+use serde::{Deserialize, Deserializer};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+/// Times are in seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Config {
+    pub context: Option<PathBuf>,
+    pub listen: SocketAddr,
+    pub state_dir: PathBuf,
+    #[serde(deserialize_with = "ranges")]
+    pub trusted_proxies: Vec<IpNet>,
+    pub apps: Vec<AppName>,
+    pub audience: String,
+    #[serde(deserialize_with = "events::span::seconds")]
+    pub token_lifetime: u32,
+    #[serde(deserialize_with = "events::span::seconds")]
+    pub max_state_age: u32,
+    #[serde(deserialize_with = "events::span::seconds")]
+    pub report_interval: u32,
+    pub limits: Limits,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Limits {
+    pub requests: RequestLimit,
+    pub sessions: SessionLimit,
+    pub failed_attempts: AttemptLimit,
+    pub networks: NetworkLimit,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    Enforce,
+    /// A violation is counted and reported, but the request is allowed.
+    #[serde(alias = "report-only", alias = "report_only")]
+    Report,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RequestLimit {
+    pub per_second: u32,
+    pub burst: u32,
+    pub mode: Mode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct SessionLimit {
+    pub per_app: u32,
+    #[serde(deserialize_with = "events::span::seconds")]
+    pub idle_after: u32,
+    pub mode: Mode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AttemptLimit {
+    pub per_minute: u32,
+    pub burst: u32,
+    pub mode: Mode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct NetworkLimit {
+    pub per_device: u32,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Config {
+            context: None,
+            listen: (Ipv4Addr::LOCALHOST, 7600).into(),
+            state_dir: "/var/lib/muster-authorizer".into(),
+            trusted_proxies: vec![
+                IpAddr::from(Ipv4Addr::LOCALHOST).into(),
+                IpAddr::from(Ipv6Addr::LOCALHOST).into(),
+            ],
+            apps: "player".parse().into_iter().collect(),
+            audience: "muster".to_owned(),
+            token_lifetime: 300,
+            max_state_age: 72 * 3_600,
+            report_interval: 30,
+            limits: Limits::default(),
+        }
+    }
+}
+
+impl Default for RequestLimit {
+    fn default() -> Self {
+        RequestLimit { per_second: 20, burst: 200, mode: Mode::Enforce }
+    }
+}
+
+impl Default for SessionLimit {
+    fn default() -> Self {
+        SessionLimit { per_app: 2, idle_after: 30, mode: Mode::Enforce }
+    }
+}
+
+impl Default for AttemptLimit {
+    fn default() -> Self {
+        AttemptLimit { per_minute: 60, burst: 60, mode: Mode::Enforce }
+    }
+}
+
+impl Default for NetworkLimit {
+    fn default() -> Self {
+        NetworkLimit { per_device: 4 }
+    }
+}
+
+fn ranges<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<IpNet>, D::Error> {
+    let range = |text: &String| {
+        let text = text.trim();
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(|address| address.to_canonical().into())).map_err(
+            |_| {
+                serde::de::Error::custom(format!(
+                    "`{text}` is not an IP address or a CIDR range such as 10.0.0.0/8"
+                ))
+            },
+        )
+    };
+    Vec::<String>::deserialize(from)?.iter().map(range).collect()
+}
+
+impl Config {
+    /// Reads and checks a file. Its relative paths are relative to its folder.
+    pub fn load(path: &Path) -> anyhow::Result<Self> {
+        let mut config: Config = control::files::load_toml(path)?;
+        if let Err((field, expected)) = config.check() {
+            let line = fileio::toml_text::line_of(&control::files::read_toml(path)?, field);
+            return Err(control::exit::usage(format!(
+                "{}, line {line}: `{field}` must be {expected}",
+                path.display()
+            )));
+        }
+        let folder = path.parent().unwrap_or(Path::new(""));
+        config.context = config.context.map(|context| folder.join(context));
+        config.state_dir = folder.join(&config.state_dir);
+        Ok(config)
+    }
+
+    /// The first setting that is out of range, and what is allowed.
+    fn check(&self) -> Result<(), (&'static str, String)> {
+        let Limits { requests, sessions, failed_attempts, networks } = self.limits;
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let lifetime_max = u32::try_from(ACCESS_TOKEN_SECONDS_MAX).unwrap_or(u32::MAX);
+        let ranges: [(_, u32, RangeInclusive<u32>, _); 12] = [
+            ("apps", count(self.apps.len()), 1..=16, " names"),
+            ("audience", count(self.audience.trim().len()), 1..=128, " bytes"),
+            ("token_lifetime", self.token_lifetime, 2..=lifetime_max, " seconds"),
+            ("max_state_age", self.max_state_age, 5..=366 * 86_400, " seconds"),
+            ("report_interval", self.report_interval, 1..=USAGE_WINDOW_SECONDS_MAX, " seconds"),
+            ("limits.requests.per_second", requests.per_second, 1..=1_000_000, ""),
+            ("limits.requests.burst", requests.burst, 1..=1_000_000, ""),
+            ("limits.sessions.per_app", sessions.per_app, 1..=64, ""),
+            ("limits.sessions.idle_after", sessions.idle_after, 1..=3_600, " seconds"),
+            ("limits.failed_attempts.per_minute", failed_attempts.per_minute, 1..=1_000_000, ""),
+            ("limits.failed_attempts.burst", failed_attempts.burst, 1..=1_000_000, ""),
+            ("limits.networks.per_device", networks.per_device, 1..=32, ""),
+        ];
+        match ranges.into_iter().find(|(_, value, range, _)| !range.contains(value)) {
+            Some((field, value, range, unit)) => {
+                Err((field, format!("from {} to {}{unit}; got {value}", range.start(), range.end())))
+            }
+            None => Ok(()),
+        }
+    }
+}

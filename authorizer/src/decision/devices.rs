@@ -1,0 +1,220 @@
+//! The authorizer's copy of who may play.
+
+use super::activity::Activity;
+use super::refusal::Refusal;
+use events::ids::{DeviceId, LicenseId};
+use events::time::Timestamp;
+use nodes::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use projector::view::ServiceReason;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// One for each value of a device id's first byte.
+const SHARDS: usize = 256;
+
+pub(super) type Shard = HashMap<DeviceId, Device>;
+
+pub(super) struct DeviceTable {
+    shards: Vec<Mutex<Shard>>,
+    plans: RwLock<Plans>,
+    /// The log time up to which the table has every change, in milliseconds.
+    as_of: AtomicU64,
+    /// A listing of all devices is in progress.
+    is_listing: Mutex<bool>,
+}
+
+#[derive(Default)]
+struct Plans {
+    by_number: Vec<Arc<AuthorizedPlan>>,
+    numbers: BTreeMap<Arc<AuthorizedPlan>, u32>,
+}
+
+pub(super) struct Device {
+    refusal: Option<ServiceReason>,
+    /// Its license, or the last one that it had; [`NO_LICENSE`] if none is known.
+    license: LicenseId,
+    plan: u32,
+    min_lease_to_open: u32,
+    min_lease_to_continue: u32,
+    /// The listing in progress has not contained it yet.
+    is_unlisted: bool,
+    pub activity: Option<Box<Activity>>,
+}
+
+const NO_LICENSE: LicenseId = LicenseId::from_bytes([0; LicenseId::BYTES]);
+const NO_PLAN: u32 = u32::MAX;
+
+impl Default for Device {
+    fn default() -> Self {
+        Device {
+            refusal: Some(ServiceReason::NoLicense),
+            license: NO_LICENSE,
+            plan: NO_PLAN,
+            min_lease_to_open: 0,
+            min_lease_to_continue: 0,
+            is_unlisted: false,
+            activity: None,
+        }
+    }
+}
+
+/// What a verified token says: the device had this license at this log time.
+#[derive(Clone, Copy)]
+pub(super) struct Licensed {
+    pub license: LicenseId,
+    pub lease: u32,
+    pub as_of: Timestamp,
+}
+
+/// A device may play.
+pub(super) struct Standing {
+    /// None if the token is newer than the table, so that its own plan counts.
+    pub plan: Option<Arc<AuthorizedPlan>>,
+    pub may_open: bool,
+    pub may_continue: bool,
+    /// Sessions with a lower lease give way to others.
+    pub min_lease: u32,
+}
+
+impl Default for DeviceTable {
+    fn default() -> Self {
+        DeviceTable {
+            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            plans: RwLock::default(),
+            as_of: AtomicU64::new(0),
+            is_listing: Mutex::new(false),
+        }
+    }
+}
+
+impl DeviceTable {
+    pub(super) fn shard_of(&self, device: &DeviceId) -> MutexGuard<'_, Shard> {
+        self.shards[usize::from(device.as_bytes()[0])].lock()
+    }
+
+    /// Locks one after the other.
+    pub(super) fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
+        self.shards.iter().map(Mutex::lock)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.shards().map(|shard| shard.len()).sum()
+    }
+
+    pub(super) fn as_of(&self) -> Timestamp {
+        Timestamp::from_millis(self.as_of.load(Ordering::Acquire))
+    }
+
+    /// During a listing of all devices, the earlier state still answers for those that it has not reached.
+    pub(super) fn apply(&self, page: &AuthorizationPage) {
+        let mut is_listing = self.is_listing.lock();
+        if page.reset {
+            *is_listing = true;
+            self.shards()
+                .for_each(|mut shard| shard.values_mut().for_each(|device| device.is_unlisted = true));
+        }
+        let plans: Vec<u32> = page.plans.iter().map(|plan| self.plan_number(plan)).collect();
+        for row in &page.devices {
+            let mut shard = self.shard_of(&row.device);
+            if row.refusal == Some(ServiceReason::NoLicense)
+                && row.license.is_none()
+                && !shard.contains_key(&row.device)
+            {
+                continue;
+            }
+            let device = shard.entry(row.device).or_default();
+            if row.license.is_some_and(|license| license != device.license) && device.license != NO_LICENSE {
+                // Lease counters of different licenses cannot be compared.
+                device.activity = None;
+            }
+            device.refusal = row.refusal;
+            device.license = row.license.unwrap_or(device.license);
+            device.plan = row.plan.and_then(|at| plans.get(at as usize).copied()).unwrap_or(NO_PLAN);
+            (device.min_lease_to_open, device.min_lease_to_continue) =
+                (row.min_lease_to_open, row.min_lease_to_continue);
+            device.is_unlisted = false;
+        }
+        let Some(as_of) = page.as_of else { return };
+        if std::mem::take(&mut *is_listing) {
+            self.shards().for_each(|mut shard| shard.retain(|_, device| !device.is_unlisted));
+        }
+        self.as_of.store(as_of.as_millis(), Ordering::Release);
+    }
+
+    fn plan_number(&self, plan: &AuthorizedPlan) -> u32 {
+        let mut plans = self.plans.write();
+        if let Some(number) = plans.numbers.get(plan) {
+            return *number;
+        }
+        let (number, plan) =
+            (u32::try_from(plans.by_number.len()).unwrap_or(NO_PLAN), Arc::new(plan.clone()));
+        plans.by_number.push(plan.clone());
+        plans.numbers.insert(plan, number);
+        number
+    }
+
+    pub(super) fn export<E>(
+        &self,
+        mut write: impl FnMut(AuthorizationPage) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for (at, shard) in self.shards.iter().enumerate() {
+            let mut numbers = BTreeMap::new();
+            let row = |(id, device): (&DeviceId, &Device)| {
+                let next = u32::try_from(numbers.len()).unwrap_or(NO_PLAN);
+                DeviceAuthorization {
+                    device: *id,
+                    refusal: device.refusal,
+                    license: Some(device.license).filter(|license| *license != NO_LICENSE),
+                    plan: (device.plan != NO_PLAN).then(|| *numbers.entry(device.plan).or_insert(next)),
+                    min_lease_to_open: device.min_lease_to_open,
+                    min_lease_to_continue: device.min_lease_to_continue,
+                }
+            };
+            let devices = shard.lock().iter().map(row).collect();
+            let mut plans = vec![AuthorizedPlan::default(); numbers.len()];
+            for (number, in_page) in numbers {
+                plans[in_page as usize] = (*self.plans.read().by_number[number as usize]).clone();
+            }
+            write(AuthorizationPage { reset: at == 0, plans, devices, ..AuthorizationPage::default() })?;
+        }
+        Ok(())
+    }
+
+    /// Decides whether a device may play with this token.
+    ///
+    /// The cluster issues a license token only for an active license. So a token that is newer than the table overrules what
+    /// the table says about the license, and a terminal that was activated a moment ago is served at once. It never overrules
+    /// a restriction of the device itself.
+    pub(super) fn standing(&self, device: Option<&Device>, token: Licensed) -> Result<Standing, Refusal> {
+        let unknown = Device::default();
+        let device = device.unwrap_or(&unknown);
+        let is_same_license = device.license == token.license;
+        // A license token has whole seconds. If the table has never seen the license, doubt favors the customer.
+        let is_newer = token.as_of.plus_millis(if is_same_license { 0 } else { 999 }) > self.as_of();
+        match device.refusal {
+            None if is_same_license || !is_newer => {
+                let lease = if is_same_license { token.lease } else { 0 };
+                Ok(Standing {
+                    plan: self.plans.read().by_number.get(device.plan as usize).cloned(),
+                    may_open: lease >= device.min_lease_to_open,
+                    may_continue: lease >= device.min_lease_to_continue,
+                    min_lease: device.min_lease_to_open,
+                })
+            }
+            Some(reason) if !is_newer || !concerns_license(reason) => Err(Refusal::Device(reason)),
+            None | Some(_) => Ok(Standing { plan: None, may_open: true, may_continue: true, min_lease: 0 }),
+        }
+    }
+}
+
+const fn concerns_license(reason: ServiceReason) -> bool {
+    matches!(
+        reason,
+        ServiceReason::NoLicense
+            | ServiceReason::Expired
+            | ServiceReason::Cancelled
+            | ServiceReason::Suspended
+    )
+}

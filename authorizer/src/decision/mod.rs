@@ -1,0 +1,133 @@
+//! The decisions of an authorizer. Time and randomness are arguments, and nothing here uses a file or the network.
+//!
+//! Invariants:
+//! - Nothing is charged to a device before its proof or its access token was verified.
+//! - Memory is bounded by the fleet and by constants, whatever clients send.
+
+mod activity;
+mod attempts;
+mod check;
+mod devices;
+mod keys;
+mod network;
+mod nonce;
+mod rate;
+mod refusal;
+mod report;
+mod session;
+mod token;
+
+pub use check::Allowed;
+pub use keys::KeySet;
+pub use nonce::{NONCE_RANDOM_BYTES, NONCE_SECONDS};
+pub use refusal::Refusal;
+pub use session::{PendingSession, SESSION_BYTES_MAX, SessionGrant, SessionRequest};
+
+use crate::config::Config;
+use attempts::Attempts;
+use devices::DeviceTable;
+use events::keyring::engine::P384Engine;
+use events::time::Timestamp;
+use nodes::api::shapes::AuthorizationPage;
+use nonce::UsedNonces;
+use parking_lot::RwLock;
+use report::SupersededTokens;
+use std::hash::RandomState;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The state of one authorizer, shared by all threads.
+pub struct Authorizer {
+    config: Config,
+    engine: Arc<dyn P384Engine>,
+    keys: RwLock<Option<Arc<KeySet>>>,
+    devices: DeviceTable,
+    /// When the state was last known to be current, by this host's clock, in milliseconds; zero if it never was.
+    confirmed_at: AtomicU64,
+    used_nonces: UsedNonces,
+    attempts: Attempts,
+    superseded: SupersededTokens,
+    /// Keyed, so that clients can neither predict nor collide its values.
+    hasher: RandomState,
+    pub counters: Counters,
+}
+
+/// Figures for metrics. Violations are counted in both modes.
+#[derive(Default)]
+pub struct Counters {
+    pub request_violations: AtomicU64,
+    pub session_violations: AtomicU64,
+    pub attempt_violations: AtomicU64,
+    pub active_devices: AtomicU64,
+}
+
+impl Authorizer {
+    #[must_use]
+    pub fn new(config: Config, engine: Arc<dyn P384Engine>) -> Self {
+        Authorizer {
+            attempts: Attempts::new(config.limits.failed_attempts),
+            config,
+            engine,
+            keys: RwLock::default(),
+            devices: DeviceTable::default(),
+            confirmed_at: AtomicU64::new(0),
+            used_nonces: UsedNonces::default(),
+            superseded: SupersededTokens::default(),
+            hasher: RandomState::new(),
+            counters: Counters::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub fn set_keys(&self, keys: KeySet) {
+        *self.keys.write() = Some(Arc::new(keys));
+    }
+
+    /// The keys, once they were fetched or read from the cache.
+    pub fn keys(&self) -> Result<Arc<KeySet>, Refusal> {
+        self.keys.read().clone().ok_or(Refusal::NotReady)
+    }
+
+    /// Applies a page of the feed that was received at `received`.
+    pub fn apply(&self, page: &AuthorizationPage, received: Timestamp) {
+        self.devices.apply(page);
+        if page.as_of.is_some() {
+            self.confirmed_at.store(received.as_millis(), Ordering::Release);
+        }
+    }
+
+    /// Passes the whole state to `write`, as pages that rebuild it. Only the first has `reset`, and none has `as_of`.
+    pub fn export<E>(&self, write: impl FnMut(AuthorizationPage) -> Result<(), E>) -> Result<(), E> {
+        self.devices.export(write)
+    }
+
+    #[must_use]
+    pub fn device_count(&self) -> usize {
+        self.devices.len()
+    }
+
+    /// Seconds since the state was last known to be current; none if there is no state.
+    #[must_use]
+    pub fn state_age(&self, now: Timestamp) -> Option<u64> {
+        let confirmed = self.confirmed_at.load(Ordering::Acquire);
+        (confirmed > 0).then(|| now.as_millis().saturating_sub(confirmed) / 1000)
+    }
+
+    /// The keys, if the state is recent enough to decide.
+    pub fn ready(&self, now: Timestamp) -> Result<Arc<KeySet>, Refusal> {
+        match self.state_age(now) {
+            None => Err(Refusal::NotReady),
+            Some(age) if age > u64::from(self.config.max_state_age) => Err(Refusal::StateTooOld),
+            Some(_) => self.keys(),
+        }
+    }
+}
+
+/// Whole seconds since 1970, which fit until the year 2106.
+fn seconds(time: Timestamp) -> u32 {
+    u32::try_from(time.as_millis() / 1000).unwrap_or(u32::MAX)
+}

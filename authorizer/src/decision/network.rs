@@ -1,0 +1,26 @@
+//! The network of a client address.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// A /24 of IPv4 or a /48 of IPv6, as the cluster groups addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Network(u64);
+
+const IS_V6: u64 = 1 << 63;
+
+impl Network {
+    pub(super) fn of(address: IpAddr) -> Self {
+        match address.to_canonical() {
+            IpAddr::V4(address) => Network(u64::from(address.to_bits() >> 8)),
+            IpAddr::V6(address) => Network(IS_V6 | (address.to_bits() >> 80) as u64),
+        }
+    }
+
+    /// Its first address.
+    pub(super) fn address(self) -> IpAddr {
+        match self.0 & IS_V6 {
+            0 => Ipv4Addr::from_bits((self.0 as u32) << 8).into(),
+            _ => Ipv6Addr::from_bits(u128::from(self.0 & !IS_V6) << 80).into(),
+        }
+    }
+}

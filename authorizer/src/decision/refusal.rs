@@ -1,0 +1,135 @@
+//! Why a request is refused.
+
+use projector::view::ServiceReason;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Malformed(&'static str),
+    NoToken,
+    InvalidToken,
+    TokenExpired,
+    /// The session ended because another terminal with the identity proved that it owns it.
+    TokenSuperseded,
+    InvalidNonce,
+    NonceExpired,
+    NonceUsed,
+    InvalidLicenseToken,
+    LicenseTokenExpired,
+    InvalidProof,
+    /// The cluster says that the device may not play.
+    Device(ServiceReason),
+    LicenseTokenSuperseded,
+    EntitlementMissing,
+    AppNotAllowed,
+    NotFound,
+    MethodNotAllowed,
+    Timeout,
+    TooLarge,
+    RateLimited,
+    TooManySessions,
+    TooManyAttempts,
+    NotReady,
+    StateTooOld,
+    Busy,
+}
+
+impl Refusal {
+    /// The HTTP status.
+    #[must_use]
+    pub const fn status(self) -> u16 {
+        self.parts().0
+    }
+
+    /// For programs and metrics.
+    #[must_use]
+    pub const fn reason(self) -> &'static str {
+        self.parts().1
+    }
+
+    /// For people. It never contains anything that the client sent.
+    #[must_use]
+    pub const fn message(self) -> &'static str {
+        self.parts().2
+    }
+
+    /// The seconds after which another attempt may succeed.
+    #[must_use]
+    pub const fn retry_after(self) -> Option<u32> {
+        match self {
+            Refusal::RateLimited | Refusal::Busy => Some(1),
+            Refusal::NotReady => Some(2),
+            Refusal::TooManySessions | Refusal::TooManyAttempts | Refusal::StateTooOld => Some(10),
+            _ => None,
+        }
+    }
+
+    const fn parts(self) -> (u16, &'static str, &'static str) {
+        match self {
+            Refusal::Malformed(why) => (400, "malformed", why),
+            Refusal::NoToken => (401, "no_token", "the request has no access token"),
+            Refusal::InvalidToken => (401, "invalid_token", "the access token is not valid for this service"),
+            Refusal::TokenExpired => (401, "token_expired", "the access token has expired"),
+            Refusal::TokenSuperseded => {
+                (401, "token_expired", "the license token of this session was superseded")
+            }
+            Refusal::InvalidNonce => (401, "invalid_nonce", "the nonce was not issued by this service"),
+            Refusal::NonceExpired => {
+                (401, "nonce_expired", "the nonce has expired, or the clocks of the authorizers differ")
+            }
+            Refusal::NonceUsed => (401, "nonce_used", "the nonce was used already"),
+            Refusal::InvalidLicenseToken => {
+                (401, "invalid_license_token", "the license token was not issued by this cluster")
+            }
+            Refusal::LicenseTokenExpired => {
+                (401, "license_token_expired", "the license token has expired; connect the terminal")
+            }
+            Refusal::InvalidProof => {
+                (401, "invalid_proof", "the proof is not valid for this license token, app and nonce")
+            }
+            Refusal::Device(reason) => match reason {
+                ServiceReason::Revoked => (403, "revoked", "the device is revoked"),
+                ServiceReason::Banned => (403, "banned", "the device's connection is banned"),
+                ServiceReason::Restricted => (403, "restricted", "the device is restricted"),
+                ServiceReason::HardwareChanged => {
+                    (403, "hardware_changed", "the terminal's hardware has changed")
+                }
+                ServiceReason::Suspended => (403, "suspended", "the license is suspended"),
+                ServiceReason::Cancelled => (403, "cancelled", "the license was cancelled"),
+                ServiceReason::Expired => (403, "expired", "the license has expired"),
+                ServiceReason::NoLicense => (403, "no_license", "the device has no license"),
+                ServiceReason::Other => {
+                    (403, "other", "the device may not play; a newer authorizer can name the reason")
+                }
+            },
+            Refusal::LicenseTokenSuperseded => (
+                403,
+                "license_token_superseded",
+                "a newer license token exists for this device; connect the terminal, or type its activation code",
+            ),
+            Refusal::EntitlementMissing => {
+                (403, "entitlement_missing", "the plan does not include this content")
+            }
+            Refusal::AppNotAllowed => {
+                (403, "app_not_allowed", "the authorizer's setting `apps` does not list this app")
+            }
+            Refusal::NotFound => (404, "not_found", "there is no such route"),
+            Refusal::MethodNotAllowed => (405, "method_not_allowed", "this route needs another method"),
+            Refusal::Timeout => (408, "timeout", "the body did not arrive within 5 seconds"),
+            Refusal::TooLarge => (413, "too_large", "the body is larger than 4096 bytes"),
+            Refusal::RateLimited => (429, "rate_limited", "the device sends too many requests"),
+            Refusal::TooManySessions => (
+                429,
+                "too_many_sessions",
+                "the device has too many sessions; if others use its identity, type its activation code",
+            ),
+            Refusal::TooManyAttempts => {
+                (429, "too_many_attempts", "too many session requests from this address")
+            }
+            Refusal::NotReady => (503, "not_ready", "the authorizer has not reached the cluster yet"),
+            Refusal::StateTooOld => {
+                (503, "state_too_old", "the authorizer has not reached the cluster for too long")
+            }
+            Refusal::Busy => (503, "busy", "too many session requests are waiting"),
+        }
+    }
+}

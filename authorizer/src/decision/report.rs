@@ -1,0 +1,194 @@
+//! Ends a reporting window: collects violations and active sessions, and forgets what is no longer in use.
+
+use super::activity::Activity;
+use super::network::Network;
+use super::{Authorizer, seconds};
+use events::ids::DeviceId;
+use events::time::Timestamp;
+use nodes::api::shapes::{
+    DeviceLimit, LimitViolation, ReportedSession, SESSIONS_MAX, UsageReport, VIOLATIONS_MAX,
+};
+use parking_lot::Mutex;
+use projector::view::CROWD_MIN;
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::hash::BuildHasher as _;
+use std::sync::atomic::Ordering;
+
+/// A session is forgotten after this many seconds without a request, or after `idle_after` if that is longer.
+const SESSION_SECONDS: u32 = 600;
+/// Refused sessions of one report.
+const SUPERSEDED_MAX: usize = 2_000;
+/// Sessions of one network in a report, so that one carrier does not fill it.
+const SESSIONS_OF_NETWORK_MAX: u32 = 500;
+/// Networks are counted in a table of this size. A collision only makes a network look more crowded.
+const NETWORK_COUNTERS: usize = 1 << 20;
+
+/// Verified session requests that were refused for their superseded license token, with its lease.
+#[derive(Default)]
+pub(super) struct SupersededTokens(Mutex<HashMap<(DeviceId, Network), u32>>);
+
+impl SupersededTokens {
+    pub(super) fn add(&self, device: DeviceId, network: Network, lease: u32) {
+        let mut refused = self.0.lock();
+        if refused.len() < SUPERSEDED_MAX {
+            refused.insert((device, network), lease);
+        }
+    }
+}
+
+impl Authorizer {
+    /// The report about the window that ends now. Call it once in each `report_interval`.
+    pub fn take_report(&self, instance: &str, now: Timestamp) -> UsageReport {
+        self.attempts.forget_full(now);
+        let (now, window_seconds) = (seconds(now), self.config.report_interval);
+        let since = now.saturating_sub(window_seconds);
+        let kept_for = SESSION_SECONDS.max(self.config.limits.sessions.idle_after);
+        let (mut violations, mut crowds, mut active) = (Vec::new(), Crowds::default(), 0);
+        for mut shard in self.devices.shards() {
+            for (id, device) in shard.iter_mut() {
+                let Some(activity) = &mut device.activity else { continue };
+                self.collect_violations(*id, activity, since, &mut violations);
+                activity.sessions.retain(|session| session.used.abs_diff(now) <= kept_for);
+                activity
+                    .sessions
+                    .iter()
+                    .filter(|session| session.used >= since)
+                    .for_each(|used| crowds.add(used.network));
+                if activity.sessions.is_empty() {
+                    device.activity = None;
+                } else {
+                    active += 1;
+                }
+            }
+        }
+        self.counters.active_devices.store(active, Ordering::Relaxed);
+        let refused =
+            std::mem::take(&mut *self.superseded.0.lock()).into_iter().map(|((device, network), lease)| {
+                ReportedSession {
+                    device,
+                    address: network.address(),
+                    lease,
+                    age_seconds: 0,
+                    renewed_seconds_ago: 0,
+                    refused: true,
+                }
+            });
+        let mut sessions: Vec<_> = refused.collect();
+        self.sample_sessions(&crowds, since, now, &mut sessions);
+        UsageReport {
+            instance: instance.to_owned(),
+            window_seconds,
+            violations: largest(violations),
+            sessions,
+        }
+    }
+
+    fn collect_violations(
+        &self,
+        device: DeviceId,
+        activity: &mut Activity,
+        since: u32,
+        into: &mut Vec<LimitViolation>,
+    ) {
+        let mut add = |limit, amount, lease, network: Network| {
+            into.extend((amount > 0).then(|| LimitViolation {
+                device,
+                limit,
+                amount,
+                lease,
+                address: Some(network.address()),
+            }));
+        };
+        if let Some(seen) = activity.violations.take() {
+            add(DeviceLimit::Requests, seen.requests, seen.lease, seen.network);
+            add(DeviceLimit::Sessions, seen.sessions, seen.lease, seen.network);
+        }
+        let networks = activity.concurrent_networks(since);
+        if networks > self.config.limits.networks.per_device
+            && let Some(newest) = activity.sessions.iter().max_by_key(|session| session.lease)
+        {
+            add(DeviceLimit::Networks, networks, newest.lease, newest.network);
+        }
+    }
+
+    /// Adds the sessions that were used in the window. If they do not fit, whole networks are drawn anew for each report, and
+    /// crowded networks get half of the room.
+    fn sample_sessions(&self, crowds: &Crowds, since: u32, now: u32, into: &mut Vec<ReportedSession>) {
+        let room = (SESSIONS_MAX - SUPERSEDED_MAX) as u64;
+        let [crowded, others] = crowds.totals();
+        let room_for = |rest: u64| (room / 2).max(room.saturating_sub(rest));
+        let mut taken = HashMap::<Network, u32>::new();
+        for shard in self.devices.shards() {
+            for (device, activity) in
+                shard.iter().filter_map(|(id, device)| Some((*id, device.activity.as_ref()?)))
+            {
+                for session in activity.sessions.iter().filter(|session| session.used >= since) {
+                    let (all, room) = match crowds.is_crowded(session.network) {
+                        true => (crowded, room_for(others)),
+                        false => (others, room_for(crowded)),
+                    };
+                    if into.len() == SESSIONS_MAX
+                        || all > room && self.hasher.hash_one((session.network, now)) % all >= room
+                    {
+                        continue;
+                    }
+                    let taken = taken.entry(session.network).or_default();
+                    *taken += 1;
+                    into.extend((*taken <= SESSIONS_OF_NETWORK_MAX).then(|| ReportedSession {
+                        device,
+                        address: session.network.address(),
+                        lease: session.lease,
+                        age_seconds: now.saturating_sub(activity.since),
+                        renewed_seconds_ago: now.saturating_sub(session.renewed),
+                        refused: false,
+                    }));
+                }
+            }
+        }
+    }
+}
+
+/// The largest violations of each limit.
+fn largest(mut violations: Vec<LimitViolation>) -> Vec<LimitViolation> {
+    violations
+        .sort_unstable_by_key(|violation| (violation.limit, Reverse(violation.amount), violation.device));
+    let by_limit = violations.chunk_by(|one, other| one.limit == other.limit);
+    by_limit.flat_map(|of_limit| of_limit.iter().take(VIOLATIONS_MAX / 3).copied()).collect()
+}
+
+/// The number of active sessions in each network, in constant memory.
+struct Crowds {
+    counters: Vec<u16>,
+    hasher: std::hash::RandomState,
+}
+
+impl Default for Crowds {
+    fn default() -> Self {
+        Crowds { counters: vec![0; NETWORK_COUNTERS], hasher: std::hash::RandomState::new() }
+    }
+}
+
+impl Crowds {
+    fn position(&self, network: Network) -> usize {
+        self.hasher.hash_one(network) as usize % NETWORK_COUNTERS
+    }
+
+    fn add(&mut self, network: Network) {
+        let at = self.position(network);
+        self.counters[at] += u16::from(u32::from(self.counters[at]) < SESSIONS_OF_NETWORK_MAX);
+    }
+
+    fn is_crowded(&self, network: Network) -> bool {
+        usize::from(self.counters[self.position(network)]) >= CROWD_MIN
+    }
+
+    /// The sessions in crowded networks, and in the others.
+    fn totals(&self) -> [u64; 2] {
+        let mut totals = [0; 2];
+        for count in self.counters.iter().filter(|count| **count > 0) {
+            totals[usize::from(usize::from(*count) < CROWD_MIN)] += u64::from(*count);
+        }
+        totals
+    }
+}

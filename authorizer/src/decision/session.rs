@@ -1,0 +1,228 @@
+//! Opens and renews sessions. The cheap checks and the signature verifications are separate steps, so that the server can run
+//! the second on other threads.
+
+use super::activity::Session;
+use super::attempts::{AttemptKey, Scope};
+use super::check::enforce;
+use super::devices::Licensed;
+use super::keys::KeySet;
+use super::network::Network;
+use super::nonce::Nonce;
+use super::refusal::Refusal;
+use super::token::Claims;
+use super::{Authorizer, seconds};
+use data_encoding::HEXLOWER_PERMISSIVE;
+use events::identity::key::{PublicKey, Signature};
+use events::ids::{AppName, DeviceId};
+use events::license::{self, KeyThumbprint, ProofStatement, TokenError};
+use events::time::Timestamp;
+use nodes::api::shapes::AuthorizedPlan;
+use serde::{Deserialize, Serialize};
+use std::hash::BuildHasher as _;
+use std::net::IpAddr;
+use std::sync::atomic::Ordering;
+
+/// The body of a session request.
+pub const SESSION_BYTES_MAX: usize = 4_096;
+
+/// The agent's answer, with the app and the nonce that it is for. Binary values are hexadecimal.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SessionRequest {
+    pub app: AppName,
+    pub nonce: String,
+    pub token: String,
+    pub device_key: String,
+    pub at: Timestamp,
+    pub proof: String,
+}
+
+/// A session request that passed the cheap checks.
+pub struct PendingSession {
+    request: SessionRequest,
+    nonce: Nonce,
+    device_key: [u8; 97],
+    proof: Signature,
+    client: IpAddr,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SessionGrant {
+    pub access_token: String,
+    pub token_type: String,
+    pub expires_in: u32,
+    pub renew_in: u32,
+    pub device: DeviceId,
+    pub plan: String,
+    pub entitlements: Vec<String>,
+}
+
+impl PendingSession {
+    #[must_use]
+    pub fn is_renewal(&self) -> bool {
+        self.nonce.is_renewal
+    }
+
+    fn failures(&self) -> AttemptKey {
+        let scope =
+            if self.is_renewal() { Scope::Renewals(self.nonce.session.0) } else { Scope::NewSessions };
+        AttemptKey::new(self.client, scope)
+    }
+}
+
+impl Authorizer {
+    /// Reads a session request, and refuses what can be refused without verifying a signature.
+    pub fn begin_session(
+        &self,
+        body: &[u8],
+        client: IpAddr,
+        now: Timestamp,
+    ) -> Result<PendingSession, Refusal> {
+        let keys = self.ready(now)?;
+        let pending = self.read_request(body, &keys, client, now).or_else(|refusal| {
+            let failures = AttemptKey::new(client, Scope::NewSessions);
+            self.limit_attempts(&[failures], now)?;
+            self.attempts.charge(failures, now);
+            Err(refusal)
+        })?;
+        self.limit_attempts(&[pending.failures(), self.uses_of_token(&pending)], now)?;
+        Ok(pending)
+    }
+
+    /// Verifies license token and proof, and issues an access token.
+    pub fn finish_session(&self, pending: &PendingSession, now: Timestamp) -> Result<SessionGrant, Refusal> {
+        let keys = self.ready(now)?;
+        // Earlier requests of this client may have failed while this one waited.
+        if self.attempts.is_exhausted(pending.failures(), now) {
+            enforce(self.config.limits.failed_attempts.mode, Refusal::TooManyAttempts)?;
+        }
+        let license = self
+            .verify(pending, &keys, now)
+            .inspect_err(|_| self.attempts.charge(pending.failures(), now))?;
+        self.attempts.charge(self.uses_of_token(pending), now);
+        self.grant(pending, license, &keys, now)
+    }
+
+    fn read_request(
+        &self,
+        body: &[u8],
+        keys: &KeySet,
+        client: IpAddr,
+        now: Timestamp,
+    ) -> Result<PendingSession, Refusal> {
+        if body.len() > SESSION_BYTES_MAX {
+            return Err(Refusal::TooLarge);
+        }
+        let request: SessionRequest = serde_json::from_slice(body).map_err(|_| {
+            Refusal::Malformed(
+                "expected a JSON object with the strings `app`, `nonce`, `token`, `device_key` and `proof`, and the number `at`",
+            )
+        })?;
+        let nonce = hex(&request.nonce, "`nonce` must be 64 hexadecimal digits")?;
+        let device_key = hex(&request.device_key, "`device_key` must be 194 hexadecimal digits")?;
+        let proof = Signature::from_bytes(hex(&request.proof, "`proof` must be 192 hexadecimal digits")?);
+        self.app_number(&request.app)?;
+        let nonce = Nonce::open(nonce, keys, &self.config.audience, now)?;
+        if self.used_nonces.contains(&nonce) {
+            return Err(Refusal::NonceUsed);
+        }
+        Ok(PendingSession { request, nonce, device_key, proof, client })
+    }
+
+    fn uses_of_token(&self, pending: &PendingSession) -> AttemptKey {
+        AttemptKey::new(pending.client, Scope::LicenseToken(self.hasher.hash_one(&pending.request.token)))
+    }
+
+    fn limit_attempts(&self, keys: &[AttemptKey], now: Timestamp) -> Result<(), Refusal> {
+        if !keys.iter().any(|key| self.attempts.is_exhausted(*key, now)) {
+            return Ok(());
+        }
+        self.counters.attempt_violations.fetch_add(1, Ordering::Relaxed);
+        enforce(self.config.limits.failed_attempts.mode, Refusal::TooManyAttempts)
+    }
+
+    fn verify(
+        &self,
+        pending: &PendingSession,
+        keys: &KeySet,
+        now: Timestamp,
+    ) -> Result<license::Claims, Refusal> {
+        let SessionRequest { app, token, at, .. } = &pending.request;
+        let claims = match license::token::verify_with(&*self.engine, &keys.license_key, token, now) {
+            Ok(claims) if claims.cluster == keys.cluster => claims,
+            Err(TokenError::Expired(_)) => return Err(Refusal::LicenseTokenExpired),
+            Ok(_) | Err(_) => return Err(Refusal::InvalidLicenseToken),
+        };
+        let device_key = PublicKey::from_bytes(&pending.device_key).ok();
+        let device_key = device_key
+            .filter(|key| KeyThumbprint::of(key) == claims.confirmation)
+            .ok_or(Refusal::InvalidProof)?;
+        let statement = ProofStatement { app, nonce: pending.nonce.bytes, at: *at, token };
+        statement
+            .verify_with(&*self.engine, &device_key, &pending.proof)
+            .map_err(|_| Refusal::InvalidProof)?;
+        // Only now, so that a forged request cannot use up somebody's nonce.
+        if self.used_nonces.insert(&pending.nonce, now) { Ok(claims) } else { Err(Refusal::NonceUsed) }
+    }
+
+    fn grant(
+        &self,
+        pending: &PendingSession,
+        license: license::Claims,
+        keys: &KeySet,
+        now: Timestamp,
+    ) -> Result<SessionGrant, Refusal> {
+        let (device, network, issued) = (license.device, Network::of(pending.client), seconds(now));
+        let lease = u32::try_from(license.lease_counter).unwrap_or(u32::MAX);
+        let licensed = Licensed { license: license.license, lease, as_of: license.issued_at };
+        // Read first, so that the token never claims newer knowledge than the decision had.
+        let as_of = self.devices.as_of().max(license.issued_at);
+        let standing = self.devices.standing(self.devices.shard_of(&device).get(&device), licensed)?;
+        if !standing.may_open {
+            self.superseded.add(device, network, lease);
+            return Err(Refusal::LicenseTokenSuperseded);
+        }
+        let AuthorizedPlan { name: plan, entitlements } = match standing.plan {
+            Some(plan) => (*plan).clone(),
+            None => AuthorizedPlan { name: license.plan, entitlements: license.entitlements },
+        };
+        let mut claims = Claims {
+            iss: keys.cluster,
+            aud: self.config.audience.clone(),
+            sub: device,
+            iat: issued,
+            exp: seconds(license.expires).min(issued.saturating_add(self.config.token_lifetime)),
+            jti: String::new(),
+            plan,
+            entitlements,
+            app: pending.request.app.clone(),
+            sid: pending.nonce.session,
+            lic: license.license,
+            lctr: lease,
+            as_of,
+        };
+        let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
+        let (app, token) = (self.app_number(&claims.app)?, self.hasher.hash_one(access_token.as_str()));
+        let session = Session { id: claims.sid, app, token, lease, renewed: issued, used: issued, network };
+        let mut shard = self.devices.shard_of(&device);
+        self.admit(
+            shard.entry(device).or_default().activity.get_or_insert_default(),
+            session,
+            standing.min_lease,
+        )?;
+        let expires_in = claims.exp.saturating_sub(issued);
+        Ok(SessionGrant {
+            access_token,
+            token_type: "Bearer".to_owned(),
+            expires_in,
+            renew_in: (expires_in * 2 / 3).max(1),
+            device,
+            plan: claims.plan,
+            entitlements: claims.entitlements,
+        })
+    }
+}
+
+fn hex<const N: usize>(text: &str, expected: &'static str) -> Result<[u8; N], Refusal> {
+    let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok();
+    bytes.and_then(|bytes| bytes.try_into().ok()).ok_or(Refusal::Malformed(expected))
+}

@@ -1,0 +1,18 @@
+//! `muster authorizer`: a forward-auth sidecar that lets only terminals that may play reach a service.
+//!
+//! ```text
+//!   config     the settings
+//!   decision   sessions, checks, limits and reports, without clock, file or network
+//!   cluster    follows the cluster's feed, caches it on disk, and sends usage reports
+//!   server     HTTP, health and metrics
+//! ```
+//!
+//! The interface is in docs/authorizer-reference.md.
+
+pub mod cluster;
+pub mod config;
+pub mod decision;
+mod server;
+
+pub use config::Config;
+pub use server::Server;

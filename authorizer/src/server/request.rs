@@ -1,0 +1,117 @@
+//! Finds the access token and the client's address in a request. Headers are read as bytes, because another cookie or
+//! parameter may contain anything.
+
+use hyper::HeaderMap;
+use hyper::header::{AUTHORIZATION, COOKIE, HeaderName};
+use ipnet::IpNet;
+use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
+
+const ORIGINAL_URI: [HeaderName; 2] =
+    [HeaderName::from_static("x-original-uri"), HeaderName::from_static("x-forwarded-uri")];
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
+/// The token of the `Authorization` header, else that of the URL, else that of the cookie.
+pub(super) fn access_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    let in_url = || {
+        let uris = ORIGINAL_URI.into_iter().filter_map(|name| headers.get(name));
+        let queries = uris.filter_map(|uri| uri.as_bytes().splitn(2, |byte| *byte == b'?').nth(1));
+        let token = value_of(b"access_token=", queries.flat_map(|query| query.split(|byte| *byte == b'&')))?;
+        Some(percent_encoding::percent_decode(token).decode_utf8_lossy())
+    };
+    let in_cookie = || {
+        let cookies =
+            headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let token = value_of(b"muster_token=", cookies)?;
+        let unquoted = token.strip_prefix(b"\"").and_then(|token| token.strip_suffix(b"\""));
+        Some(String::from_utf8_lossy(unquoted.unwrap_or(token)))
+    };
+    bearer_token(headers).or_else(in_url).or_else(in_cookie)
+}
+
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked(7)?;
+    let token = token.trim_ascii();
+    (scheme.eq_ignore_ascii_case(b"bearer ") && !token.is_empty()).then(|| String::from_utf8_lossy(token))
+}
+
+fn value_of<'a>(name: &[u8], mut pairs: impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
+    pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name).filter(|value| !value.is_empty()))
+}
+
+/// The last address that is not a trusted proxy. Each proxy appends its peer to `X-Forwarded-For`, so only what trusted
+/// proxies appended can be believed.
+pub(super) fn client_address(headers: &HeaderMap, peer: IpAddr, trusted: &[IpNet]) -> IpAddr {
+    let lines = headers.get_all(FORWARDED_FOR).into_iter().rev();
+    let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
+    let mut client = peer.to_canonical();
+    while trusted.iter().any(|range| range.contains(&client))
+        && let Some(before) = hops.next().and_then(parse_address)
+    {
+        client = before.to_canonical();
+    }
+    client
+}
+
+/// Some load balancers add the port, or brackets.
+fn parse_address(hop: &[u8]) -> Option<IpAddr> {
+    let text = str::from_utf8(hop.trim_ascii()).ok()?;
+    let bare = text.trim_start_matches('[').trim_end_matches(']');
+    bare.parse().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|address| address.ip()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper::header::HeaderValue;
+
+    fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
+        let line = |(name, value): &(&'static str, &str)| {
+            (HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).expect("a valid value"))
+        };
+        lines.iter().map(line).collect()
+    }
+
+    #[test]
+    fn the_token_is_found_beside_other_credentials_cookies_and_parameters() {
+        let cases: [(&[_], _); 9] = [
+            (&[("authorization", "bearer  a.b.c"), ("cookie", "muster_token=x")], Some("a.b.c")),
+            (
+                &[("authorization", "Basic a2lt"), ("cookie", "office=München; muster_token=\"a.b.c\"")],
+                Some("a.b.c"),
+            ),
+            (&[("cookie", "a=b"), ("cookie", "muster_token=a.b.c")], Some("a.b.c")),
+            (
+                &[("x-original-uri", "/ü.ts?a=?&access_token=a%2Eb.c&z"), ("cookie", "muster_token=old")],
+                Some("a.b.c"),
+            ),
+            (&[("x-forwarded-uri", "/?access_token=a.b.c")], Some("a.b.c")),
+            (&[("x-original-uri", "/?access_token="), ("cookie", "muster_token=a.b.c")], Some("a.b.c")),
+            (&[("x-original-uri", "/access_token=a.b.c?my_access_token=x")], None),
+            (&[("cookie", "not_muster_token=a.b.c")], None),
+            (&[("authorization", "Bearer ")], None),
+        ];
+        for (lines, expected) in cases {
+            assert_eq!(access_token(&headers(lines)).as_deref(), expected, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn only_trusted_proxies_can_name_the_client() {
+        let trusted = ["127.0.0.1/32", "10.0.0.0/8"].map(|range| range.parse().expect("a range"));
+        let cases: [(_, &[_], _); 7] = [
+            ("192.0.2.1", &["198.51.100.1"], "192.0.2.1"),
+            ("127.0.0.1", &["203.0.113.9, 198.51.100.1"], "198.51.100.1"),
+            ("::ffff:127.0.0.1", &["203.0.113.9", "198.51.100.1:4711,10.1.1.1"], "198.51.100.1"),
+            ("127.0.0.1", &["[2001:db8::1]:443"], "2001:db8::1"),
+            ("127.0.0.1", &["198.51.100.1, unknown"], "127.0.0.1"),
+            ("127.0.0.1", &["10.1.1.1"], "10.1.1.1"),
+            ("127.0.0.1", &[], "127.0.0.1"),
+        ];
+        for (peer, lines, expected) in cases {
+            let lines: Vec<_> = lines.iter().map(|line| ("x-forwarded-for", *line)).collect();
+            let client = client_address(&headers(&lines), peer.parse().expect("an address"), &trusted);
+            assert_eq!(client.to_string(), expected, "{peer} {lines:?}");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The authorizer's HTTP responses.
+
+use crate::decision::{Allowed, Refusal};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::StatusCode;
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
+
+pub(super) type Response = hyper::Response<Full<Bytes>>;
+
+const DEVICE: HeaderName = HeaderName::from_static("muster-device");
+const PLAN: HeaderName = HeaderName::from_static("muster-plan");
+const ENTITLEMENTS: HeaderName = HeaderName::from_static("muster-entitlements");
+const SESSION: HeaderName = HeaderName::from_static("muster-session");
+const REASON: HeaderName = HeaderName::from_static("muster-reason");
+const STATUS: HeaderName = HeaderName::from_static("muster-status");
+
+/// Names of plans and entitlements are people's text, and must stay one value of one header.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
+
+pub(super) fn with_body(content_type: &'static str, body: impl Into<Bytes>) -> Response {
+    let mut response = Response::new(Full::new(body.into()));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+pub(super) fn json(value: &impl Serialize) -> Response {
+    with_body("application/json", serde_json::to_vec(value).unwrap_or_default())
+}
+
+/// Public keys may be cached, since the next key is published before it signs.
+pub(super) fn cacheable(mut response: Response) -> Response {
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("public, max-age=300"));
+    response
+}
+
+/// It has no body, so that nginx can reuse the connection.
+pub(super) fn allowed(allowed: &Allowed) -> Response {
+    let mut entitlements = String::new();
+    for (at, name) in allowed.plan.entitlements.iter().enumerate() {
+        entitlements.push_str(if at == 0 { "" } else { "," });
+        entitlements.extend(utf8_percent_encode(name, ENCODED));
+    }
+    let values = [
+        (DEVICE, allowed.device.to_string()),
+        (PLAN, utf8_percent_encode(&allowed.plan.name, ENCODED).collect()),
+        (ENTITLEMENTS, entitlements),
+        (SESSION, allowed.session.to_string()),
+    ];
+    let mut response = Response::default();
+    response
+        .headers_mut()
+        .extend(values.into_iter().filter_map(|(name, value)| Some((name, value.try_into().ok()?))));
+    response
+}
+
+pub(super) fn refused(refusal: Refusal) -> Response {
+    let response = json(&serde_json::json!({ "error": refusal.reason(), "message": refusal.message() }));
+    with_refusal(response, refusal, refusal.status())
+}
+
+/// `auth_request` accepts only 401 and 403, and drops the connection after any body.
+pub(super) fn refused_for_nginx(refusal: Refusal) -> Response {
+    let mut response =
+        with_refusal(Response::default(), refusal, if refusal.status() == 401 { 401 } else { 403 });
+    response.headers_mut().insert(STATUS, refusal.status().into());
+    response
+}
+
+fn with_refusal(mut response: Response, refusal: Refusal, status: u16) -> Response {
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::FORBIDDEN);
+    let headers = response.headers_mut();
+    headers.insert(REASON, HeaderValue::from_static(refusal.reason()));
+    headers.extend(refusal.retry_after().map(|seconds| (RETRY_AFTER, seconds.into())));
+    if status == 401 {
+        let challenge = if refusal == Refusal::NoToken { "Bearer" } else { "Bearer error=\"invalid_token\"" };
+        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+    }
+    response
+}

@@ -1,0 +1,115 @@
+//! The authorizer's routes.
+
+use super::Shared;
+use super::request::{access_token, bearer_token, client_address};
+use super::response::{self, Response};
+use crate::decision::{NONCE_RANDOM_BYTES, NONCE_SECONDS, Refusal, SESSION_BYTES_MAX};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::body::{Body as _, Incoming};
+use hyper::{Method, Request, StatusCode};
+use nodes::entropy::{Entropy as _, OsEntropy};
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+use std::net::IpAddr;
+use std::time::Duration;
+
+const BODY_WITHIN: Duration = Duration::from_secs(5);
+
+pub(super) async fn answer(shared: &Shared, peer: IpAddr, request: Request<Incoming>) -> Response {
+    let client = client_address(request.headers(), peer, &shared.authorizer.config().trusted_proxies);
+    let path = request.uri().path();
+    let (route, entitlement) = match path.get(1..).and_then(|path| path.split_once('/')) {
+        Some((route, rest)) => (route, Some(rest)),
+        None => (path.get(1..).unwrap_or_default(), None),
+    };
+    if route == "check" || route == "nginx-check" {
+        // `/check/` requires the empty entitlement, which no plan has. So an unset variable in a proxy's configuration fails safe.
+        let entitlement = entitlement.map(|name| percent_decode_str(name).decode_utf8_lossy());
+        let token = access_token(request.headers());
+        let checked =
+            shared.authorizer.check(token.as_deref(), entitlement.as_deref(), client, shared.clock.now());
+        shared.metrics.count_check(checked.as_ref().map_or_else(|refusal| refusal.reason(), |_| "allowed"));
+        return match checked {
+            Ok(allowed) => response::allowed(&allowed),
+            Err(refusal) if route == "check" => response::refused(refusal),
+            Err(refusal) => response::refused_for_nginx(refusal),
+        };
+    }
+    let answered = match (path, request.method()) {
+        // Boxed, so that the future of a check stays small.
+        ("/muster/session", &Method::POST) => Box::pin(session(shared, client, request.into_body())).await,
+        ("/muster/nonce", &Method::POST) => nonce(shared, &request),
+        ("/muster/session" | "/muster/nonce", _) => Err(Refusal::MethodNotAllowed),
+        (_, &Method::GET | &Method::HEAD) => read(shared, path),
+        _ => Err(read(shared, path)
+            .err()
+            .filter(|refusal| *refusal == Refusal::NotFound)
+            .unwrap_or(Refusal::MethodNotAllowed)),
+    };
+    answered.unwrap_or_else(response::refused)
+}
+
+fn nonce(shared: &Shared, request: &Request<Incoming>) -> Result<Response, Refusal> {
+    let mut random = [0; NONCE_RANDOM_BYTES];
+    OsEntropy.fill(&mut random);
+    let nonce =
+        shared.authorizer.nonce(bearer_token(request.headers()).as_deref(), random, shared.clock.now())?;
+    Ok(response::json(
+        &json!({ "nonce": data_encoding::HEXLOWER.encode(&nonce), "expires_in": NONCE_SECONDS }),
+    ))
+}
+
+async fn session(shared: &Shared, client: IpAddr, body: Incoming) -> Result<Response, Refusal> {
+    let granted = async {
+        let pending = shared.authorizer.begin_session(&read_body(body).await?, client, shared.clock.now())?;
+        let result = if pending.is_renewal() { "renewed" } else { "opened" };
+        Ok::<_, Refusal>((result, shared.verifiers.finish(pending).await?))
+    };
+    let granted = granted.await;
+    shared
+        .metrics
+        .count_session(granted.as_ref().map_or_else(|refusal| refusal.reason(), |(result, _)| result));
+    granted.map(|(_, grant)| response::json(&grant))
+}
+
+async fn read_body(body: Incoming) -> Result<bytes::Bytes, Refusal> {
+    if body.size_hint().lower() > SESSION_BYTES_MAX as u64 {
+        return Err(Refusal::TooLarge);
+    }
+    match tokio::time::timeout(BODY_WITHIN, Limited::new(body, SESSION_BYTES_MAX).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Refusal::TooLarge),
+        Ok(Err(_)) => Err(Refusal::Malformed("the body is incomplete")),
+        Err(_) => Err(Refusal::Timeout),
+    }
+}
+
+fn read(shared: &Shared, path: &str) -> Result<Response, Refusal> {
+    let (authorizer, now) = (&shared.authorizer, shared.clock.now());
+    Ok(match path {
+        "/muster/jwks.json" => response::cacheable(response::json(&authorizer.keys()?.jwks(now))),
+        "/muster/license-key.jwk" => response::cacheable(response::json(&authorizer.keys()?.license_jwk())),
+        "/muster/license-key.pem" => response::cacheable(response::with_body(
+            "application/x-pem-file",
+            authorizer.keys()?.license_pem(),
+        )),
+        "/health/live" => response::json(&json!({ "live": true })),
+        "/health/ready" => {
+            let (ready, problem) = (authorizer.ready(now).is_ok(), shared.problem.lock().clone());
+            let mut response = response::json(&json!({
+                "ready": ready,
+                "connected": problem.is_none(),
+                "state_age_seconds": authorizer.state_age(now),
+                "devices": authorizer.device_count(),
+                "problem": problem,
+            }));
+            *response.status_mut() = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            response
+        }
+        "/metrics" => {
+            let text = shared.metrics.render(authorizer, shared.problem.lock().is_none(), now);
+            response::with_body("application/openmetrics-text; version=1.0.0; charset=utf-8", text)
+        }
+        _ => return Err(Refusal::NotFound),
+    })
+}

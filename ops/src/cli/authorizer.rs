@@ -1,0 +1,99 @@
+//! `muster authorizer`: runs the forward-auth sidecar in the foreground, or rotates the keys of all authorizers.
+
+use super::answer::fields;
+use super::{Global, Signature};
+use anyhow::Result;
+use authorizer::{Config, Server};
+use clap::{Args, Subcommand};
+use control::api::Api;
+use control::context::Context;
+use nodes::api::shapes::{Done, RotateAuthorizerKeys};
+use nodes::clock::SystemClock;
+use nodes::config::TelemetryConfig;
+use nodes::telemetry::Telemetry;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Protect a service: answer the forward-auth requests of nginx, Caddy or Traefik, until SIGTERM or Ctrl-C
+///
+/// It gives access tokens to terminals that may play, checks each request, and reports abuse to the cluster. It needs a
+/// context with the role `authorizer`. While the cluster is down, it serves from its last state. See docs/authorizer.md.
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct AuthorizerArguments {
+    /// The settings (TOML); without a file, the defaults apply
+    #[arg(long, value_name = "FILE", env = "MUSTER_AUTHORIZER_CONFIG")]
+    config: Option<PathBuf>,
+    /// Address and port [default: 127.0.0.1:7600]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+    /// The folder for the cache of keys and device state [default: /var/lib/muster-authorizer]
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+    /// Check the settings and the login at the cluster, and exit
+    #[arg(long)]
+    check: bool,
+    #[command(subcommand)]
+    command: Option<AuthorizerCommand>,
+}
+
+#[derive(Subcommand)]
+enum AuthorizerCommand {
+    /// Make all authorizers sign with the next key; no request fails. Needs the role admin
+    RotateKeys {
+        /// Stop accepting earlier keys at once, after a theft. Every player gets one 401 and renews its token
+        #[arg(long)]
+        revoke_previous: bool,
+        #[command(flatten)]
+        signature: Signature,
+    },
+}
+
+pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Result<()> {
+    let AuthorizerArguments { config, listen, state_dir, check, command } = arguments;
+    if let Some(AuthorizerCommand::RotateKeys { revoke_previous, signature }) = command {
+        return rotate_keys(global, revoke_previous, signature).await;
+    }
+    let mut config = config.as_deref().map(Config::load).transpose()?.unwrap_or_default();
+    config.listen = listen.unwrap_or(config.listen);
+    config.state_dir = state_dir.unwrap_or(config.state_dir);
+    let context = Context::load(context_file(global, &config))?;
+    context.client.iter().for_each(super::enrol::warn_before_end);
+    if check {
+        authorizer::cluster::fetch_keys(&Api::of(&context)?, context.cluster).await?;
+        let text = format!("the settings are valid, and cluster {} accepts the login", context.cluster);
+        return global.answer(fields! { ok: true, cluster: context.cluster }, &text);
+    }
+    let _telemetry = Telemetry::start(&TelemetryConfig::default(), "muster-authorizer", "")?;
+    let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, control::stop::asked()?);
+    let mut server = Server::start(config, &context, Arc::new(SystemClock::new())).await?;
+    tokio::select! {
+        _ = terminate.recv() => {}
+        () = interrupted => {}
+        error = server.failed() => return Err(error),
+    }
+    server.stop().await;
+    Ok(())
+}
+
+/// The flag overrides the file. `MUSTER_CONTEXT` does not, since it usually names the operator's own login.
+fn context_file<'a>(global: &'a Global, config: &'a Config) -> Option<&'a std::path::Path> {
+    let from_environment = std::env::var_os("MUSTER_CONTEXT").map(PathBuf::from);
+    let flag = global.context.as_ref().filter(|given| Some(*given) != from_environment.as_ref());
+    flag.or(config.context.as_ref()).or(global.context.as_ref()).map(PathBuf::as_path)
+}
+
+async fn rotate_keys(
+    global: &Global,
+    revoke_previous: bool,
+    Signature { reason, by }: Signature,
+) -> Result<()> {
+    let request = RotateAuthorizerKeys { revoke_previous, by: Some(by), reason };
+    let done: Done = global.api()?.post("/v1/authorizer/keys/rotate", &request).await?;
+    let previous = if revoke_previous { "are no longer accepted" } else { "are accepted for another hour" };
+    global.print(&done, |done| {
+        format!("authorizers sign with the next key since log index {}; earlier keys {previous}", done.index)
+    })
+}
