@@ -22,6 +22,11 @@ fn releases_with(name: &str) -> Vec<PathBuf> {
     found
 }
 
+/// The folder of one release, for a test that depends on what it contains.
+fn release_named(name: &str) -> PathBuf {
+    tests::root().join("tests/released").join(name)
+}
+
 fn text_of(file: PathBuf) -> String {
     std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }

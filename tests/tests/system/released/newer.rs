@@ -1,6 +1,6 @@
 //! Today's command line is a released one tomorrow: it shows kinds that it does not know by name, and reads the rest.
 
-use super::releases_with;
+use super::release_named;
 use super::stored::RestartedNode;
 use axum::Router;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
@@ -48,7 +48,7 @@ async fn start_proxy(stored: &Arc<RestartedNode>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kinds_of_a_newer_node_are_shown_by_name_beside_all_that_is_known() {
-    let stored = Arc::new(RestartedNode::start(&releases_with("files")[0]).await);
+    let stored = Arc::new(RestartedNode::start(&release_named("8917827")).await);
     start_proxy(&stored).await;
     let run = |line: &str| stored.run(&tests::muster(), &line.split(' ').collect::<Vec<_>>(), "");
     let newer = |line: &str| run(&format!("{line} --context cluster/newer.json"));

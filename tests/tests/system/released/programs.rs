@@ -1,7 +1,7 @@
 //! The programs of a release beside today's. `MUSTER_RELEASED` names their folder; without it these tests do nothing.
 
 use super::{recorded, releases_with, text_of};
-use crate::support::{muster_json, ran};
+use crate::support::ran;
 use crate::update::until;
 use control::api::Api;
 use control::context::Context;
@@ -26,6 +26,10 @@ const SHORT_HISTORY: &str =
 pub(super) fn released() -> Option<Programs> {
     let folder = PathBuf::from(std::env::var_os("MUSTER_RELEASED")?);
     Some(Programs::of(folder.join("muster"), tests::nats_server()).unwrap())
+}
+
+fn has_newest_level(status: &Status) -> bool {
+    status.level_in_force == Some(projector::SNAPSHOT_VERSION)
 }
 
 /// Three nodes with terminals that send heartbeats all the time.
@@ -181,10 +185,10 @@ impl Cluster {
         until("gaps to be filled", || is_whole().then_some(())).await;
     }
 
-    fn is_raised(&self, node: NodeId) -> bool {
-        let data = self.data(node).display().to_string();
-        let arguments = ["log", "stat", "--data", &data, "--context", "context.json"];
-        muster_json(self.staged.dir.path(), &arguments)["events"].get("LevelRaised").is_some()
+    /// Whether this version's feature level is active on the node. The release may have logged a `LevelRaised` of its own.
+    async fn is_raised(&self, node: NodeId) -> bool {
+        let statuses = self.staged.stage.cluster.statuses().await;
+        has_newest_level(statuses.iter().find(|status| status.node == node).expect("the node answers"))
     }
 
     /// Both versions read the same from the log of a mixed cluster.
@@ -207,8 +211,8 @@ impl Cluster {
 
     /// All nodes run this version: the level rises, their states are equal, and all that was confirmed is in each log.
     async fn ends_whole(mut self) {
+        self.until("the level rises", |all| all.len() == 3 && all.iter().all(has_newest_level)).await;
         for node in 1..=3 {
-            until("the level to rise", || self.is_raised(node).then_some(())).await;
             assert!(!self.has_logged(node, "of another level"), "node {node} could not use a snapshot");
         }
         self.serves().await;
@@ -258,7 +262,7 @@ async fn a_released_cluster_is_upgraded_under_load_and_attack_and_can_go_back_un
         cluster.lead(leader).await;
     }
     cluster.judge_alike(1, &released).await;
-    assert!(!cluster.is_raised(2));
+    assert!(!cluster.is_raised(2).await);
     cluster.restart_as(3, &today).await;
     cluster.ends_whole().await;
 }
@@ -278,7 +282,7 @@ async fn a_member_that_was_away_catches_up_by_the_snapshot_of_a_leader_of_the_ot
         assert!(cluster.has_logged(away, "received a snapshot"));
     }
     cluster.restart_as(2, &today).await;
-    assert!(!cluster.is_raised(1));
+    assert!(!cluster.is_raised(1).await);
     cluster.restart_as(3, &today).await;
     cluster.ends_whole().await;
 }
@@ -343,9 +347,21 @@ async fn todays_clients_work_with_a_released_cluster() {
     clients_are_served(&released, &tests::programs()).await;
 }
 
+/// The recording of these programs. Several releases print the same version, so their API routes identify them.
+fn recording_of(released: &Programs) -> PathBuf {
+    let routes = |document: &str| -> BTreeSet<String> {
+        let document: Value = serde_json::from_str(document).unwrap();
+        document["paths"].as_object().unwrap().keys().cloned().collect()
+    };
+    let own = routes(&ran(Command::new(&released.muster).args(["node", "openapi"]).output().unwrap()).stdout);
+    let recordings = releases_with("session.jsonl").into_iter();
+    let matching = recordings.filter(|release| routes(&text_of(release.join("openapi.json"))) == own);
+    let newest = matching.max_by_key(|release| text_of(release.join("time.txt")));
+    newest.expect("tests/released has a recording of the programs in MUSTER_RELEASED")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_released_command_line_gets_its_recorded_answers_from_todays_node() {
     let Some(released) = released() else { return };
-    let newest = releases_with("session.jsonl").into_iter().max_by_key(|it| text_of(it.join("time.txt")));
-    recorded::play_session(&newest.unwrap(), released.muster.parent().unwrap()).await;
+    recorded::play_session(&recording_of(&released), released.muster.parent().unwrap()).await;
 }
