@@ -8,12 +8,13 @@ use crate::cluster::tap::is_in_log;
 use crate::factory::{BurnedTerminal, hardware_files};
 use crate::wait;
 use anyhow::{Context as _, Result, bail};
-use control::files::{copy_dir, create_dir, write_secret};
+use control::files::{copy_dir, create_dir, read_text, write_secret};
 use events::envelope::HeartbeatStatus;
 use events::ids::{DeviceId, Epoch, GATE, Sequence};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -133,6 +134,16 @@ impl AgentHome {
     #[must_use]
     pub fn config(&self) -> PathBuf {
         self.dir.join("agent.toml")
+    }
+
+    /// Lets the current user ask for the license token of the app `player` at `socket`, from the agent's next start on.
+    /// Others must not have write access to the socket's folder.
+    pub fn enable_license_socket(&self, socket: &Path) -> Result<()> {
+        let user = std::fs::metadata(self.config()).context("reading the agent's configuration")?.uid();
+        let socket = toml::Value::from(socket.display().to_string());
+        let text = read_text(&self.config())?;
+        let text = format!("{text}\n[license]\nsocket = {socket}\napps = {{ player = [{user}] }}\n");
+        write_secret(&self.config(), text.as_bytes())
     }
 
     /// `muster-agent run`, its events in `events.jsonl` and its log in `agent.log`.

@@ -7,6 +7,7 @@
 //!   cluster/      a nats-server and nodes on this machine, and what their logs hold
 //!   agents.rs     `muster-agent` processes
 //!   fleet/        many terminals in one process, with the agent's own code      muster fleet
+//!   service/      an authorizer process, a demo service behind it, and players
 //!   attacker/     the steps of which all attacks are made
 //!   generated/    a log without a cluster                                       muster log make
 //!   redteam/      the suite of attacks, which tests the detection               muster redteam
@@ -26,6 +27,7 @@ pub mod generated;
 pub mod ports;
 pub mod programs;
 pub mod redteam;
+pub mod service;
 pub mod wait;
 
 pub use simulation::Chance;

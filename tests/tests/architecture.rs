@@ -246,6 +246,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "cluster",
             "agents",
             "fleet",
+            "service",
             "attacker",
             "generated",
             "redteam",

@@ -1,6 +1,7 @@
 //! The development cluster's nodes: separate `muster node` processes on loopback.
 
 use super::LocalPlan;
+use super::authorizer_login::{self, AuthorizerLogin};
 use crate::children::{Child, spawn};
 use crate::cluster::nats::User;
 use crate::ports;
@@ -30,12 +31,15 @@ pub struct DevCluster {
     pub context: Context,
     pub api: Api,
     muster: PathBuf,
+    authorizer: AuthorizerLogin,
     nodes: BTreeMap<NodeId, DevNode>,
 }
 
 struct DevNode {
     config: PathBuf,
     log: PathBuf,
+    /// False while its configuration is for a program without the role `authorizer`.
+    accepts_authorizers: bool,
     /// None if it does not run.
     process: Option<Child>,
 }
@@ -68,6 +72,7 @@ impl DevCluster {
             regions: Regions::default(),
         };
         let files = init(&dir, &cluster_plan, &OsEntropy, control::times::this_year())?;
+        let authorizer = AuthorizerLogin::create(&files.context)?;
         for config in &files.node_configs {
             let mut text = read_text(config)?
                 .replace("adopt_shipped = true", &format!("adopt_shipped = {}", plan.rules));
@@ -75,6 +80,7 @@ impl DevCluster {
                 text += &format!("\n[telemetry]\notlp_endpoint = {}\n", toml::Value::from(endpoint));
             }
             write_secret(config, text.as_bytes())?;
+            authorizer.configure(config, true)?;
         }
         let context = Context::load(Some(&files.context))?;
         let api = Api::of(&context)?;
@@ -82,12 +88,19 @@ impl DevCluster {
             let known = DevNode {
                 config: config.clone(),
                 log: dir.join(format!("node-{}.log", node.id)),
+                accepts_authorizers: true,
                 process: None,
             };
             (node.id, known)
         });
         let nodes = nodes.collect();
-        Ok(DevCluster { files, context, api, muster: plan.muster.to_owned(), nodes })
+        Ok(DevCluster { files, context, api, muster: plan.muster.to_owned(), authorizer, nodes })
+    }
+
+    /// The context file of a login with the role `authorizer`.
+    #[must_use]
+    pub fn authorizer_context(&self) -> PathBuf {
+        self.authorizer.context.clone()
     }
 
     /// Starts every node that does not run, and waits until all of them follow one leader, which it returns.
@@ -169,7 +182,12 @@ impl DevCluster {
     /// Starts a node, for the first time or again, with the configuration and data that it has.
     pub fn start(&mut self, node: NodeId) -> Result<()> {
         let muster = self.muster.clone();
+        let accepts_authorizers = authorizer_login::is_supported_by(&muster);
+        if self.node(node)?.accepts_authorizers != accepts_authorizers {
+            self.authorizer.configure(&self.node(node)?.config, accepts_authorizers)?;
+        }
         let known = self.node_mut(node)?;
+        known.accepts_authorizers = accepts_authorizers;
         let mut command = Command::new(muster);
         command.arg("node").arg("--config").arg(&known.config);
         known.process = Some(spawn(&format!("node {node}"), command, &known.log)?);
@@ -184,7 +202,10 @@ impl DevCluster {
     /// Adds a node that `muster cluster extend` created later.
     pub fn adopt(&mut self, node: NodeId, config: &Path) -> Result<()> {
         let log = config.with_file_name("node.log");
-        self.nodes.insert(node, DevNode { config: config.to_owned(), log, process: None });
+        self.nodes.insert(
+            node,
+            DevNode { config: config.to_owned(), log, accepts_authorizers: true, process: None },
+        );
         self.context = Context::load(Some(&self.files.context))?;
         self.api = Api::of(&self.context)?;
         Ok(())

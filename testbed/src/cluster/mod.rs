@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!   nats.rs      the server; sources.rs: its users; tap.rs: records the terminals' messages
-//!   members.rs   the nodes, as `muster node` processes
+//!   members.rs   the nodes, as `muster node` processes; authorizer_login.rs: their token for authorizers
 //!   sales.rs     imports a lot and issues its codes
 //!   evidence.rs  reads the nodes' states and logs
 //! ```
 
+mod authorizer_login;
 pub mod evidence;
 pub mod members;
 pub mod nats;

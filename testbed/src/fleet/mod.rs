@@ -13,6 +13,7 @@
 
 mod counters;
 mod gate_connections;
+mod license_socket;
 mod report;
 mod schedule;
 pub mod task;
@@ -20,6 +21,7 @@ mod terminal;
 mod wire;
 
 pub use counters::Counters;
+pub use license_socket::SimulatedSocket;
 pub use report::{Acknowledgement, FleetReport, TerminalReport};
 pub use terminal::TerminalSpec;
 pub use wire::{FleetConnection, FleetError};
@@ -29,6 +31,7 @@ use edge_agent::platform::clock::Clock;
 use events::identity::lot::LotFirmware;
 use events::keyring::ClusterPublic;
 use futures::future::BoxFuture;
+use license_socket::{LicenseRequest, LicenseRequests};
 use schedule::Schedule;
 use std::collections::VecDeque;
 use std::future::Future;
@@ -37,6 +40,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use terminal::FleetTerminal;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use wire::Wire;
 
@@ -71,19 +75,20 @@ pub async fn run(
     stop: impl Future<Output = ()> + Send,
     mut progress: impl FnMut(&Counters) + Send,
 ) -> Result<FleetReport, FleetError> {
-    run_boxed(options, terminals, Box::pin(stop), &mut progress).await
+    run_boxed(options, terminals, mpsc::unbounded_channel().1, Box::pin(stop), &mut progress).await
 }
 
 /// Neither generic nor `async`, so that the fleet is compiled in this crate, with its optimisation.
 fn run_boxed<'a>(
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,
+    apps: LicenseRequests,
     stop: BoxFuture<'a, ()>,
     progress: &'a mut (dyn FnMut(&Counters) + Send),
 ) -> BoxFuture<'a, Result<FleetReport, FleetError>> {
     Box::pin(async move {
         let wire = Wire::open(&options.connection).await?;
-        run_on(wire, options, terminals, stop, progress).await
+        run_on(wire, options, terminals, apps, stop, progress).await
     })
 }
 
@@ -96,17 +101,19 @@ async fn run_at_gate(
     from: Option<IpAddr>,
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,
+    apps: LicenseRequests,
     stop: impl Future<Output = ()>,
     progress: impl FnMut(&Counters),
 ) -> Result<FleetReport, FleetError> {
     let wire = Wire::at_gate(&options.connection, from)?;
-    run_on(wire, options, terminals, stop, progress).await
+    run_on(wire, options, terminals, apps, stop, progress).await
 }
 
 async fn run_on(
     wire: Wire,
     options: FleetOptions,
     terminals: Vec<TerminalSpec>,
+    mut apps: LicenseRequests,
     stop: impl Future<Output = ()>,
     mut progress: impl FnMut(&Counters),
 ) -> Result<FleetReport, FleetError> {
@@ -119,6 +126,7 @@ async fn run_on(
         tokio::select! {
             () = &mut stop => break,
             answer = fleet.wire.next_answer() => fleet.handle_answer(answer?).await?,
+            Some(request) = apps.recv() => fleet.hand_out_license(request),
             () = sleep_until(wake) => fleet.handle_due().await?,
         }
         if Instant::now() >= next_progress {
@@ -126,6 +134,7 @@ async fn run_on(
             next_progress = Instant::now() + options.progress_every;
         }
     }
+    drop(apps);
     fleet.drain(options.drain).await?;
     progress(&fleet.counters);
     fleet.finish()
@@ -205,6 +214,16 @@ impl<'a> Fleet<'a> {
             self.schedule.set(number, Some(self.clock.now().monotonic_millis));
         }
         Ok(())
+    }
+
+    fn hand_out_license(&self, request: LicenseRequest) {
+        if let Some(Some(terminal)) = self.terminals.get(request.terminal) {
+            drop(request.reply.send(terminal.hand_out_license(
+                &request.app,
+                request.nonce,
+                self.clock.now(),
+            )));
+        }
     }
 
     fn may_boot(&self) -> bool {

@@ -1,7 +1,9 @@
 //! A fleet of a local cluster in its own task, with one shared source or with logins at the gate.
 
+use super::license_socket::LicenseRequest;
 use super::{
-    Acknowledgement, Counters, FleetConnection, FleetError, FleetOptions, FleetReport, TerminalSpec,
+    Acknowledgement, Counters, FleetConnection, FleetError, FleetOptions, FleetReport, SimulatedSocket,
+    TerminalSpec,
 };
 use crate::cluster::nats::User;
 use crate::factory::BurnedTerminal;
@@ -14,7 +16,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use zeroize::Zeroizing;
 
@@ -49,6 +51,7 @@ pub enum Login<'a> {
 /// A running fleet, which stops when it is dropped.
 pub struct SimulatedFleet {
     counters: watch::Receiver<Counters>,
+    apps: mpsc::UnboundedSender<LicenseRequest>,
     stop: Option<oneshot::Sender<()>>,
     running: Option<JoinHandle<Result<FleetReport, FleetError>>>,
 }
@@ -103,15 +106,22 @@ impl SimulatedFleet {
         };
         let ((stop, stopped), (progress, counters)) =
             (oneshot::channel(), watch::channel(Counters::default()));
+        let (apps, requests) = mpsc::unbounded_channel();
         let running = tokio::spawn(async move {
             let stopped = async { stopped.await.unwrap_or_default() };
-            let progress = |counters: &Counters| drop(progress.send_replace(counters.clone()));
+            let mut progress = |counters: &Counters| drop(progress.send_replace(counters.clone()));
             match gate {
-                None => super::run(options, specs, stopped, progress).await,
-                Some(from) => super::run_at_gate(from, options, specs, stopped, progress).await,
+                None => super::run_boxed(options, specs, requests, Box::pin(stopped), &mut progress).await,
+                Some(from) => super::run_at_gate(from, options, specs, requests, stopped, progress).await,
             }
         });
-        Ok(SimulatedFleet { counters, stop: Some(stop), running: Some(running) })
+        Ok(SimulatedFleet { counters, apps, stop: Some(stop), running: Some(running) })
+    }
+
+    /// The license socket of the terminal at this position in [`FleetPlan::terminals`].
+    #[must_use]
+    pub fn socket(&self, terminal: usize) -> SimulatedSocket {
+        SimulatedSocket { terminal, fleet: self.apps.clone() }
     }
 
     /// What the fleet counted, as of half a second ago.

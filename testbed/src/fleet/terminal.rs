@@ -5,15 +5,17 @@ use super::report::TerminalReport;
 use super::wire::FleetError;
 use control::components::{SLOT_BYTES, read_fingerprint};
 use edge_agent::machine::{
-    AgentEvent, BootCheck, Command, Machine, Now, RequestId, Transmit, TransmitKind, boot_check,
+    AgentEvent, BootCheck, Command, HandedLicense, Machine, Now, RequestId, Transmit, TransmitKind,
+    boot_check,
 };
 use edge_agent::platform::entropy::Entropy;
 use edge_agent::platform::flash::FolderFlash;
 use edge_agent::platform::state_file::StateFile;
 use edge_agent::shell::bus::Address;
 use events::identity::fingerprint::Component;
-use events::ids::{DeviceId, Epoch, RecordDigest};
-use events::license::ActivationCode;
+use events::ids::{AppName, DeviceId, Epoch, RecordDigest};
+use events::license::proof::NONCE_BYTES;
+use events::license::{ActivationCode, LicenseRefusal};
 use events::vocabulary::shared::{ComponentKind, Legitimacy};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -126,6 +128,15 @@ impl FleetTerminal {
         if let Some(code) = self.code.clone() {
             self.machine.handle_command(Command::Activate(code), now, &mut Entropy);
         }
+    }
+
+    pub fn hand_out_license(
+        &self,
+        app: &AppName,
+        nonce: [u8; NONCE_BYTES],
+        now: Now,
+    ) -> Result<HandedLicense, LicenseRefusal> {
+        self.machine.hand_out_license(app, nonce, now)
     }
 
     pub fn persist(&mut self) -> Result<(), FleetError> {
