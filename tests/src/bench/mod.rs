@@ -21,6 +21,7 @@
 //!   age/           the same jobs on a short and on a long history: `muster-bench age`
 //!   restart.rs     a node with a large fleet comes back: `muster-bench restart`
 //!   logins.rs      all terminals of a region log in at the gate at once: `muster-bench logins`
+//!   authorizer/    `muster authorizer` beside an endpoint that always answers 200: `muster-bench authorizer`
 //!   replay/        history read again, beside a JetStream consumer: `muster-bench replay`
 //! ```
 //!
@@ -31,6 +32,7 @@
 mod activations;
 pub mod age;
 pub mod alone;
+pub mod authorizer;
 pub mod back_test;
 mod changes;
 mod connected;

@@ -5,10 +5,12 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use control::output::line;
 use events::spread::LOGINS_PER_SECOND;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::programs::find_nats_server;
 use tests::bench::age::{self, AgePlan};
+use tests::bench::authorizer::{self, AuthorizerPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
@@ -54,6 +56,9 @@ struct Arguments {
     /// Fold one log and print the measurements (`replay` starts this itself)
     #[arg(long, hide = true, value_name = "JSON")]
     fold: Option<String>,
+    /// Run as the auth endpoint that always answers 200 (`authorizer` starts this itself)
+    #[arg(long, hide = true, value_name = "ADDRESS")]
+    always_allow: Option<SocketAddr>,
 }
 
 #[derive(Args)]
@@ -104,12 +109,28 @@ enum Command {
     /// Measure restart, upgrade, proofs, replay, verification and backup on one fleet with 1, 10 and 100 times the history;
     /// needs 5 GB of disk
     Age(Age),
+    /// Measure `muster authorizer`: requests through nginx beside an auth endpoint that always answers 200, sessions,
+    /// revocation, a flood, and memory and restart with 1,000,000 devices; takes about three minutes
+    Authorizer(Authorizer),
     /// Measure muster alone: rate, latency, and CPU time per heartbeat; for profiling
     Alone {
         /// With a connection and TLS for each terminal
         #[arg(long)]
         gate: bool,
     },
+}
+
+#[derive(Args)]
+struct Authorizer {
+    /// Interleaved rounds of requests and of sessions; the medians count [default: 7]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=50))]
+    rounds: Option<u8>,
+    /// Devices for the measurement of memory and restart [default: 1000000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
+    devices: Option<u32>,
+    /// The nginx program; if it is not found, the goals that need it are reported as not measured
+    #[arg(long, value_name = "PROGRAM", default_value = "nginx")]
+    nginx: PathBuf,
 }
 
 #[derive(Args)]
@@ -172,6 +193,9 @@ async fn main() -> Result<()> {
     if let Some(url) = &arguments.judge {
         return judge(url).await;
     }
+    if let Some(address) = arguments.always_allow {
+        return authorizer::always_allow(address).await;
+    }
     let (say, json) = (|text: &str| eprintln!("bench: {text}"), arguments.common.json);
     if let Some(task) = &arguments.fold {
         return line(&serde_json::to_string(&fold::fold(task)?).context("writing the figures")?);
@@ -218,6 +242,10 @@ async fn main() -> Result<()> {
             };
             show(json, &logins::run(&plan, &say).await?, |report| report.text())
         }
+        Some(Command::Authorizer(flags)) => {
+            let plan = authorizer_plan_of(plan_of(&arguments)?, flags);
+            show(json, &authorizer::run(&plan, &say).await?, |report| report.text())
+        }
         Some(Command::Alone { gate: false }) => alone::run(&plan_of(&arguments)?, &say).await,
         Some(Command::Alone { gate: true }) => {
             alone::run(&plan_of(&arguments)?.through_the_gate(), &say).await
@@ -237,6 +265,16 @@ fn age_plan_of(muster: PathBuf, smoke: bool, flags: &Age) -> AgePlan {
     };
     factors.sort_unstable();
     AgePlan { muster, released, devices, heartbeats, factors, segment_bytes }
+}
+
+fn authorizer_plan_of(cluster: Plan, flags: &Authorizer) -> AuthorizerPlan {
+    let mut plan = match cluster.smoke {
+        true => AuthorizerPlan::smoke(cluster, flags.nginx.clone()),
+        false => AuthorizerPlan::full(cluster, flags.nginx.clone()),
+    };
+    plan.rounds = flags.rounds.map_or(plan.rounds, usize::from);
+    plan.large_fleet = flags.devices.unwrap_or(plan.large_fleet);
+    plan
 }
 
 fn replay_plan_of(common: &Common, flags: &Replay) -> Result<ReplayPlan> {
