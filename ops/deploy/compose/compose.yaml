@@ -64,6 +64,25 @@ services:
       - ./state/cluster/nats.password:/etc/muster/nats.password:ro
     environment: { MUSTER_NODE_CONFIG: /etc/muster/nodes/3/node.toml }
 
+  # `docker-compose --profile authorizer up -d`: the authorizer for a reverse proxy on this host.
+  authorizer:
+    image: muster:${MUSTER_TAG:-latest}
+    user: "${MUSTER_USER:-65532:65532}"
+    profiles: [authorizer]
+    restart: unless-stopped
+    networks: [peers]
+    # Only the proxy may reach it.
+    ports: ["127.0.0.1:7600:7600"]
+    volumes:
+      - ./state/authorizer:/etc/muster-authorizer:ro
+      - ./state/authorizer-cache:/var/lib/muster-authorizer
+    command: ["authorizer", "--config", "/etc/muster-authorizer/authorizer.toml", "--listen", "0.0.0.0:7600"]
+    # The image's health check is for nodes.
+    healthcheck: { disable: true }
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+
   # `docker-compose run --rm muster device list`: operators' commands, where the nodes' names resolve.
   muster:
     image: muster:${MUSTER_TAG:-latest}

@@ -1,13 +1,14 @@
-# Scrapes every node of one cluster. Beside this file lie:
+# Scrapes the nodes and authorizers of one cluster. Beside this file lie:
 #   ca.pem       who signs the nodes' certificates (`muster cluster init` writes it)
 #   token        a token of any role; a viewer's is enough (`muster node token` makes one)
-#   muster.rules.yml
+#   muster.rules.yml, authorizer.rules.yml
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
 rule_files:
   - muster.rules.yml
+  - authorizer.rules.yml
 
 scrape_configs:
   - job_name: muster
@@ -21,3 +22,10 @@ scrape_configs:
           - n1.example:7500
           - n2.example:7500
           - n3.example:7500
+
+  # Remove this job if you run no authorizer. Its metrics need no login, and by default it listens only on 127.0.0.1: set
+  # `listen` to an address that only the proxy and Prometheus can reach.
+  - job_name: muster-authorizer
+    static_configs:
+      - targets:
+          - edge1.example:7600

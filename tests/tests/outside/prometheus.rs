@@ -37,13 +37,17 @@ fn write_example(dir: &Path, stage: &testbed::dev::stage::Stage) {
     let context = &stage.cluster.context;
     std::fs::copy(&context.ca, dir.join("ca.pem")).unwrap();
     std::fs::copy(context.token.as_ref().unwrap(), dir.join("token")).unwrap();
-    std::fs::copy(deploy("prometheus/muster.rules.yml"), dir.join("muster.rules.yml")).unwrap();
+    for rules in ["muster.rules.yml", "authorizer.rules.yml"] {
+        std::fs::copy(deploy("prometheus").join(rules), dir.join(rules)).unwrap();
+    }
     let mut text = std::fs::read_to_string(deploy("prometheus/prometheus.yml")).unwrap();
     for (number, api) in (1..).zip(&context.apis) {
         let host = format!("n{number}.example:7500");
         assert!(text.contains(&host), "{text}");
         text = text.replace(&host, api.strip_prefix("https://").unwrap());
     }
+    // tests/outside/authorizer scrapes an authorizer.
+    text = text.replace("- edge1.example:7600", "[]");
     text = text.replace("scrape_interval: 15s", "scrape_interval: 1s");
     std::fs::write(dir.join("prometheus.yml"), text).unwrap();
 }

@@ -51,7 +51,11 @@ fn the_health_check_of_a_nodes_image_has_a_longer_time_limit_than_the_command() 
 /// systemd sets the mode at each start, whatever a package made.
 #[test]
 fn the_units_keep_their_state_from_other_users() {
-    for unit in ["ops/deploy/systemd/muster-node.service", "edge-agent/systemd/muster-agent.service"] {
+    for unit in [
+        "ops/deploy/systemd/muster-node.service",
+        "ops/deploy/systemd/muster-authorizer.service",
+        "edge-agent/systemd/muster-agent.service",
+    ] {
         assert!(text(unit).contains("\nStateDirectoryMode=0700\n"), "{unit}");
     }
 }
@@ -63,6 +67,20 @@ fn the_service_manager_starts_a_node_again_unless_its_disk_failed() {
     let kept_down = unit.lines().filter(|line| line.starts_with("RestartPreventExitStatus="));
     let only = format!("RestartPreventExitStatus={}", control::exit::DISK_FAILED);
     assert_eq!(kept_down.collect::<Vec<_>>(), [only.as_str()]);
+}
+
+#[test]
+fn the_commented_values_of_the_example_authorizer_settings_are_the_defaults() {
+    let (dir, example) = (tempfile::tempdir().unwrap(), text("ops/deploy/authorizer.toml"));
+    let load = |settings: &str| {
+        std::fs::write(dir.path().join("authorizer.toml"), settings).unwrap();
+        format!("{:?}", authorizer::Config::load(&dir.path().join("authorizer.toml")).unwrap())
+    };
+    let is_setting = |line: &&str| line.split(' ').nth(1) == Some("=");
+    let uncommented: Vec<_> =
+        example.lines().map(|line| line.strip_prefix("# ").filter(is_setting).unwrap_or(line)).collect();
+    assert!(uncommented.contains(&"burst = 200"));
+    assert_eq!(load(&uncommented.join("\n")), load(&example));
 }
 
 /// The operator's token opens everything; a node knows its digest.
@@ -154,6 +172,10 @@ fn what_prepares_the_compose_cluster_can_be_run_again_after_it_failed_and_never_
         at("state/nats/nats.conf").exists() && at("state/nats-tls/tls.pem").exists() && at(".env").exists()
     );
     assert!(!at("state.new").exists());
+    let authorizer = authorizer::Config::load(&at("state/authorizer/authorizer.toml")).unwrap();
+    assert!(authorizer.context.unwrap().exists());
+    let node = NodeConfig::load(&at("state/cluster/nodes/3/node.toml")).unwrap();
+    assert!(node.api.client_authority.unwrap().exists(), "nodes accept the authorizer's certificate");
     let (done, said) = compose.prepare();
     assert!(!done && said.contains("holds a cluster already"), "{said}");
     assert_eq!(std::fs::read(at("state/cluster/operator.token")).unwrap(), token);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 const FOLDER: &str = "ops/deploy/kubernetes";
-const MANIFESTS: [&str; 3] = ["node.yaml", "nats.yaml", "policies.yaml"];
+const MANIFESTS: [&str; 4] = ["authorizer.yaml", "node.yaml", "nats.yaml", "policies.yaml"];
 
 fn text(file: &str) -> String {
     std::fs::read_to_string(tests::root().join(FOLDER).join(file)).unwrap()

@@ -173,3 +173,10 @@ fn each_alert_fires_while_its_trouble_lasts_and_then_resolves() {
         assert!(said.status.success(), "{}", text(said));
     }
 }
+
+#[test]
+fn the_alerts_of_the_authorizer_fire_for_their_causes_only() {
+    if let Some(said) = promtool(&tests::root().join("tests/tests/system/troubles/authorizer_alerts.yml")) {
+        assert!(said.status.success(), "{}", text(&said));
+    }
+}
