@@ -37,6 +37,8 @@ pub(crate) struct Cluster {
     pub nodes: Vec<Node>,
     /// None during an election.
     pub leader: Option<usize>,
+    /// The payloads of all entries that were appended.
+    pub logged_bytes: u64,
     clock: Arc<WorldClock>,
     entropy: Arc<SeededEntropy>,
     gate: bool,
@@ -93,6 +95,7 @@ impl Cluster {
             changes: nodes[0].fold.feed().subscribe(None).live,
             nodes,
             leader: Some(0),
+            logged_bytes: 0,
             clock: Arc::clone(clock),
             gate,
             log: VecDeque::new(),
@@ -115,6 +118,7 @@ impl Cluster {
         let outcomes = apply(&self.nodes[leader].fold, index, &payload)
             .map_err(|error| ProposeError::Malformed { why: error.to_string() })?;
         self.nodes[leader].applied = index;
+        self.logged_bytes += payload.len() as u64;
         self.log.push_back(Entry { committed: self.clock.millis(), payload });
         Ok(outcomes)
     }
@@ -237,7 +241,7 @@ fn parts(
 }
 
 /// The default limits of a node.
-const LIMITS: Limits = Limits {
+pub(crate) const LIMITS: Limits = Limits {
     heartbeat_ms: 60_000,
     queue_messages: 16_384,
     parked_per_source: 256,

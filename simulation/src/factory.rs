@@ -5,7 +5,7 @@ use crate::chance::Chance;
 use edge_agent::machine::{BootCheck, boot_check};
 use events::identity::certificate::StationCertificate;
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
-use events::identity::key::{DeviceSeed, FactoryKey, StationKey};
+use events::identity::key::{DeviceKey, DeviceSeed, FactoryKey, StationKey};
 use events::identity::lot::{LotFirmware, LotSecret};
 use events::identity::otp::{OtpProfile, OtpRecord, SealParams};
 use events::ids::{DeviceId, LotId};
@@ -38,6 +38,12 @@ pub(crate) struct Unit {
     seed: DeviceSeed,
     public_key: Vec<u8>,
     burned: Vec<ComponentDigest>,
+}
+
+impl Unit {
+    pub fn device_key(&self) -> DeviceKey {
+        self.seed.device_key()
+    }
 }
 
 impl Factory {

@@ -58,7 +58,7 @@ pub(crate) struct SharedSetup {
     pub lives: Vec<Life>,
     pub size: Size,
     factory: Factory,
-    units: Vec<Unit>,
+    pub units: Vec<Unit>,
 }
 
 /// The stored state of nodes and terminals when a world begins.
@@ -77,7 +77,7 @@ impl Fleet {
     pub fn new(size: Size) -> Self {
         let base = SharedSetup::new(size);
         let start = InitialState {
-            fold: base.found(),
+            fold: base.found(HEARTBEAT_MILLIS),
             millis: 0,
             switched_off: vec![StoredTerminal::new(FIRMWARE); size.terminals],
         };
@@ -87,7 +87,7 @@ impl Fleet {
 }
 
 impl SharedSetup {
-    fn new(size: Size) -> Self {
+    pub fn new(size: Size) -> Self {
         let mut chance = Chance::of_stream(0, STREAM);
         let factory = Factory::new();
         let units = factory.burn(size.terminals as u32);
@@ -98,11 +98,11 @@ impl SharedSetup {
     }
 
     /// The state before the first message of a terminal: a new cluster that has adopted no rules yet.
-    fn found(&self) -> Projector {
+    pub fn found(&self, heartbeat_millis: u32) -> Projector {
         let mut chance = Chance::of_stream(1, STREAM);
         let cluster = self.keyring.cluster;
         let mut events: Vec<Event> = vec![
-            ClusterCreated { cluster, generation: 1, heartbeat_millis: HEARTBEAT_MILLIS }.into(),
+            ClusterCreated { cluster, generation: 1, heartbeat_millis }.into(),
             LevelRaised { level: projector::SNAPSHOT_VERSION }.into(),
         ];
         events.extend(self.factory.founded(&self.keyring, &mut chance));

@@ -13,6 +13,7 @@
 mod chance;
 mod clock;
 mod cluster;
+mod driven;
 mod factory;
 mod fault;
 mod flash;
@@ -25,6 +26,7 @@ mod terminal;
 mod world;
 
 pub use chance::Chance;
+pub use driven::{DrivenFleet, Identity};
 pub use fault::{Fault, FaultCounts};
 pub use life::Life;
 pub use report::{Harm, Report, RuleHits, Story};

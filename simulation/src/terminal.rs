@@ -58,6 +58,8 @@ pub(crate) struct Terminal {
     pub codes: Vec<ActivationCode>,
     /// Verified verdicts since the world began.
     pub acknowledged: u32,
+    /// License tokens that the agent has received.
+    pub licenses: u32,
     /// When its customer switches it off.
     pub wanted_until: u64,
     /// When the world next lets it act, if that is planned.
@@ -100,6 +102,7 @@ impl Terminal {
             firmware: switched_off.firmware,
             codes: Vec::new(),
             acknowledged: 0,
+            licenses: 0,
             wanted_until: 0,
             wakes: None,
             name: device.to_string(),
@@ -206,6 +209,7 @@ impl Terminal {
             let Some(event) = machine.poll_event() else { return Power::On };
             match event {
                 AgentEvent::Acknowledged { .. } => self.acknowledged += 1,
+                AgentEvent::LicenseRenewed => self.licenses += 1,
                 AgentEvent::CodeNeeded => {
                     if let Some(code) = self.codes.last().filter(|_| self.typed < PATIENCE) {
                         self.typed += 1;
@@ -264,7 +268,12 @@ impl Terminal {
         self.running.as_ref().is_some_and(|running| running.machine.license(self.now(millis)).is_ok())
     }
 
-    fn now(&self, millis: u64) -> Now {
+    /// The agent, if the terminal is on.
+    pub fn machine(&self) -> Option<&Machine> {
+        self.running.as_ref().map(|running| &running.machine)
+    }
+
+    pub fn now(&self, millis: u64) -> Now {
         let since = self.running.as_ref().map_or(millis, |running| running.since);
         Now { monotonic_millis: millis - since, wall: self.clock.now(millis) }
     }

@@ -6,8 +6,11 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};
 use control::output::Table;
+use events::vocabulary::shared::FlagKind;
+use serde::Serialize;
 use std::path::PathBuf;
 use testbed::programs::Fetch;
+use testbed::redteam::service::{self, ServiceCase};
 use testbed::redteam::{self, Attack, ClusterPlan, attacks, delay, farms};
 
 #[derive(Subcommand)]
@@ -30,6 +33,29 @@ pub(crate) enum RedteamCommand {
     /// Each farm has another size, and runs for two weeks of virtual time beside households, cafés and shops. No cluster is
     /// started. Exits with 0 if 95 of 100 farms are found and nobody else is.
     Farms(FarmsArguments),
+    /// Run attacks on a simulated service behind an authorizer, among 1,000 legitimate players
+    ///
+    /// The cases run together in virtual time, with default settings and the shipped rules. No cluster is started. Exits with
+    /// 0 if every attack was detected and stopped in time, and no legitimate player was flagged or lost a request.
+    Service(ServiceArguments),
+}
+
+#[derive(Args)]
+pub(crate) struct ServiceArguments {
+    /// The cases to run (`muster redteam list`) [default: all]
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+}
+
+/// An entry of `muster redteam list`.
+#[derive(Serialize)]
+struct Listed {
+    name: &'static str,
+    does: &'static str,
+    raises: &'static [FlagKind],
+    below: &'static [&'static str],
+    /// The subcommand that runs it.
+    command: &'static str,
 }
 
 #[derive(Args)]
@@ -81,10 +107,11 @@ struct ClusterArguments {
 
 pub(crate) async fn run(global: &Global, command: RedteamCommand) -> Result<()> {
     match command {
-        RedteamCommand::List => global.format().print(&attacks(), |attacks| human_list(attacks)),
+        RedteamCommand::List => global.format().print(&listed(), |attacks| human_list(attacks)),
         RedteamCommand::Run(arguments) => play(global, &arguments).await,
         RedteamCommand::Delay(arguments) => measure_delay(global, &arguments).await,
         RedteamCommand::Farms(arguments) => measure_farms(global, &arguments).await,
+        RedteamCommand::Service(arguments) => attack_service(global, &arguments).await,
     }
 }
 
@@ -123,6 +150,19 @@ async fn measure_farms(global: &Global, &FarmsArguments { farms, seed }: &FarmsA
     })
 }
 
+async fn attack_service(global: &Global, arguments: &ServiceArguments) -> Result<()> {
+    let cases = arguments.cases()?;
+    let progress = |minutes: u32| {
+        if minutes.is_multiple_of(5) {
+            say(&format!("{minutes} virtual minutes have passed"));
+        }
+    };
+    let played = tokio::task::spawn_blocking(move || service::run(&cases, progress));
+    let report = played.await.context("the simulation ended without a report")??;
+    global.format().print(&report, ToString::to_string)?;
+    held(report.ok, || format!("the suite failed:\n  {}", report.failures.join("\n  ")))
+}
+
 fn say(what: &str) {
     control::output::say(&format!("[{}] {what}", now()));
 }
@@ -156,7 +196,11 @@ impl RunArguments {
         let named = |name: &String| {
             let known = attacks().iter().find(|attack| attack.name == name);
             known.ok_or_else(|| {
-                coded(USAGE, format!("there is no attack `{name}`: see `muster redteam list`"))
+                let why = match service::CASES.iter().any(|case| case.name == name) {
+                    true => format!("`{name}` needs no cluster: run `muster redteam service {name}`"),
+                    false => format!("there is no attack `{name}`: see `muster redteam list`"),
+                };
+                coded(USAGE, why)
             })
         };
         let mut attacks: Vec<_> = match self.all {
@@ -172,11 +216,50 @@ impl RunArguments {
     }
 }
 
-fn human_list(attacks: &[Attack]) -> String {
-    let mut table = Table::with_head(&["attack", "found as", "what is done"]);
+impl ServiceArguments {
+    fn cases(&self) -> Result<Vec<&'static ServiceCase>> {
+        if let Some(name) =
+            self.names.iter().find(|name| service::CASES.iter().all(|case| case.name != *name))
+        {
+            return Err(coded(
+                USAGE,
+                format!("there is no service case `{name}`: see `muster redteam list`"),
+            ));
+        }
+        let is_wanted =
+            |case: &&ServiceCase| self.names.is_empty() || self.names.iter().any(|name| name == case.name);
+        Ok(service::CASES.iter().filter(is_wanted).collect())
+    }
+}
+
+fn listed() -> Vec<Listed> {
+    let on_cluster = attacks().iter().map(|&Attack { name, does, raises, below, .. }| Listed {
+        name,
+        does,
+        raises,
+        below,
+        command: "run",
+    });
+    let on_service = service::CASES.iter().map(|&ServiceCase { name, does, raises, below, .. }| Listed {
+        name,
+        does,
+        raises,
+        below,
+        command: "service",
+    });
+    on_cluster.chain(on_service).collect()
+}
+
+fn human_list(attacks: &[Listed]) -> String {
+    let mut table = Table::with_head(&["attack", "found as", "command", "what is done"]);
     for attack in attacks {
         let raises: Vec<_> = attack.raises.iter().map(|kind| kind.as_str()).collect();
-        table.row([attack.name.to_owned(), raises.join(" or "), attack.does.to_owned()]);
+        table.row([
+            attack.name.to_owned(),
+            raises.join(" or "),
+            attack.command.to_owned(),
+            attack.does.to_owned(),
+        ]);
     }
     table.to_string()
 }

@@ -9,6 +9,7 @@
 //!   report.rs      the results
 //!   delay.rs       how long it takes from the finding of a copy to the order in a verdict
 //!   farms/         which part of simulator farms is found, in virtual time and without a cluster
+//!   service/       attacks on a service behind an authorizer, in virtual time
 //! ```
 
 mod attacks;
@@ -18,6 +19,7 @@ mod environment;
 pub mod farms;
 mod gains;
 mod report;
+pub mod service;
 mod thresholds;
 mod trial;
 

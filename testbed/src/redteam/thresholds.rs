@@ -1,11 +1,12 @@
 //! Measures the threshold of each scenario with the fold itself. An attacker who knows the rules can stay just below
 //! it for ever.
 
-use super::{attacks, gains};
+use super::{attacks, gains, service};
 use anyhow::{Result, anyhow};
 use events::vocabulary::shared::FlagKind;
 use projector::scenario::cases::{self, Case};
-use projector::scenario::{Scenario, ScenarioSet, Status};
+use projector::scenario::{Conditions, Scenario, ScenarioSet, Status};
+use projector::signal::Value;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -34,7 +35,7 @@ pub struct Threshold {
     pub gains: String,
     /// Other scenarios that find him all the same.
     pub also_found_by: BTreeSet<String>,
-    /// The attacks that are played just below it on a cluster.
+    /// The attacks that are played just below it, by `redteam run` or `redteam service`.
     pub played_by: Vec<&'static str>,
     /// The fold confirms this threshold.
     pub holds: bool,
@@ -50,7 +51,9 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
     let alone = ScenarioSet::read(&scenario.text()).map_err(|error| anyhow!("{}: {error}", scenario.name))?;
     let (capacity, leak) = (scenario.capacity, scenario.leak_every_millis);
     let found_by = |set: &ScenarioSet, signals: &str| -> Result<BTreeSet<String>> {
-        let tried = case(signals)?.run(set).map_err(|why| anyhow!("{}: {why}", scenario.name))?;
+        let tried = case(&format!("{}{signals}", prelude(scenario)))?
+            .run(set)
+            .map_err(|why| anyhow!("{}: {why}", scenario.name))?;
         Ok(tried.flags.iter().filter_map(|flag| Some(flag.found.as_ref()?.scenario.clone())).collect())
     };
     let one = facts(scenario);
@@ -61,7 +64,7 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
         _ => (found_by(&alone, &just_below)?.is_empty(), found_by(all, &just_below)?),
     };
     let above = !found_by(&alone, &format!("{{ {one}, times = {} }}", u64::from(capacity) + 1))?.is_empty();
-    let plays = attacks().iter().filter(|attack| attack.below.contains(&scenario.name.as_str()));
+    let plays = plays().filter(|(_, below)| below.contains(&scenario.name.as_str()));
     Ok(Threshold {
         scenario: scenario.name.clone(),
         raises: scenario.raises,
@@ -74,9 +77,15 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
         later_a_day: gains::later_day(scenario),
         gains: gains::in_words(scenario),
         also_found_by,
-        played_by: plays.map(|attack| attack.name).collect(),
+        played_by: plays.map(|(name, _)| name).collect(),
         holds: below && above,
     })
+}
+
+/// The name of each attack, and the scenarios that it is played below.
+fn plays() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
+    let on_cluster = attacks().iter().map(|attack| (attack.name, attack.below));
+    on_cluster.chain(service::CASES.iter().map(|case| (case.name, case.below)))
 }
 
 fn counts(scenario: &Scenario) -> String {
@@ -93,10 +102,28 @@ fn facts(scenario: &Scenario) -> String {
     if let Some(distinct) = scenario.distinct {
         let _ = write!(facts, ", {distinct} = \"*\"");
     }
-    for (field, values) in &scenario.conditions {
-        if let Some(value) = values.first() {
-            let _ = write!(facts, ", {field} = \"{value}\"");
-        }
+    facts + &meeting(&scenario.conditions)
+}
+
+/// The signal that must come first, if the scenario has `after`.
+fn prelude(scenario: &Scenario) -> String {
+    scenario.after.as_ref().map_or_else(String::new, |first| {
+        let facts = meeting(&first.conditions);
+        format!("{{ signal = \"{}\", {} = \"somebody\"{facts} }}, ", first.signal, first.same)
+    })
+}
+
+/// Fields with values that just meet the conditions.
+fn meeting(conditions: &Conditions) -> String {
+    let mut facts = String::new();
+    for (field, values) in conditions {
+        let value = match values.first() {
+            Some(Value::Above(limit)) => Value::Number(limit.saturating_add(1)),
+            Some(Value::Below(limit)) => Value::Number(limit.saturating_sub(1)),
+            Some(value) => value.clone(),
+            None => continue,
+        };
+        let _ = write!(facts, ", {field} = \"{value}\"");
     }
     facts
 }
@@ -133,7 +160,7 @@ mod tests {
             lets_pass.filter(|one| one.played_by.is_empty()).map(|one| &one.scenario).collect();
         assert!(missing.is_empty(), "no attack is played below {missing:?}");
         let is_shipped = |name: &&str| thresholds.iter().any(|one| one.scenario == **name && one.at_once > 0);
-        let named = attacks().iter().flat_map(|attack| attack.below);
+        let named = plays().flat_map(|(_, below)| below);
         let unknown: Vec<_> = named.filter(|name| !is_shipped(name)).collect();
         assert!(unknown.is_empty(), "these have no threshold: {unknown:?}");
     }

@@ -1,0 +1,249 @@
+//! A fleet that the caller drives second by second. It has real agents, the real ingress and the projector, with the default
+//! heartbeat interval and the NATS auth callout. The only faults are those that the caller causes.
+
+use crate::chance::Chance;
+use crate::clock::{SECOND, WorldClock, at};
+use crate::cluster::{Cluster, LIMITS};
+use crate::fleet::{FIRMWARE, SharedSetup, Size};
+use crate::rules::Rules;
+use crate::terminal::{Place, StoredTerminal, Terminal};
+use edge_agent::machine::{HandedLicense, RequestId};
+use events::identity::key::{DeviceKey, PublicKey, Signature};
+use events::ids::{AddressDigest, AppName, DeviceId, GATE};
+use events::keyring::Keyring;
+use events::license::ProofStatement;
+use events::time::Timestamp;
+use events::vocabulary::Event;
+use events::vocabulary::shared::Legitimacy;
+use nodes::bus::{Message, Outgoing};
+use nodes::shared_projector::SharedProjector;
+use std::sync::Arc;
+
+/// Terminals are activated over one heartbeat interval, so that their heartbeats are spread evenly.
+const ACTIVATION_SECONDS: usize = 60;
+
+/// Terminals are numbered from zero.
+pub struct DrivenFleet {
+    base: SharedSetup,
+    clock: Arc<WorldClock>,
+    chance: Chance,
+    cluster: Cluster,
+    members: Vec<Member>,
+    /// Messages on their way to the node.
+    sent: Vec<Message>,
+}
+
+struct Member {
+    terminal: Terminal,
+    region: &'static str,
+    is_connected: bool,
+    /// When the agent's next timer is due.
+    due: Option<u64>,
+    /// What the agent handed out last, with the number of tokens that it had received by then.
+    identity: Option<(u32, Identity)>,
+}
+
+/// A device key and a license token: all that is needed to open a session at an authorizer.
+#[derive(Clone)]
+pub struct Identity {
+    pub token: String,
+    pub device_key: PublicKey,
+    secret: DeviceKey,
+}
+
+impl Identity {
+    /// The proof that an agent gives to an app.
+    #[must_use]
+    pub fn prove(&self, app: &AppName, nonce: [u8; 32], at: Timestamp) -> Signature {
+        ProofStatement { app, nonce, at, token: &self.token }.sign(&self.secret)
+    }
+}
+
+impl DrivenFleet {
+    /// One provisioned terminal for each entry of `regions`. All are switched off.
+    #[must_use]
+    pub fn new(regions: &[&'static str]) -> Self {
+        let base = SharedSetup::new(Size { terminals: regions.len(), new: 0 });
+        let clock = Arc::new(WorldClock::new(0));
+        let fold = base.found(LIMITS.heartbeat_ms);
+        let cluster = Cluster::new(&base.keyring, &fold, &clock, Chance::of_stream(1, 2), true);
+        let place = Place { region: 0, source: GATE.into(), network: [0; 8] };
+        let members = base.units.iter().zip(regions).map(|(unit, region)| Member {
+            terminal: Terminal::new(
+                unit.device,
+                unit.check.clone(),
+                place.clone(),
+                &StoredTerminal::new(FIRMWARE),
+            ),
+            region,
+            is_connected: true,
+            due: None,
+            identity: None,
+        });
+        let members = members.collect();
+        DrivenFleet { base, clock, chance: Chance::of_stream(1, 1), cluster, members, sent: Vec::new() }
+    }
+
+    /// Adopts the rules, as a new cluster does, and then switches all terminals on and activates them.
+    pub fn activate(&mut self, rules: &Rules) {
+        self.commit(&rules.adoptions());
+        for second in 0..ACTIVATION_SECONDS {
+            for terminal in (second..self.members.len()).step_by(ACTIVATION_SECONDS) {
+                self.switch_on(terminal);
+                self.type_code(terminal);
+            }
+            self.pass_second();
+        }
+        (0..ACTIVATION_SECONDS).for_each(|_| self.pass_second());
+    }
+
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        at(self.clock.millis())
+    }
+
+    #[must_use]
+    pub fn projector(&self) -> &SharedProjector {
+        &self.cluster.nodes[0].fold
+    }
+
+    #[must_use]
+    pub fn keyring(&self) -> &Keyring {
+        &self.base.keyring
+    }
+
+    /// The size of all log entries so far.
+    #[must_use]
+    pub fn logged_bytes(&self) -> u64 {
+        self.cluster.logged_bytes
+    }
+
+    /// Commits events as the API does.
+    pub fn commit(&mut self, events: &[Event]) {
+        self.cluster.commit(events);
+    }
+
+    #[must_use]
+    pub fn device(&self, terminal: usize) -> DeviceId {
+        self.members[terminal].terminal.device
+    }
+
+    /// The terminal logs in to NATS from this network.
+    pub fn connect(&mut self, terminal: usize, network: AddressDigest) {
+        self.members[terminal].is_connected = true;
+        self.cluster.note_login(self.device(terminal), *network.as_bytes());
+    }
+
+    /// The terminal's messages are lost until it connects again.
+    pub fn disconnect(&mut self, terminal: usize) {
+        self.members[terminal].is_connected = false;
+    }
+
+    pub fn switch_on(&mut self, terminal: usize) {
+        let one = &mut self.members[terminal].terminal;
+        let _on = one.boot(self.clock.millis(), &self.cluster.public, None, &mut self.chance);
+        self.settle(terminal);
+    }
+
+    pub fn cut_power(&mut self, terminal: usize) {
+        self.members[terminal].terminal.lose_power(&mut self.chance);
+        self.members[terminal].due = None;
+    }
+
+    /// Whether the screen asks for the activation code.
+    #[must_use]
+    pub fn asks_for_code(&self, terminal: usize) -> bool {
+        self.members[terminal].terminal.machine().is_some_and(|machine| machine.code_asked())
+    }
+
+    /// The customer types the terminal's activation code.
+    pub fn type_code(&mut self, terminal: usize) {
+        let code = self.base.codes[terminal].clone();
+        self.members[terminal].terminal.type_code(code, self.clock.millis(), &mut self.chance);
+        self.settle(terminal);
+    }
+
+    /// The identity that the agent proves to an app now; none if the terminal is off or the agent refuses. A clone of it is
+    /// an offline copy. The agent is asked only when its token or its state has changed, which saves a verification.
+    pub fn identity(&mut self, terminal: usize, app: &AppName) -> Option<&Identity> {
+        let Member { terminal: one, identity, .. } = &mut self.members[terminal];
+        let machine = one.machine()?;
+        let is_current = identity.as_ref().is_some_and(|(licenses, _)| *licenses == one.licenses);
+        if !is_current || machine.legitimacy() != Legitimacy::Legitimate {
+            let HandedLicense { token, device_key, .. } =
+                machine.hand_out_license(app, [0; 32], one.now(self.clock.millis())).ok()?;
+            let secret =
+                identity.take().map_or_else(|| self.base.units[terminal].device_key(), |old| old.1.secret);
+            *identity = Some((one.licenses, Identity { token, device_key, secret }));
+        }
+        identity.as_ref().map(|(_, identity)| identity)
+    }
+
+    /// Runs the timers of the next second, and exchanges messages until none is left.
+    pub fn pass_second(&mut self) {
+        let now = self.clock.millis() + SECOND;
+        self.clock.set(now);
+        for terminal in 0..self.members.len() {
+            if self.members[terminal].due.is_some_and(|due| due <= now) {
+                self.members[terminal].terminal.time_out(now, &mut self.chance);
+                self.settle(terminal);
+            }
+        }
+        let before = self.logged_bytes();
+        if now.is_multiple_of(2 * SECOND) {
+            self.cluster.nodes[0].ingress.close_window();
+        }
+        loop {
+            for Outgoing { subject, payload } in self.serve() {
+                let Some((terminal, request)) = read_inbox(subject.as_str()) else { continue };
+                self.members[terminal].terminal.answer(request, &payload, now, &mut self.chance);
+                self.settle(terminal);
+            }
+            if self.sent.is_empty() {
+                break;
+            }
+        }
+        if self.logged_bytes() == before || self.cluster.read(|fold| !fold.wanted_operations().is_empty()) {
+            self.cluster.lead();
+        }
+    }
+
+    /// The node handles the messages that were sent, and returns its answers.
+    fn serve(&mut self) -> Vec<Outgoing> {
+        let ingress = &mut self.cluster.nodes[0].ingress;
+        ingress.receive(std::mem::take(&mut self.sent));
+        loop {
+            let ingress = &mut self.cluster.nodes[0].ingress;
+            if ingress.due_in_millis().is_some() {
+                ingress.go_on();
+            }
+            while ingress.run_p384() {}
+            let Some(batch) = ingress.take_batch() else { return ingress.take_answers() };
+            let outcomes = self.cluster.append(&batch.bytes);
+            self.cluster.nodes[0].ingress.settle(batch, outcomes);
+        }
+    }
+
+    fn settle(&mut self, terminal: usize) {
+        let Member { terminal: one, region, is_connected, due, .. } = &mut self.members[terminal];
+        let mut transmits = Vec::new();
+        let _on = one.settle(self.clock.millis(), &mut transmits, &mut self.chance);
+        *due = one.due();
+        for transmit in transmits.into_iter().filter(|_| *is_connected) {
+            let (name, kind, request) = (&one.name, transmit.kind.as_str(), transmit.request);
+            let subject = format!("muster.v1.{region}.up.{GATE}.{name}.{kind}");
+            self.sent.push(Message::new(
+                subject,
+                format!("_INBOX_{name}.{terminal}.{request}"),
+                transmit.payload,
+            ));
+        }
+    }
+}
+
+/// `_INBOX_<device>.<terminal>.<request>`
+fn read_inbox(subject: &str) -> Option<(usize, RequestId)> {
+    let mut tokens = subject.rsplit('.');
+    let (request, terminal) = (tokens.next()?, tokens.next()?);
+    Some((terminal.parse().ok()?, request.parse().ok()?))
+}

@@ -1,0 +1,118 @@
+//! One machine plays 100 copied identities that send no heartbeats. The owners are at other addresses.
+
+use super::legitimate::{BOOT_SECONDS, Legitimate};
+use super::people::Operator;
+use super::player::{Player, Proofs, Tally};
+use super::report::AttackOutcome;
+use super::world::{Layout, MINUTE, World};
+use super::{QUIET_SECONDS, START, Script};
+use projector::view::FlagSubject;
+use std::net::IpAddr;
+use std::ops::Range;
+
+const IDENTITIES: usize = 100;
+/// Of the owners who are switched off, one in five returns at this time, while the challenge is open. The others return
+/// after their devices were restricted.
+const EARLY_RETURN: u32 = START + 15 * MINUTE;
+const LATE_RETURN: u32 = START + 40 * MINUTE;
+
+pub(super) struct Simulator {
+    are_owners_off: bool,
+    terminals: Range<usize>,
+    owners: Vec<Player>,
+    machine: IpAddr,
+    copies: Vec<Player>,
+    operator: Operator,
+    /// The copies' last served request before the last owners returned.
+    served_while_off: Option<u32>,
+    last_second: u32,
+}
+
+impl Simulator {
+    pub fn new(layout: &mut Layout, are_owners_off: bool) -> Self {
+        let terminals = layout.households(IDENTITIES);
+        Simulator {
+            are_owners_off,
+            owners: terminals.clone().map(|terminal| Player::on(terminal, layout.home(terminal))).collect(),
+            terminals,
+            machine: layout.ipv4(),
+            copies: Vec::new(),
+            operator: Operator::default(),
+            served_while_off: None,
+            last_second: 0,
+        }
+    }
+
+    fn address(&self, world: &World) -> FlagSubject {
+        FlagSubject::Address(world.digest(self.machine))
+    }
+
+    fn devices(&self, world: &World) -> Vec<FlagSubject> {
+        self.terminals.clone().map(|terminal| world.subject(terminal)).collect()
+    }
+}
+
+/// A player for an offline copy of each terminal.
+pub(super) fn copies_of(world: &mut World, terminals: Range<usize>, machine: IpAddr) -> Vec<Player> {
+    let player = |terminal| Some(Player::new(Proofs::Copy(world.copy(terminal)?.into()), machine, terminal));
+    terminals.filter_map(player).collect()
+}
+
+impl Script for Simulator {
+    fn step(&mut self, world: &mut World, _: &Legitimate) -> bool {
+        let second = world.second;
+        self.last_second = second;
+        if second == START {
+            self.copies = copies_of(world, self.terminals.clone(), self.machine);
+        }
+        for (terminal, owner) in self.terminals.clone().zip(&mut self.owners) {
+            let returns = if terminal % 5 == 0 { EARLY_RETURN } else { LATE_RETURN };
+            if !self.are_owners_off || second >= returns + BOOT_SECONDS {
+                owner.stream(world);
+            } else if second == START {
+                world.fleet.cut_power(terminal);
+            } else if second == returns {
+                world.fleet.switch_on(terminal);
+            }
+        }
+        for copy in &mut self.copies {
+            copy.stream(world);
+        }
+        if !self.are_owners_off {
+            return second < START + 10 * MINUTE;
+        }
+        if second == LATE_RETURN {
+            self.served_while_off = Tally::of(&self.copies).last_served;
+        }
+        if second.is_multiple_of(10) {
+            let devices = self.devices(world);
+            self.operator.step(world, &devices);
+        }
+        second < LATE_RETURN + QUIET_SECONDS
+    }
+
+    /// The devices of owners who are online must not be flagged.
+    fn suspects(&self, world: &World) -> Vec<FlagSubject> {
+        let devices = self.devices(world).into_iter().filter(|_| self.are_owners_off);
+        devices.chain([self.address(world)]).collect()
+    }
+
+    fn judge(&self, world: &World, outcome: &mut AttackOutcome) {
+        let (copies, owners) = (Tally::of(&self.copies), Tally::of(&self.owners));
+        let rule = if self.are_owners_off { "service-simulator-silent" } else { "service-simulator" };
+        outcome.detection(world.flagged_at(rule, &[self.address(world)]), 10 * MINUTE);
+        outcome.requests(
+            copies,
+            copies.last_served.is_some_and(|last| self.last_second >= last + QUIET_SECONDS),
+        );
+        outcome.require(self.copies.len() == IDENTITIES, "not all identities were copied");
+        outcome.owner_requests_lost = owners.refused();
+        let is_restricted = self.terminals.clone().any(|terminal| world.is_restricted(terminal));
+        outcome.require(!is_restricted, "an owner is still restricted");
+        if self.are_owners_off {
+            let is_early = self.served_while_off.is_some_and(|last| last + MINUTE < LATE_RETURN);
+            outcome.require(is_early, "the copies were served until their owners returned");
+            outcome.note = format!("the operator released {} restrictions", self.operator.released);
+        }
+    }
+}

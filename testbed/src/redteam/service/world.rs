@@ -1,0 +1,233 @@
+//! The simulated fleet and one authorizer with default settings. They exchange the feed and usage reports through the
+//! functions behind the node's routes.
+
+use anyhow::{Context as _, Result};
+use authorizer::Config;
+use authorizer::decision::{Authorizer, KeySet};
+use events::batch::{Batch, BatchId, stamped};
+use events::ids::{AddressDigest, AppName};
+use events::time::Timestamp;
+use events::vocabulary::UsageReported;
+use events::vocabulary::authorizer::UsageEntry;
+use nodes::api::shapes::{DeviceLimit, LimitViolation, UsageReport};
+use nodes::api::{FeedCursor, authorizer_keys, feed_page, usage_entries};
+use projector::Flag;
+use projector::view::{FlagSubject, ServiceReason};
+use simulation::{Chance, DrivenFleet, Identity, Rules};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Range;
+
+pub(super) const MINUTE: u32 = 60;
+/// The region without outages.
+pub(super) const MAIN_REGION: &str = "eu";
+
+/// The terminals and addresses that a world needs. Addresses are only values: nothing is sent to them.
+#[derive(Default)]
+pub(super) struct Layout {
+    regions: Vec<&'static str>,
+    homes: Vec<IpAddr>,
+    networks: u16,
+}
+
+impl Layout {
+    /// An address in an IPv4 network of its own.
+    pub fn ipv4(&mut self) -> IpAddr {
+        self.networks += 1;
+        let [high, low] = self.networks.to_be_bytes();
+        Ipv4Addr::new(10, high, low, 1).into()
+    }
+
+    /// An address in an IPv6 network of its own.
+    pub fn ipv6(&mut self) -> IpAddr {
+        self.networks += 1;
+        Ipv6Addr::new(0x2001, 0xdb8, self.networks, 0, 0, 0, 0, 1).into()
+    }
+
+    /// Adds a terminal, and returns its number.
+    pub fn terminal(&mut self, region: &'static str, home: IpAddr) -> usize {
+        self.regions.push(region);
+        self.homes.push(home);
+        self.homes.len() - 1
+    }
+
+    /// Adds terminals that each have a network of their own.
+    pub fn households(&mut self, count: usize) -> Range<usize> {
+        let first = self.homes.len();
+        for _ in 0..count {
+            let home = self.ipv4();
+            self.terminal(MAIN_REGION, home);
+        }
+        first..first + count
+    }
+
+    pub fn home(&self, terminal: usize) -> IpAddr {
+        self.homes[terminal]
+    }
+}
+
+/// A stable flag.
+#[derive(Clone)]
+pub(super) struct StableFlag {
+    pub subject: FlagSubject,
+    /// The scenario, or the kind of flag if the protocol proved it.
+    pub rule: String,
+    pub second: u32,
+}
+
+pub(super) struct World {
+    pub fleet: DrivenFleet,
+    pub authorizer: Authorizer,
+    pub app: AppName,
+    pub chance: Chance,
+    /// Seconds since the players began.
+    pub second: u32,
+    /// The usage reports in the log, each with its second.
+    pub reports: Vec<(u32, Vec<UsageEntry>)>,
+    began: Timestamp,
+    bytes_at_start: u64,
+    cursor: Option<FeedCursor>,
+    /// The second in which each agent gave its last proof.
+    last_proofs: Vec<Option<u32>>,
+}
+
+impl World {
+    pub fn new(layout: &Layout) -> Result<Self> {
+        let (fleet, config) = (DrivenFleet::new(&layout.regions), Config::default());
+        let mut world = World {
+            app: config.apps.first().context("the default settings name no app")?.clone(),
+            authorizer: Authorizer::new(config, nodes::crypto_engine::node_engine()),
+            chance: Chance::new(1),
+            second: 0,
+            reports: Vec::new(),
+            began: fleet.now(),
+            bytes_at_start: 0,
+            cursor: None,
+            last_proofs: vec![None; layout.homes.len()],
+            fleet,
+        };
+        for (terminal, home) in layout.homes.iter().enumerate() {
+            world.connect(terminal, *home);
+        }
+        world.fleet.activate(&Rules::shipped());
+        (world.began, world.bytes_at_start) = (world.fleet.now(), world.fleet.logged_bytes());
+        let numbers = world.fleet.projector().read(|fold| fold.authorizer_keys().clone());
+        let keys =
+            authorizer_keys(world.fleet.keyring(), &numbers).context("deriving the authorizer's keys")?;
+        world.authorizer.set_keys(KeySet::new(&keys)?);
+        world.follow_feed();
+        Ok(world)
+    }
+
+    pub fn pass_second(&mut self) {
+        self.second += 1;
+        self.fleet.pass_second();
+        if self.second.is_multiple_of(self.authorizer.config().report_interval) {
+            self.report();
+        }
+        self.follow_feed();
+    }
+
+    fn follow_feed(&mut self) {
+        let projector = self.fleet.projector();
+        loop {
+            let page = projector.read(|fold| feed_page(fold, projector.changed_devices(), self.cursor));
+            self.authorizer.apply(&page, self.fleet.now());
+            self.cursor = FeedCursor::parse(&page.cursor);
+            if page.as_of.is_some() {
+                return;
+            }
+        }
+    }
+
+    /// The node's log budget is not applied, so the measured log growth is an upper bound.
+    fn report(&mut self) {
+        let report = self.authorizer.take_report("redteam", self.fleet.now());
+        let entries = usage_entries(self.fleet.projector(), self.fleet.keyring(), &report);
+        if !entries.is_empty() {
+            self.reports.push((self.second, entries.clone()));
+            self.fleet.commit(&[UsageReported {
+                window_seconds: report.window_seconds,
+                entries,
+                overflow: 0,
+            }
+            .into()]);
+        }
+    }
+
+    /// The bytes that were logged since the players began.
+    pub fn logged_bytes(&self) -> u64 {
+        self.fleet.logged_bytes() - self.bytes_at_start
+    }
+
+    /// The second of each logged report, and the size that it would have with only the `wanted` entries.
+    pub fn report_sizes(&self, wanted: impl Fn(&UsageEntry) -> bool) -> Result<Vec<(u32, u64)>> {
+        let mut sizes = Vec::new();
+        for (second, entries) in &self.reports {
+            let entries: Vec<_> = entries.iter().copied().filter(&wanted).collect();
+            if !entries.is_empty() {
+                let mut batch = Batch::new(BatchId { node: 1, boot: 1, counter: 1 });
+                let window_seconds = self.authorizer.config().report_interval;
+                batch.push(&UsageReported { window_seconds, entries, overflow: 0 }.into())?;
+                sizes.push((*second, stamped(self.began, &batch.encode()?).len() as u64));
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// The terminal logs in to NATS from this address.
+    pub fn connect(&mut self, terminal: usize, address: IpAddr) {
+        let network = self.digest(address);
+        self.fleet.connect(terminal, network);
+    }
+
+    /// The digest under which the cluster knows the network of an address. Only the node has the key, so this reads it
+    /// from the entry for a report that is never logged.
+    pub fn digest(&self, address: IpAddr) -> AddressDigest {
+        let (device, address) = (self.fleet.device(0), Some(address));
+        let violation = LimitViolation { device, limit: DeviceLimit::Requests, amount: 1, lease: 0, address };
+        let report = UsageReport { violations: vec![violation], ..UsageReport::default() };
+        usage_entries(self.fleet.projector(), self.fleet.keyring(), &report)[0].address
+    }
+
+    pub fn subject(&self, terminal: usize) -> FlagSubject {
+        FlagSubject::Device(self.fleet.device(terminal))
+    }
+
+    /// Asks an agent for a proof. It gives one a second.
+    pub fn ask_agent(&mut self, terminal: usize) -> Option<Identity> {
+        let is_too_soon = self.last_proofs[terminal].replace(self.second) == Some(self.second);
+        if is_too_soon { None } else { self.copy(terminal) }
+    }
+
+    /// The key and the license token that the terminal has now.
+    pub fn copy(&mut self, terminal: usize) -> Option<Identity> {
+        self.fleet.identity(terminal, &self.app).cloned()
+    }
+
+    pub fn is_restricted(&self, terminal: usize) -> bool {
+        let device = self.fleet.device(terminal);
+        let reason =
+            self.fleet.projector().read(|fold| fold.device(fold.slot_of(&device)?)?.service().reason);
+        reason == Some(ServiceReason::Restricted)
+    }
+
+    /// All stable flags so far, also those that were cleared.
+    pub fn flags(&self) -> Vec<StableFlag> {
+        let stable = |flag: &Flag| StableFlag {
+            subject: flag.subject.clone(),
+            rule: flag.found.as_ref().map_or_else(|| flag.kind.to_string(), |found| found.scenario.clone()),
+            second: u32::try_from(flag.raised_at.millis_since(self.began) / 1_000).unwrap_or(u32::MAX),
+        };
+        self.fleet
+            .projector()
+            .read(|fold| fold.flags().filter(|flag| !flag.reports_only()).map(stable).collect())
+    }
+
+    /// The second by which `rule` had flagged all of `subjects`.
+    pub fn flagged_at(&self, rule: &str, subjects: &[FlagSubject]) -> Option<u32> {
+        let flags = self.flags();
+        let first =
+            |subject: &FlagSubject| flags.iter().find(|flag| flag.rule == rule && flag.subject == *subject);
+        subjects.iter().try_fold(0, |latest, subject| Some(first(subject)?.second.max(latest)))
+    }
+}
