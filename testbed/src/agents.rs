@@ -54,6 +54,7 @@ pub struct RunningAgent {
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum ReportedEvent {
     CodeNeeded,
+    CodeAsked,
     Granted {
         epoch: Epoch,
         origin: String,
@@ -154,6 +155,11 @@ impl AgentHome {
         let name = format!("agent of {} at {}", self.device, self.source);
         let child = spawn_with_output(&name, command, &events, &self.dir.join("agent.log"))?;
         Ok(RunningAgent { child, events })
+    }
+
+    /// The events of its agent so far.
+    pub fn events(&self) -> Result<Vec<ReportedEvent>> {
+        Ok(read_events(&control::files::read_list(&self.dir.join("events.jsonl"))?))
     }
 
     /// `muster-agent activate` with a code on standard input; if an agent is running, this passes the code to it.

@@ -10,11 +10,13 @@ use testbed::dev::{DevPlan, live, scene};
 use testbed::programs::Fetch;
 
 /// A whole muster on this machine: nats-server, nodes as separate processes, an offline station that burns a lot,
-/// codes, three real agents and a fleet for the rest.
+/// codes, three real agents, a fleet for the rest, and a demo service behind an authorizer.
 ///
 /// Without --once it runs until Ctrl-C, with a live view, and prints commands to try in another shell. With --once it
 /// plays the scene: honest terminals send heartbeats while one record is copied onto other hardware, one terminal is
-/// copied completely, captured heartbeats are replayed, codes are guessed and the leader is killed. At the end it
+/// copied completely, captured heartbeats are replayed, codes are guessed and the leader is killed. Meanwhile players
+/// use the demo service, while terminals flood it, copies share one identity, one machine plays many identities, and a
+/// device is revoked. With fewer than 26 terminals, the flood or the many identities may be skipped. At the end it
 /// reads the nodes' states and logs, prints a report, and exits with 0 only if every check passed.
 #[derive(Args)]
 pub(crate) struct DevArguments {
@@ -27,7 +29,8 @@ pub(crate) struct DevArguments {
     /// Nodes of the cluster
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
-    /// With --once: how long terminals send heartbeats, in seconds; starting and checking take more time
+    /// With --once: how long terminals send heartbeats, in seconds, or longer until all attacks are stopped;
+    /// starting and checking take more time
     #[arg(long, value_name = "S", default_value_t = 30, value_parser = super::seconds::<u64>)]
     seconds: u64,
     /// Determines which terminals are attacked and when; the same seed gives the same choices

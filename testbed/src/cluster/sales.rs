@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Asks again while no node can decide, as during an election. What was committed is not done twice.
-async fn until_decided<T, F: Future<Output = Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
+pub(crate) async fn until_decided<T, F: Future<Output = Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         match ask().await {

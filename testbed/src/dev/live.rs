@@ -1,8 +1,11 @@
 //! The development cluster that runs until Ctrl-C, with a live view and commands to try.
 
 use super::DevPlan;
+use super::hints::{self, shown};
 use super::ready::PATIENCE;
-use super::stage::{Stage, set_up};
+use super::site::ProtectedSite;
+use super::sockets::LicenseSockets;
+use super::stage::{Stage, set_up_with_sockets};
 use crate::programs::Programs;
 use anyhow::{Context as _, Result};
 use control::top::InlineScreen;
@@ -15,39 +18,53 @@ use std::time::{Duration, Instant};
 /// A pipe gets one line for ten readings.
 const REDRAW: Duration = Duration::from_secs(1);
 const LINES_SKIPPED_IN_A_PIPE: u64 = 10;
+/// Limits that a shell loop or a load test does not reach, and a token that outlasts a look around.
+const AUTHORIZER_SETTINGS: &str = "token_lifetime = \"1h\"
+limits.requests = { per_second = 1_000_000, burst = 1_000_000 }
+limits.sessions = { per_app = 64, idle_after = \"1s\" }
+limits.failed_attempts = { per_minute = 1_000_000, burst = 1_000_000 }
+limits.networks = { per_device = 32 }";
 
 /// Starts everything and shows it until Ctrl-C.
 pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
     let programs = Programs::find(plan.fetch)?;
     let dir = plan.prepare_dir()?;
+    let sockets = LicenseSockets::create(&dir)?;
     // One listener for the whole time, because an interrupt between two listeners would be lost.
     let interrupted = control::stop::asked().context("listening for Ctrl-C")?;
     tokio::pin!(interrupted);
     let mut stage = tokio::select! {
-        stage = set_up(&programs, plan, &dir, say) => stage?,
+        stage = set_up_with_sockets(&programs, plan, &dir, Some(&sockets), say) => stage?,
         () = &mut interrupted => return Ok(()),
     };
     tokio::select! {
         legitimate = stage.wait_and_tell(PATIENCE, say) => legitimate?,
         () = &mut interrupted => return Ok(()),
     }
-    control::output::line(&how_to_look_around(&stage))?;
+    let mut site = tokio::select! {
+        site = ProtectedSite::start(&programs, &stage, AUTHORIZER_SETTINGS, say) => site?,
+        () = &mut interrupted => return Ok(()),
+    };
+    control::output::line(&hints::text(&programs, &stage, &site.demo.url())?)?;
     tokio::select! {
-        shown = show(&mut stage) => shown?,
+        shown = show(&mut stage, &mut site) => shown?,
         () = &mut interrupted => {}
     }
     say("stopping");
+    site.authorizer.stop().await?;
     stop(stage, &dir, say).await
 }
 
 /// In a terminal this runs until Ctrl-C, which is then a key press and not a signal; otherwise, and in a terminal that
-/// cannot be drawn in, until a node ends.
-async fn show(stage: &mut Stage) -> Result<()> {
+/// cannot be drawn in, until a node or the authorizer ends.
+async fn show(stage: &mut Stage, site: &mut ProtectedSite) -> Result<()> {
     if std::io::stdout().is_terminal() && std::io::stdin().is_terminal() {
         match InlineScreen::open() {
             Ok(below) => {
                 let reader = OverviewReader::new(stage.cluster.api.clone());
-                return below.run(reader, || stage.cluster.still_running()).await;
+                return below
+                    .run(reader, || stage.cluster.still_running().and(site.authorizer.still_running()))
+                    .await;
             }
             Err(error) => control::output::line(&format!("{error:#}: the state follows line by line"))?,
         }
@@ -55,6 +72,7 @@ async fn show(stage: &mut Stage) -> Result<()> {
     let mut beats_before = None;
     for round in 0_u64.. {
         stage.cluster.still_running()?;
+        site.authorizer.still_running()?;
         let statuses = stage.cluster.statuses().await;
         let beats = statuses.iter().map(|status| status.counts.heartbeats).max().unwrap_or(0);
         let rate = beats_before
@@ -97,46 +115,6 @@ fn view(statuses: &[Status], rate: Option<f64>) -> String {
         rate.unwrap_or(0.0),
         if flags.is_empty() { "none".to_owned() } else { flags.join(", ") }
     )
-}
-
-fn how_to_look_around(stage: &Stage) -> String {
-    let muster = std::env::current_exe().map_or_else(|_| "muster".to_owned(), |path| called(&path));
-    let context = match stage.context_file == Path::new(control::context::DEFAULT_PATH) {
-        true => String::new(),
-        false => format!(" --context {}", stage.context_file.display()),
-    };
-    let device = stage.devices().next().map(|device| device.to_string()).unwrap_or_default();
-    let data = stage.cluster.data_directory(1).map(|path| shown(&path)).unwrap_or_default();
-    let (agent_dir, run_dir) =
-        (stage.agents.first().map(|(home, _)| shown(&home.config())), shown(&stage.dir));
-    format!(
-        "\nThe cluster is up. Look around from another terminal:\n  \
-         {muster} console{context}\n  \
-         {muster} cluster status{context}\n  \
-         {muster} device list{context}\n  \
-         {muster} device explain {device}{context}\n  \
-         {muster} flag list{context}\n  \
-         {muster} log cat --data {data}{context}\n  \
-         {muster} replay --data {data}{context}\n  \
-         {muster}-agent --config {} status\n\
-         See attacks found, on another cluster and within a minute:\n  \
-         {muster} dev --once\n\
-         Everything of this run is in {run_dir}. Ctrl-C ends it.\n",
-        agent_dir.unwrap_or_default(),
-    )
-}
-
-/// How this program is called here: by its name if that finds it.
-fn called(program: &Path) -> String {
-    let found = crate::programs::on_path("muster").into_iter().find(|path| path.is_file());
-    let is_found = found.and_then(|path| path.canonicalize().ok()) == program.canonicalize().ok();
-    if is_found { "muster".to_owned() } else { shown(program) }
-}
-
-/// The path relative to the working directory, if it is inside.
-fn shown(path: &Path) -> String {
-    let here = std::env::current_dir().unwrap_or_default();
-    path.strip_prefix(&here).unwrap_or(path).display().to_string()
 }
 
 /// Stops the terminals first, then the nodes. NATS ends with the stage.

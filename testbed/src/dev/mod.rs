@@ -2,16 +2,22 @@
 //!
 //! ```text
 //!   stage.rs   starts a cluster, three agents and a fleet; ready.rs waits until all are legitimate
-//!   live.rs    runs until Ctrl-C
+//!   site.rs    an authorizer and the demo service; sockets.rs: where players reach the agents
+//!   live.rs    runs until Ctrl-C, and prints the commands of hints.rs
 //!   scene.rs   runs attacks.rs with the terminals of roles.rs and kills the leader, then writes report.rs
+//!   protection/  the part of the scene that attacks the demo service
 //! ```
 
 pub mod attacks;
+mod hints;
 pub mod live;
+pub mod protection;
 pub mod ready;
 pub mod report;
 pub mod roles;
 pub mod scene;
+mod site;
+mod sockets;
 pub mod stage;
 
 use anyhow::{Context as _, Result};

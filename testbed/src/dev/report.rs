@@ -1,5 +1,6 @@
 //! The report of the scene, from the nodes' states and logs.
 
+use super::protection::ServiceReport;
 use serde::Serialize;
 use std::fmt;
 
@@ -19,6 +20,7 @@ pub struct Report {
     pub wrongly_flagged: u32,
     /// All nodes report the same digest at the same index, and a replay of each node's log has it, too.
     pub state_digests_equal: bool,
+    pub service: ServiceReport,
     pub seconds: f64,
     pub seed: u64,
     /// The failed checks, in words.
@@ -107,7 +109,7 @@ impl Report {
             Check::new(self.state_digests_equal, "state digests equal on all nodes and in replays"),
             Check::new(self.leader_kills == 1, "the leader was killed once"),
         ];
-        let all = own.into_iter().chain(self.checks.iter().cloned());
+        let all = own.into_iter().chain(self.checks.iter().cloned()).chain(self.service.checks());
         self.not_held = all.filter(|check| !check.passed).map(|check| check.what).collect();
         self.ok = self.not_held.is_empty();
     }
@@ -143,6 +145,7 @@ impl fmt::Display for Report {
             self.failover_ms,
             if self.state_digests_equal { "equal" } else { "DIFFERENT" }
         )?;
+        write!(f, "{}", self.service)?;
         write!(f, "took         {:.1} s, seed {}", self.seconds, self.seed)
     }
 }
@@ -163,6 +166,7 @@ mod tests {
             flags: FlagCounts { clone: 1, replay: 1, code_bruteforce: 1, tamper: 2 },
             wrongly_flagged: 0,
             state_digests_equal: true,
+            service: ServiceReport::passing(),
             seconds: 40.0,
             seed: 1,
             not_held: vec![],
@@ -181,7 +185,7 @@ mod tests {
     #[test]
     fn each_figure_that_is_wrong_is_named() {
         type Spoil = fn(&mut Report);
-        let wrong: [(&str, Spoil); 8] = [
+        let wrong: [(&str, Spoil); 15] = [
             ("lost", |r| r.heartbeats.lost = 1),
             ("found in every log", |r| r.heartbeats.found_in_log = 10),
             ("wrongly flagged", |r| r.wrongly_flagged = 1),
@@ -190,6 +194,13 @@ mod tests {
             ("clone", |r| r.flags.clone = 0),
             ("licenses", |r| r.licenses.active = 9),
             ("make up", |r| r.devices.legitimate = 8),
+            ("uninvolved players lost 1", |r| r.service.uninvolved.lost = 1),
+            ("more than their limit", |r| r.service.flood.as_mut().unwrap().over_limit = 1),
+            ("2 of 3 flooding", |r| r.service.flood.as_mut().unwrap().refused = 2),
+            ("3 of 4 copies", |r| r.service.shared_identity.copies_refused = 3),
+            ("11 of 12 copies", |r| r.service.simulator.as_mut().unwrap().copies_refused = 11),
+            ("identities lost 1", |r| r.service.simulator.as_mut().unwrap().owner_requests_lost = 1),
+            ("`revoked`", |r| r.service.revocation.refused = false),
         ];
         for (word, spoil) in wrong {
             let mut report = good();

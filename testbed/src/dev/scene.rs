@@ -1,10 +1,13 @@
-//! The scene: honest terminals send heartbeats, attacks run, the leader is killed, and then the logs are checked.
+//! The scene: honest terminals send heartbeats, attacks run against the cluster and the demo service, the leader
+//! is killed, and then the logs are checked.
 
 use super::DevPlan;
 use super::attacks::{Attacks, open_flags, prepare};
+use super::protection::{Protection, ServiceReport};
 use super::ready::PATIENCE;
 use super::report::{Check, DeviceCounts, FlagCounts, HeartbeatCounts, LicenseCounts, Report};
-use super::stage::{Stage, set_up};
+use super::sockets::LicenseSockets;
+use super::stage::{Stage, set_up_with_sockets};
 use crate::cluster::REGION;
 use crate::cluster::evidence::{self, Evidence};
 use crate::cluster::members::{DevCluster, leader};
@@ -36,17 +39,22 @@ pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     let started = Instant::now();
     let programs = Programs::find(plan.fetch)?;
     let dir = plan.prepare_dir()?;
-    let mut stage = set_up(&programs, plan, &dir, say).await?;
+    let sockets = LicenseSockets::create(&dir)?;
+    let mut stage = set_up_with_sockets(&programs, plan, &dir, Some(&sockets), say).await?;
     stage.wait_and_tell(PATIENCE, say).await?;
+    let protection = Protection::start(&programs, &stage, &sockets, say).await?;
 
     say(&format!("all {} terminals are legitimate; the red team begins", plan.devices));
     let (attacks, beating) = (prepare(&stage, plan.beat_for, say).await?, Instant::now());
     let dies_at = beating + plan.beat_for.mul_f64(stage.roles.leader_dies_at);
-    let (attacks, death) = tokio::try_join!(attacks, kill_leader(&mut stage.cluster, dies_at, say))?;
+    let (attacks, on_service, death) =
+        tokio::try_join!(attacks, protection.attack(say), kill_leader(&mut stage.cluster, dies_at, say))?;
     tokio::time::sleep_until((beating + plan.beat_for).into()).await;
+    let flooders = protection.flooding_devices();
+    let service = protection.finish(on_service, death.at..death.at + LEADER_AWAY).await?;
 
     say("the terminals have stopped; reading the nodes' states and logs");
-    let mut report = conclude(&mut stage, attacks, &death, plan).await?;
+    let mut report = conclude(&mut stage, attacks, service, &flooders, &death, plan).await?;
     report.seconds = started.elapsed().as_secs_f64();
     report.judge(plan.devices);
     Ok(report)
@@ -73,6 +81,8 @@ async fn kill_leader(cluster: &mut DevCluster, dies_at: Instant, say: &dyn Fn(&s
 async fn conclude(
     stage: &mut Stage,
     mut attacks: Attacks,
+    service: ServiceReport,
+    flooders: &[DeviceId],
     death: &LeaderKill,
     plan: &DevPlan,
 ) -> Result<Report> {
@@ -99,7 +109,7 @@ async fn conclude(
         .map(|acknowledgement| acknowledgement.at)
         .min();
     let failover = next_verdict.map(|at| at.saturating_duration_since(death.at));
-    let dishonest = dishonest(stage, &attacks);
+    let dishonest = dishonest(stage, &attacks, flooders);
     let mut checks = attacks.checks;
     checks.push(Check::new(failover.is_some(), "a verdict of a new leader arrived after the kill"));
     checks.push(flags_of_honest_sources(stage, &flags));
@@ -115,6 +125,7 @@ async fn conclude(
         flags: count_flags(&flags),
         wrongly_flagged: count_wrongly_flagged(&devices, &dishonest),
         state_digests_equal: evidence.digests_equal(),
+        service,
         seconds: 0.0,
         seed: plan.seed,
         not_held: Vec::new(),
@@ -123,9 +134,9 @@ async fn conclude(
 }
 
 /// Devices that an attacker has, or has a copy of.
-fn dishonest(stage: &Stage, attacks: &Attacks) -> BTreeSet<DeviceId> {
+fn dishonest(stage: &Stage, attacks: &Attacks, flooders: &[DeviceId]) -> BTreeSet<DeviceId> {
     let owned = stage.roles.guessers.iter().filter_map(|&index| stage.burned.terminals.get(index));
-    owned.map(|terminal| terminal.device).chain([attacks.copied]).collect()
+    owned.map(|terminal| terminal.device).chain([attacks.copied]).chain(flooders.iter().copied()).collect()
 }
 
 fn count_devices(devices: &[DeviceSummary]) -> DeviceCounts {

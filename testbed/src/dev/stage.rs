@@ -6,6 +6,7 @@
 
 use super::DevPlan;
 use super::roles::Roles;
+use super::sockets::LicenseSockets;
 use crate::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
 use crate::cluster::members::{DevCluster, statuses};
 use crate::cluster::nats::{NatsServer, User};
@@ -33,6 +34,8 @@ pub struct Stage {
     pub roles: Roles,
     pub context_file: PathBuf,
     pub burned: BurnedLot,
+    /// The activation codes, in the order of the terminals.
+    pub codes: Vec<String>,
     pub public: ClusterPublic,
     pub users: BTreeMap<String, User>,
     pub agents: Vec<(AgentHome, RunningAgent)>,
@@ -45,6 +48,17 @@ pub struct Stage {
 
 /// Creates everything in `dir` and starts it. `say` reports the progress.
 pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn Fn(&str)) -> Result<Stage> {
+    set_up_with_sockets(programs, plan, dir, None, say).await
+}
+
+/// As [`set_up`]. With `sockets`, players can ask the agents for their license tokens.
+pub(super) async fn set_up_with_sockets(
+    programs: &Programs,
+    plan: &DevPlan,
+    dir: &Path,
+    sockets: Option<&LicenseSockets>,
+    say: &dyn Fn(&str),
+) -> Result<Stage> {
     let roles = Roles::draw(plan.seed, usize::try_from(plan.devices).context("too many terminals")?);
 
     say(&format!("starting a nats-server and {} nodes in {}", plan.nodes, dir.display()));
@@ -71,7 +85,8 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
         traces: plan.otlp.is_some(),
     };
     let agents =
-        start_agents(&agent_plan, &burned.terminals[..AGENTS], &users[GATE], &codes[..AGENTS]).await?;
+        start_agents(&agent_plan, &burned.terminals[..AGENTS], &users[GATE], &codes[..AGENTS], sockets)
+            .await?;
     let crowd = SimulatedFleet::start_new(FleetPlan {
         nats_url: nats.url(),
         login: Login::Source(&users[sources::FLEET], sources::FLEET_TOKEN),
@@ -89,6 +104,7 @@ pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn F
         roles,
         context_file,
         burned,
+        codes,
         public,
         users,
         agents,
@@ -128,10 +144,14 @@ async fn start_agents(
     terminals: &[BurnedTerminal],
     user: &User,
     codes: &[String],
+    sockets: Option<&LicenseSockets>,
 ) -> Result<Vec<(AgentHome, RunningAgent)>> {
     let mut agents = Vec::new();
     for (terminal, code) in terminals.iter().zip(codes) {
         let home = AgentHome::set_up(plan, terminal, user)?;
+        if let Some(sockets) = sockets {
+            home.enable_license_socket(&sockets.of_agent(agents.len()))?;
+        }
         let (passed, said) = home.boot_check().await?;
         ensure!(passed, "a terminal fresh from the factory fails its boot check: {said}");
         let mut running = home.run()?;

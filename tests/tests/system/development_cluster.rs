@@ -1,4 +1,4 @@
-//! `muster dev`: it must never leave a process behind, whatever ends it.
+//! `muster dev`: its suggested commands work, and it never leaves a process behind, whatever ends it.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -18,6 +18,11 @@ pub(crate) fn up_with(dir: &Path, more: &[&str]) -> Child {
 }
 
 fn up_by(dir: &Path, arguments: &[&str]) -> Child {
+    up_with_hints(dir, arguments).0
+}
+
+/// Also returns the lines that suggest commands.
+fn up_with_hints(dir: &Path, arguments: &[&str]) -> (Child, Vec<String>) {
     let programs = tests::programs();
     let mut command = Command::new(programs.muster);
     command.args(["dev", "--devices", "10"]).args(arguments).current_dir(dir);
@@ -26,9 +31,10 @@ fn up_by(dir: &Path, arguments: &[&str]) -> Child {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let up = lines.by_ref().map_while(Result::ok).any(|line| line.starts_with("The cluster is up"));
     assert!(up, "muster dev ended before its cluster was up");
+    let hints = lines.by_ref().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     // Whoever goes on writing needs a reader.
     std::thread::spawn(move || lines.for_each(drop));
-    child
+    (child, hints)
 }
 
 /// Processes that name `dir` on their command line.
@@ -57,8 +63,8 @@ fn wait_until_gone(dir: &Path) {
 fn a_killed_development_cluster_leaves_no_process_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = up(dir.path());
-    // nats-server, three nodes, three agents.
-    assert_eq!(processes_of(dir.path()).len(), 7, "{:#?}", processes_of(dir.path()));
+    // nats-server, three nodes, three agents, the authorizer.
+    assert_eq!(processes_of(dir.path()).len(), 8, "{:#?}", processes_of(dir.path()));
     child.kill().unwrap();
     child.wait().unwrap();
     wait_until_gone(dir.path());
@@ -101,4 +107,29 @@ fn an_interrupted_development_cluster_ends_in_good_order_and_its_logs_are_sound(
         let report = crate::support::muster_json(dir.path(), &verify);
         assert_eq!((&report["ok"], &report["torn_tail_bytes"]), (&true.into(), &0.into()), "{report}");
     }
+}
+
+#[test]
+fn the_suggested_commands_call_the_demo_service_and_show_a_revocation() {
+    let dir = tempfile::tempdir().unwrap();
+    // This path needs quotes in a shell, and is too long for a Unix socket.
+    let run = format!("Kim's {}", "long ".repeat(20));
+    let (mut child, hints) = up_with_hints(dir.path(), &["--nodes", "1", "--dir", &run]);
+    let about_service = hints.iter().skip_while(|line| !line.contains("demo service"));
+    let commands = about_service.filter(|line| line.starts_with("  ") && !line.contains("--once"));
+    let script = commands.fold("set -e".to_owned(), |script, line| format!("{script}\n{line}"));
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script]).current_dir(dir.path()).env("XDG_RUNTIME_DIR", dir.path());
+    let ran = crate::support::ran(shell.output().unwrap());
+    assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
+    assert!(child.wait().unwrap().success());
+
+    assert_eq!(ran.code, 0, "{script}\n{}{}", ran.stdout, ran.stderr);
+    let statuses: Vec<_> = ran.stdout.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect();
+    assert_eq!(statuses, ["401", "200", "403"], "{}", ran.stdout);
+    assert!(
+        ran.stdout.contains("serves /live to dev_") && ran.stdout.contains("muster-reason: revoked"),
+        "{}",
+        ran.stdout
+    );
 }

@@ -1,0 +1,69 @@
+//! The commands that `muster dev` suggests. Each indented line can be pasted into a shell.
+
+use super::stage::Stage;
+use crate::programs::{Programs, on_path};
+use anyhow::{Context as _, Result};
+use std::path::Path;
+
+/// `site` is the URL of the demo service.
+pub(super) fn text(programs: &Programs, stage: &Stage, site: &str) -> Result<String> {
+    let (muster, agent) = (called("muster", &programs.muster), called("muster-agent", &programs.agent));
+    let context = match stage.context_file == Path::new(control::context::DEFAULT_PATH) {
+        true => String::new(),
+        false => format!(" --context {}", argument(&stage.context_file)),
+    };
+    let (home, _) = stage.agents.first().context("there is no agent")?;
+    let (device, config) = (home.device, argument(&home.config()));
+    let (data, run_dir) = (argument(&stage.cluster.data_directory(1)?), shown(&stage.dir));
+    let has_proxy =
+        ["http_proxy", "all_proxy", "ALL_PROXY"].iter().any(|name| std::env::var_os(name).is_some());
+    let curl = if has_proxy { "curl -i --noproxy 127.0.0.1" } else { "curl -i" };
+    let play = format!("{curl} -H \"Authorization: Bearer $token\" {site}/live");
+    Ok(format!(
+        "\nThe cluster is up. Look around from another terminal:\n  \
+         {muster} console{context}\n  \
+         {muster} cluster status{context}\n  \
+         {muster} device list{context}\n  \
+         {muster} device explain {device}{context}\n  \
+         {muster} flag list{context}\n  \
+         {muster} log cat --data {data}{context}\n  \
+         {muster} replay --data {data}{context}\n  \
+         {agent} --config {config} status\n\
+         Muster protects a demo service, here without practical rate limits. It refuses a request without a token (401):\n  \
+         {curl} {site}/live\n\
+         Get an access token as a terminal's player does, and it serves you (200):\n  \
+         token=$({agent} --config {config} access-token --url {site})\n  \
+         {play}\n\
+         Revoke the device, and it refuses the same token (403):\n  \
+         {muster} device revoke {device} --reason demo{context} && sleep 1\n  \
+         {play}\n\
+         Reinstate it, and that token works again; its agent gives new ones after 15 minutes at most:\n  \
+         {muster} device reinstate {device} --reason demo{context}\n\
+         See attacks on the cluster and the service stopped, on another cluster and in about a minute:\n  \
+         {muster} dev --once\n\
+         Everything of this run is in {run_dir}. Ctrl-C ends it.\n",
+    ))
+}
+
+/// How a program is called here: by its name if that finds it.
+fn called(name: &str, program: &Path) -> String {
+    let found = on_path(name).into_iter().find(|path| path.is_file());
+    if found.and_then(|path| path.canonicalize().ok()) == program.canonicalize().ok() {
+        return name.to_owned();
+    }
+    let path = argument(program);
+    if path.contains('/') { path } else { format!("./{path}") }
+}
+
+/// The path as one word for a shell.
+fn argument(path: &Path) -> String {
+    let text = shown(path);
+    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-+".contains(letter));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// The path relative to the working directory, if it is inside.
+pub(super) fn shown(path: &Path) -> String {
+    let here = std::env::current_dir().unwrap_or_default();
+    path.strip_prefix(&here).unwrap_or(path).display().to_string()
+}
