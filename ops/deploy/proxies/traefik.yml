@@ -1,5 +1,6 @@
 # Dynamic configuration that protects the service at 127.0.0.1:8081 with the authorizer at 127.0.0.1:7600:
-#   traefik --entrypoints.web.address=:8080 --providers.file.filename=traefik.yml
+#   cp traefik.yml /etc/traefik/muster.yml    # Traefik takes a file named traefik.yml for its static configuration
+#   traefik --entrypoints.web.address=:8080 --providers.file.filename=/etc/traefik/muster.yml
 # See docs/authorizer.md.
 http:
   routers:
@@ -7,35 +8,30 @@ http:
     muster:
       rule: PathPrefix(`/muster/`)
       service: authorizer
+    # Traefik matches a path without decoding %2F, but many services decode it. Such paths get status 404.
     sports:
-      rule: PathPrefix(`/sports/`)
-      middlewares: [muster-strip, muster-sports]
+      rule: PathPrefix(`/sports/`) && !PathRegexp(`(?i)%2f|%5c`)
+      middlewares: [muster-sports]
       service: site
     site:
-      rule: PathPrefix(`/`)
-      middlewares: [muster-strip, muster]
+      rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c`)
+      priority: 1
+      middlewares: [muster]
       service: site
 
   middlewares:
-    # CGI-style services read Muster_Device as Muster-Device. An empty value removes the header.
-    muster-strip:
-      headers:
-        customRequestHeaders:
-          Muster_Device: ""
-          Muster_Plan: ""
-          Muster_Entitlements: ""
-          Muster_Session: ""
     # The expression removes every matching header of the client, and then copies those of the authorizer.
+    # It includes Muster_Device and Muster.Device, which CGI-style services read as Muster-Device.
     muster:
       forwardAuth:
         address: http://127.0.0.1:7600/check
-        authResponseHeadersRegex: ^Muster-
+        authResponseHeadersRegex: (?i)^Muster[^a-z0-9]
         trustForwardHeader: false
         maxResponseBodySize: 4096
     muster-sports:
       forwardAuth:
         address: http://127.0.0.1:7600/check/sports
-        authResponseHeadersRegex: ^Muster-
+        authResponseHeadersRegex: (?i)^Muster[^a-z0-9]
         trustForwardHeader: false
         maxResponseBodySize: 4096
 
