@@ -4,7 +4,6 @@ use super::DevPlan;
 use super::hints::{self, shown};
 use super::ready::PATIENCE;
 use super::site::ProtectedSite;
-use super::sockets::LicenseSockets;
 use super::stage::{Stage, set_up_with_sockets};
 use crate::programs::Programs;
 use anyhow::{Context as _, Result};
@@ -29,12 +28,11 @@ limits.networks = { per_device = 32 }";
 pub async fn run(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<()> {
     let programs = Programs::find(plan.fetch)?;
     let dir = plan.prepare_dir()?;
-    let sockets = LicenseSockets::create(&dir)?;
     // One listener for the whole time, because an interrupt between two listeners would be lost.
     let interrupted = control::stop::asked().context("listening for Ctrl-C")?;
     tokio::pin!(interrupted);
     let mut stage = tokio::select! {
-        stage = set_up_with_sockets(&programs, plan, &dir, Some(&sockets), say) => stage?,
+        stage = set_up_with_sockets(&programs, plan, &dir, true, say) => stage?,
         () = &mut interrupted => return Ok(()),
     };
     tokio::select! {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   stage.rs   starts a cluster, three agents and a fleet; ready.rs waits until all are legitimate
-//!   site.rs    an authorizer and the demo service; sockets.rs: where players reach the agents
+//!   site.rs    an authorizer and the demo service
 //!   live.rs    runs until Ctrl-C, and prints the commands of hints.rs
 //!   scene.rs   runs attacks.rs with the terminals of roles.rs and kills the leader, then writes report.rs
 //!   protection/  the part of the scene that attacks the demo service
@@ -17,7 +17,6 @@ pub mod report;
 pub mod roles;
 pub mod scene;
 mod site;
-mod sockets;
 pub mod stage;
 
 use anyhow::{Context as _, Result};

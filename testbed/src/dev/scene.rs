@@ -6,7 +6,6 @@ use super::attacks::{Attacks, open_flags, prepare};
 use super::protection::{Protection, ServiceReport};
 use super::ready::PATIENCE;
 use super::report::{Check, DeviceCounts, FlagCounts, HeartbeatCounts, LicenseCounts, Report};
-use super::sockets::LicenseSockets;
 use super::stage::{Stage, set_up_with_sockets};
 use crate::cluster::REGION;
 use crate::cluster::evidence::{self, Evidence};
@@ -39,10 +38,9 @@ pub async fn play(plan: &DevPlan, say: &dyn Fn(&str)) -> Result<Report> {
     let started = Instant::now();
     let programs = Programs::find(plan.fetch)?;
     let dir = plan.prepare_dir()?;
-    let sockets = LicenseSockets::create(&dir)?;
-    let mut stage = set_up_with_sockets(&programs, plan, &dir, Some(&sockets), say).await?;
+    let mut stage = set_up_with_sockets(&programs, plan, &dir, true, say).await?;
     stage.wait_and_tell(PATIENCE, say).await?;
-    let protection = Protection::start(&programs, &stage, &sockets, say).await?;
+    let protection = Protection::start(&programs, &stage, say).await?;
 
     say(&format!("all {} terminals are legitimate; the red team begins", plan.devices));
     let (attacks, beating) = (prepare(&stage, plan.beat_for, say).await?, Instant::now());

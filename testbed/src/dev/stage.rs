@@ -6,7 +6,6 @@
 
 use super::DevPlan;
 use super::roles::Roles;
-use super::sockets::LicenseSockets;
 use crate::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
 use crate::cluster::members::{DevCluster, statuses};
 use crate::cluster::nats::{NatsServer, User};
@@ -48,15 +47,15 @@ pub struct Stage {
 
 /// Creates everything in `dir` and starts it. `say` reports the progress.
 pub async fn set_up(programs: &Programs, plan: &DevPlan, dir: &Path, say: &dyn Fn(&str)) -> Result<Stage> {
-    set_up_with_sockets(programs, plan, dir, None, say).await
+    set_up_with_sockets(programs, plan, dir, false, say).await
 }
 
-/// As [`set_up`]. With `sockets`, players can ask the agents for their license tokens.
+/// As [`set_up`]. With sockets, players can ask the agents for their license tokens.
 pub(super) async fn set_up_with_sockets(
     programs: &Programs,
     plan: &DevPlan,
     dir: &Path,
-    sockets: Option<&LicenseSockets>,
+    with_sockets: bool,
     say: &dyn Fn(&str),
 ) -> Result<Stage> {
     let roles = Roles::draw(plan.seed, usize::try_from(plan.devices).context("too many terminals")?);
@@ -85,7 +84,7 @@ pub(super) async fn set_up_with_sockets(
         traces: plan.otlp.is_some(),
     };
     let agents =
-        start_agents(&agent_plan, &burned.terminals[..AGENTS], &users[GATE], &codes[..AGENTS], sockets)
+        start_agents(&agent_plan, &burned.terminals[..AGENTS], &users[GATE], &codes[..AGENTS], with_sockets)
             .await?;
     let crowd = SimulatedFleet::start_new(FleetPlan {
         nats_url: nats.url(),
@@ -123,6 +122,11 @@ impl Stage {
     }
 }
 
+/// The license socket of a terminal that runs as a real agent. It is beside the terminal's folder, which gets copied.
+pub(super) fn license_socket(terminal: &BurnedTerminal) -> PathBuf {
+    terminal.dir.with_extension("sock")
+}
+
 /// All NATS users besides the nodes, by name.
 fn users(local: &LocalCluster, burned: &BurnedLot, roles: &Roles) -> Result<BTreeMap<String, User>> {
     let token = |token: &str| SpeaksFor::Token(token.to_owned());
@@ -144,13 +148,13 @@ async fn start_agents(
     terminals: &[BurnedTerminal],
     user: &User,
     codes: &[String],
-    sockets: Option<&LicenseSockets>,
+    with_sockets: bool,
 ) -> Result<Vec<(AgentHome, RunningAgent)>> {
     let mut agents = Vec::new();
     for (terminal, code) in terminals.iter().zip(codes) {
         let home = AgentHome::set_up(plan, terminal, user)?;
-        if let Some(sockets) = sockets {
-            home.enable_license_socket(&sockets.of_agent(agents.len()))?;
+        if with_sockets {
+            home.enable_license_socket(&license_socket(terminal))?;
         }
         let (passed, said) = home.boot_check().await?;
         ensure!(passed, "a terminal fresh from the factory fails its boot check: {said}");

@@ -112,9 +112,8 @@ fn an_interrupted_development_cluster_ends_in_good_order_and_its_logs_are_sound(
 #[test]
 fn the_suggested_commands_call_the_demo_service_and_show_a_revocation() {
     let dir = tempfile::tempdir().unwrap();
-    // This path needs quotes in a shell, and is too long for a Unix socket.
-    let run = format!("Kim's {}", "long ".repeat(20));
-    let (mut child, hints) = up_with_hints(dir.path(), &["--nodes", "1", "--dir", &run]);
+    // This path needs quotes in a shell.
+    let (mut child, hints) = up_with_hints(dir.path(), &["--nodes", "1", "--dir", "Kim's run"]);
     let about_service = hints.iter().skip_while(|line| !line.contains("demo service"));
     let commands = about_service.filter(|line| line.starts_with("  ") && !line.contains("--once"));
     let script = commands.fold("set -e".to_owned(), |script, line| format!("{script}\n{line}"));

@@ -15,8 +15,7 @@ mod traffic;
 pub use report::{Flood, Revocation, ServiceReport, SharedIdentity, Simulator, UninvolvedPlayers};
 
 use super::site::ProtectedSite;
-use super::sockets::LicenseSockets;
-use super::stage::{AGENTS, Stage};
+use super::stage::{AGENTS, Stage, license_socket};
 use crate::programs::Programs;
 use crate::service::{Identity, Player, Site};
 use anyhow::{Context as _, Result};
@@ -56,12 +55,7 @@ pub(super) struct Protection {
 
 impl Protection {
     /// Starts the service, and the players that must not lose a request.
-    pub async fn start(
-        programs: &Programs,
-        stage: &Stage,
-        sockets: &LicenseSockets,
-        say: &dyn Fn(&str),
-    ) -> Result<Self> {
+    pub async fn start(programs: &Programs, stage: &Stage, say: &dyn Fn(&str)) -> Result<Self> {
         // The shipped rules count reports, so a short interval makes them fast.
         let settings = format!(
             "report_interval = \"1s\"\ntoken_lifetime = \"10s\"\n\
@@ -73,7 +67,7 @@ impl Protection {
         let player = |number: usize| {
             let identity = match number.checked_sub(AGENTS) {
                 Some(in_fleet) => Identity::Simulated(stage.crowd.socket(in_fleet)),
-                None => Identity::Agent(sockets.of_agent(number)),
+                None => Identity::Agent(license_socket(&stage.burned.terminals[number])),
             };
             client.player(identity, home_address(number).into())
         };
