@@ -3,10 +3,14 @@
 use super::outcome::{Grant, LicenseGrant};
 use super::working_state::WorkingState;
 use crate::state::license::license_id;
+use crate::state::row::Row;
 use crate::state::session::{Link, Origin};
 use crate::vocabulary::LicenseState;
 use events::ids::Slot;
 use events::time::Timestamp;
+use events::vocabulary::shared::Legitimacy;
+
+const URGENT_INTERVAL_MILLIS: u32 = 2_000;
 
 impl WorkingState {
     /// A lease as it was given at `given`; none if the license is not active any more.
@@ -22,6 +26,16 @@ impl WorkingState {
             if license.expires == Timestamp::ZERO { whole } else { whole.min(license.expires) };
         let (license, expires) = (license_id(&code.digest), license.expires);
         Some(LicenseGrant { license, plan, expires, lease, lease_expires })
+    }
+
+    /// The interval within which the first heartbeat of a session leaves; its verdict sets the usual one. It is short if
+    /// authorizers refuse the terminal until it has seen that verdict, which asks for a proof or announces a new token.
+    fn first_interval(&self, slot: Slot, row: &Row) -> u32 {
+        let must_prove =
+            row.legitimacy == Legitimacy::Restricted && !self.answerable_usage_flags(slot).is_empty();
+        let lacks_token = self.license_at(slot).is_some_and(|license| license.leases < license.floor.to_open);
+        let usual = self.interval_in(slot, row);
+        if must_prove || lacks_token { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
     }
 
     /// The answer to the grant `link`.
@@ -42,7 +56,7 @@ impl WorkingState {
             resumption: (&link.resumption).into(),
             suite: link.suite,
             generation: link.generation,
-            interval_millis: self.interval_in(slot, row),
+            interval_millis: self.first_interval(slot, row),
             legitimacy: row.legitimacy,
             license: self.lease_as_given(slot, link.lease, link.granted_at),
         }))
