@@ -42,6 +42,16 @@ impl Container {
         String::from_utf8_lossy(&output.stderr).into_owned()
     }
 
+    /// Its address in its only network.
+    pub fn address(&self) -> String {
+        docker(&[
+            "inspect",
+            "--format",
+            "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}",
+            &self.name,
+        ])
+    }
+
     /// None while it runs.
     pub fn exit_code(&self) -> Option<i32> {
         let format = "{{if not .State.Running}}{{.State.ExitCode}}{{end}}";

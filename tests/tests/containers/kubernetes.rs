@@ -1,6 +1,7 @@
 //! The commands of the Kubernetes guide, as they stand, with containers in the place of pods.
 
-use super::docker::{self, Container, Network, docker, try_docker};
+use super::authorizer::{access_token, restart_and_check};
+use super::docker::{self, Container, Network, try_docker};
 use super::pod::{Kubelet, Pod, until};
 use std::process::{Child, Command};
 
@@ -46,6 +47,7 @@ cluster_file = "cluster/cluster.public.json"
 lot_firmware_file = "$lot/lot.firmware.json"
 otp.record = "otp.bin"
 components.soc-serial = "soc-serial"
+license = { socket = "state/license.sock", apps.player = [0] }
 $(cat cluster/nats/*/terminals.toml)
 END
 "#;
@@ -95,7 +97,9 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
     let guide = std::fs::read_to_string(tests::root().join("ops/deploy/kubernetes/README.md")).unwrap();
     let steps = guide.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap().to_owned());
     let operator = Operator { kubelet: &kubelet, steps: steps.collect() };
-    let [files, objects, births, replacement] = &operator.steps[..] else { panic!("four blocks") };
+    let [files, objects, births, replacement, authorizer] = &operator.steps[..] else {
+        panic!("five blocks")
+    };
     assert!(operator.succeeds(files) && operator.succeeds(objects));
 
     // The operator is quicker than the pods, and nats-server comes last.
@@ -110,7 +114,10 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
     assert!(operator.succeeds("test -z \"$(find . -name birth.json)\""), "no birth file is left anywhere");
 
     assert!(operator.succeeds(TERMINAL));
-    let _terminal = activated_terminal(&kubelet, &nats);
+    let terminal = activated_terminal(&kubelet, &nats);
+    assert!(operator.succeeds(authorizer));
+    let authorizer = kubelet.create("muster-authorizer");
+    let token = access_token(&terminal, &authorizer);
 
     assert_eq!(docker::stop(&first.running.name), 0);
     drop(first);
@@ -138,12 +145,14 @@ fn the_guide_creates_a_cluster_that_serves_and_a_node_that_lost_its_volume_never
     assert!(members.len() == 2 && operator.succeeds(&members.join("\n")));
     wait_until_ready(&fourth, 4);
     assert!(operator.succeeds("muster device list | grep -w legitimate"));
+
+    drop((first, third, fourth));
+    restart_and_check(&kubelet, authorizer, &token);
 }
 
 /// It knows nats-server only by the name of the load balancer.
 fn activated_terminal(kubelet: &Kubelet, nats: &Pod) -> Container {
-    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
-    let address = docker(&["inspect", "--format", format, &nats.running.name]);
+    let address = nats.running.address();
     let options = [
         &*format!("--add-host=balancer.example:{address}"),
         &format!("--network={}", kubelet.network.name),

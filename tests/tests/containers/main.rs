@@ -10,6 +10,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 
+mod authorizer;
 mod bring_up;
 mod docker;
 mod faults;

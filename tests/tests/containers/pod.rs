@@ -1,7 +1,7 @@
 //! Does with Docker what a kubelet does with a StatefulSet of one: volumes, then the init container, then the container.
 
 use super::docker::{Container, Network};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -58,7 +58,13 @@ impl Kubelet {
             each(&container["env"]).map(|it| format!("--env={}={}", text(&it["name"]), text(&it["value"]))),
         );
         for mount in each(&container["volumeMounts"]) {
-            let volume = each(&pod["volumes"]).find(|volume| volume["name"] == mount["name"]).unwrap();
+            let templates = each(&set["spec"]["volumeClaimTemplates"]).map(|it| &it["metadata"]["name"]);
+            let claims = templates.map(|name| {
+                let claim = format!("{}-{}-0", text(name), text(&set["metadata"]["name"]));
+                json!({ "name": name, "persistentVolumeClaim": { "claimName": claim } })
+            });
+            let mut volumes = each(&pod["volumes"]).cloned().chain(claims);
+            let volume = &volumes.find(|volume| volume["name"] == mount["name"]).unwrap();
             let mut source = self.prepare(volume, u32::try_from(user["fsGroup"].as_u64().unwrap()).unwrap());
             source.extend(mount["subPath"].as_str());
             let (target, is_read_only) = (text(&mount["mountPath"]), mount["readOnly"] == true);
