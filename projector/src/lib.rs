@@ -28,7 +28,7 @@ pub mod view;
 mod vocabulary;
 
 pub use apply::changes::Change;
-pub use apply::effects::{AppliedEntry, Effect, Notice, WantBan, WantOperation};
+pub use apply::effects::{AppliedEntry, DeviceChanges, Effect, Notice, WantBan, WantOperation};
 pub use apply::judgement::{CLONE_EVIDENCE_ENOUGH, Judgement};
 pub use apply::outcome;
 pub use apply::outcome::{

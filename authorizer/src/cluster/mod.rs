@@ -9,7 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use control::api::Api;
 use control::exit::{UNREACHABLE, coded, refusal_of};
 use events::ids::{ClusterId, LogIndex};
-use nodes::api::shapes::{AuthorizationPage, AuthorizerKeys, RefusalCode, UsageReceipt, UsageReport};
+use nodes::api::shapes::{
+    AuthorizationPage, AuthorizerKeys, Done, RefusalCode, RotateAuthorizerKeys, UsageReceipt, UsageReport,
+};
 use nodes::clock::Clock;
 use std::sync::Arc;
 
@@ -86,6 +88,11 @@ pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys>
         keys.cluster
     );
     Ok(keys)
+}
+
+/// Needs the role `admin`.
+pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Done> {
+    api.post("/v1/authorizer/keys/rotate", request).await.map_err(explain)
 }
 
 /// Sends a usage report. A report that fails is not sent again: an attack that goes on is in the next one.

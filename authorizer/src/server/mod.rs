@@ -36,6 +36,8 @@ const CONNECTIONS_MAX: usize = 16_384;
 const BACKLOG: u32 = 4_096;
 /// Requests in progress may finish within this time after a stop.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
+/// While devices change all the time, their changes are collected for this long, to spare nodes and disk.
+const GATHER_CHANGES: Duration = Duration::from_millis(20);
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
@@ -108,6 +110,7 @@ fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
 async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: CancellationToken) {
     let mut pause = RETRY_FIRST;
     while let Some(stepped) = stopping.run_until_cancelled(follower.step()).await {
+        let is_current = matches!(stepped, Ok(true));
         let problem = stepped.err().map(|error| format!("{error:#}").replace('\n', " "));
         let before = std::mem::replace(&mut *shared.problem.lock(), problem.clone());
         match &problem {
@@ -117,6 +120,9 @@ async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: Cancellat
         }
         if problem.is_none() {
             pause = RETRY_FIRST;
+            if is_current {
+                sleep(GATHER_CHANGES).await;
+            }
         } else {
             stopping.run_until_cancelled(sleep(pause)).await;
             pause = RETRY_MAX.min(2 * pause);

@@ -62,10 +62,11 @@ pub(super) fn refused(refusal: Refusal) -> Response {
     with_refusal(response, refusal, refusal.status())
 }
 
-/// `auth_request` accepts only 401 and 403, and drops the connection after any body.
+/// `auth_request` accepts only 401 and 403, and drops the connection after any body. Status 503 is kept, so that nginx
+/// tries another authorizer.
 pub(super) fn refused_for_nginx(refusal: Refusal) -> Response {
-    let mut response =
-        with_refusal(Response::default(), refusal, if refusal.status() == 401 { 401 } else { 403 });
+    let status = if matches!(refusal.status(), 401 | 503) { refusal.status() } else { 403 };
+    let mut response = with_refusal(Response::default(), refusal, status);
     response.headers_mut().insert(STATUS, refusal.status().into());
     response
 }

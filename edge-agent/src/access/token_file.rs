@@ -98,6 +98,15 @@ impl TokenFile {
         }
     }
 
+    /// Makes the next call renew the token, which stays in use until then.
+    pub fn make_due(&self) -> Result<(), AccessError> {
+        // A process that holds the lock is renewing already.
+        let Some(_lock) = self.try_lock()? else { return Ok(()) };
+        let (mut session, now) = self.load()?;
+        session.due_at = now;
+        self.save(&session)
+    }
+
     /// The time until the next renewal, or until the next retry after a failure.
     pub fn due_in(&self) -> Result<Duration, AccessError> {
         let (session, now) = self.load()?;

@@ -5,6 +5,7 @@ use super::exit::{FAILED, Failure, REFUSED, UNREACHABLE, USAGE};
 use super::license::{exit_code, socket_of};
 use super::output::Output;
 use crate::access::{AccessError, Current, Exchange, Grant, TokenFile};
+use crate::license::client::Client;
 use crate::platform::authorities;
 use crate::update::ProxySetting;
 use serde_json::{Value, json};
@@ -28,12 +29,13 @@ pub fn run(wanted: &AccessTokenArgs, config_file: &Path, output: Output) -> Resu
         proxy: wanted.proxy_file.clone().map(ProxySetting::File),
         time_limit: Duration::from_secs(wanted.timeout),
     };
+    let socket = exchange.socket.clone();
     let file = TokenFile::new(exchange, wanted.file.clone())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::new(FAILED, error))?;
     let result = runtime.block_on(async {
         match wanted.watch {
-            true => watch_until_stopped(&file, wanted.renew, output).await,
+            true => watch_until_stopped(&file, &socket, wanted.renew, output).await,
             false => print(&file, wanted.renew, output).await,
         }
     });
@@ -62,19 +64,29 @@ async fn print(file: &TokenFile, renew: bool, output: Output) -> Result<(), Fail
     Ok(())
 }
 
-async fn watch_until_stopped(file: &TokenFile, renew: bool, output: Output) -> Result<(), Failure> {
+async fn watch_until_stopped(
+    file: &TokenFile,
+    socket: &Path,
+    renew: bool,
+    output: Output,
+) -> Result<(), Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::new(FAILED, error));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     tokio::select! {
-        result = watch(file, renew, output) => result,
+        result = watch(file, socket, renew, output) => result,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     }
 }
 
 /// Returns only if the files cannot be used. It prints no token, because a service's output goes to a log.
-async fn watch(file: &TokenFile, mut renew: bool, output: Output) -> Result<(), Failure> {
-    let mut announced = None;
+async fn watch(file: &TokenFile, socket: &Path, mut renew: bool, output: Output) -> Result<(), Failure> {
+    // It changes with the license token. An agent that is down, or too old to report its state, gives none.
+    let license = || {
+        let state = Client { socket, time_limit: WATCH_INTERVAL_MAX }.state().ok();
+        state.filter(|state| state.play).map(|state| (state.until, state.ask_code))
+    };
+    let (mut announced, mut known) = (None, license());
     loop {
         match file.get(std::mem::take(&mut renew)).await {
             Err(error @ AccessError::File { .. }) => return Err(error.into()),
@@ -91,6 +103,10 @@ async fn watch(file: &TokenFile, mut renew: bool, output: Output) -> Result<(), 
         }
         loop {
             tokio::time::sleep(file.due_in()?.clamp(WATCH_INTERVAL_MIN, WATCH_INTERVAL_MAX)).await;
+            // Typing the activation code ends the sessions of the old license token, and this process sees no 401.
+            if license().is_some_and(|now| known.replace(now) != Some(now)) {
+                file.make_due()?;
+            }
             if file.due_in()?.is_zero() {
                 break;
             }

@@ -16,7 +16,7 @@ pub enum AuthorizerSecret {
 
 impl Keyring {
     #[must_use]
-    pub fn authorizer_secret(&self, which: AuthorizerSecret, number: u32) -> Zeroizing<[u8; 32]> {
+    pub fn authorizer_secret(&self, which: AuthorizerSecret, number: u64) -> Zeroizing<[u8; 32]> {
         let label: &[u8] = match which {
             AuthorizerSecret::Signing => b"signing",
             AuthorizerSecret::Mac => b"mac",

@@ -101,7 +101,10 @@ impl RawWrite {
         meaning: &dyn Fn() -> serde_json::Result<Vec<u8>>,
     ) -> Result<Option<(WriteKeyed, Seed)>, Refused> {
         let RawWrite { caller, key, target, bytes, large: _ } = self;
-        tracing::info!(%caller, %target, "a write");
+        // Authorizers send reports all day.
+        if !target.ends_with("/v1/authorizer/usage") {
+            tracing::info!(%caller, %target, "a write");
+        }
         let Some(key) = key else { return Ok(None) };
         let meaning =
             Zeroizing::new(meaning().map_err(|error| Refused::malformed(format!("body: {error}")))?);

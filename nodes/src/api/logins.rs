@@ -45,7 +45,8 @@ pub(super) async fn revoke(
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let is_token = state.deps.config.api.tokens.iter().any(|token| token.name.eq_ignore_ascii_case(&name));
-    let warning = state.read(|fold| unknown_login(fold, &name)).filter(|_| !is_token);
+    let is_known = is_token || state.usage_budgets.has_login(&name);
+    let warning = state.read(|fold| unknown_login(fold, &name)).filter(|_| !is_known);
     let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
     Ok(Json(Done { warning, ..done }))
 }

@@ -34,7 +34,7 @@ pub(super) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<Scenario
         let mut standings = standings(fold);
         if let (Some(adopted), Some(set)) = (&mut standings.adopted, fold.scenarios()) {
             match client_level(&heads) {
-                10 => adopted.text = set.for_level_11().for_level_10().text(),
+                10 => adopted.text = set.for_level_10().text(),
                 11 => adopted.text = set.for_level_11().text(),
                 _ => {}
             }
@@ -230,6 +230,11 @@ fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet,
         _ => ScenarioSet::read_beside(text, &in_force),
     }
     .map_err(malformed)?;
+    if level < 12
+        && let Some(name) = set.edited_placeholder(&in_force)
+    {
+        return Err(Refused::malformed(format!("only muster 0.2.0 or later can change the scenario {name}")));
+    }
     let kept = if level < 12 { set.restore_level_12(&in_force) } else { Vec::new() };
     if !kept.is_empty() {
         // Together they may exceed the limits of a set.

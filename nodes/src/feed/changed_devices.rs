@@ -2,6 +2,7 @@
 
 use events::ids::{LogIndex, Slot};
 use parking_lot::Mutex;
+use projector::DeviceChanges;
 use std::collections::{BTreeSet, VecDeque};
 
 /// A reader that is further behind scans the fleet instead.
@@ -19,7 +20,10 @@ struct Recent {
 }
 
 impl ChangedDevices {
-    pub fn add(&self, index: LogIndex, slots: &[Slot]) {
+    pub fn add(&self, index: LogIndex, DeviceChanges { slots, has_others }: &DeviceChanges) {
+        if *has_others {
+            return self.restart_at(index);
+        }
         if slots.is_empty() {
             return;
         }
@@ -34,7 +38,7 @@ impl ChangedDevices {
         }
     }
 
-    /// A snapshot replaced the state, so the changes up to `applied` are unknown.
+    /// The changes up to `applied` are unknown, for example because a snapshot replaced the state.
     pub fn restart_at(&self, applied: LogIndex) {
         *self.0.lock() = Recent { changes: VecDeque::new(), complete_after: applied };
     }
@@ -55,14 +59,15 @@ mod tests {
     #[test]
     fn a_reader_gets_all_later_changes_or_is_told_to_scan() {
         let changed = ChangedDevices::default();
-        changed.restart_at(4);
-        changed.add(5, &[1, 2]);
-        changed.add(7, &[2, 3]);
+        let listed = |slots: &[Slot]| DeviceChanges { slots: slots.to_vec(), has_others: false };
+        changed.add(4, &DeviceChanges { has_others: true, ..listed(&[]) });
+        changed.add(5, &listed(&[1, 2]));
+        changed.add(7, &listed(&[2, 3]));
         assert_eq!(
             [3, 4, 5, 7].map(|index| changed.after(index).map(|slots| slots.len())),
             [None, Some(3), Some(2), Some(0)]
         );
-        changed.add(8, &vec![9; KEPT - 1]);
+        changed.add(8, &listed(&vec![9; KEPT - 1]));
         assert_eq!((changed.after(6), changed.after(7)), (None, Some([9].into())));
     }
 }

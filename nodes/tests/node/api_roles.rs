@@ -15,7 +15,10 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("get", "/v1/large-changes" | "/v1/large-changes/{id}") => Right::Read,
         // And the right that the change needed.
         ("post", path) if path.starts_with("/v1/large-changes/") => Right::Identify,
-        ("get", "/v1/keys") => Right::Administer,
+        ("get", "/v1/keys") | ("post", "/v1/authorizer/keys/rotate") => Right::Administer,
+        ("get", "/v1/authorizer/keys" | "/v1/authorizer/devices") | ("post", "/v1/authorizer/usage") => {
+            Right::Authorize
+        }
         (
             "post",
             "/v1/leader/transfer"

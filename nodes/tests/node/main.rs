@@ -5,6 +5,7 @@
 
 mod api;
 mod api_access;
+mod api_authorizer;
 mod api_cases;
 mod api_document;
 mod api_evidence;

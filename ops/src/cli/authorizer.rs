@@ -7,10 +7,12 @@ use authorizer::{Config, Server};
 use clap::{Args, Subcommand};
 use control::api::Api;
 use control::context::Context;
-use nodes::api::shapes::{Done, RotateAuthorizerKeys};
+use control::exit::usage;
+use nodes::api::shapes::RotateAuthorizerKeys;
 use nodes::clock::SystemClock;
 use nodes::config::TelemetryConfig;
 use nodes::telemetry::Telemetry;
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -61,7 +63,17 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
     config.state_dir = state_dir.unwrap_or(config.state_dir);
     let context = Context::load(context_file(global, &config))?;
     context.client.iter().for_each(super::enrol::warn_before_end);
+    if config.trusted_proxies.iter().any(|range| range.prefix_len() == 0) {
+        control::output::say(
+            "muster: `trusted_proxies` includes every address, so clients can choose their own address",
+        );
+    }
     if check {
+        if let Some(file) =
+            config.state_dir.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir())
+        {
+            return Err(usage(format!("`state_dir` cannot be created: {} is not a folder", file.display())));
+        }
         authorizer::cluster::fetch_keys(&Api::of(&context)?, context.cluster).await?;
         let text = format!("the settings are valid, and cluster {} accepts the login", context.cluster);
         return global.answer(fields! { ok: true, cluster: context.cluster }, &text);
@@ -80,8 +92,8 @@ pub(super) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
 
 /// The flag overrides the file. `MUSTER_CONTEXT` does not, since it usually names the operator's own login.
 fn context_file<'a>(global: &'a Global, config: &'a Config) -> Option<&'a std::path::Path> {
-    let from_environment = std::env::var_os("MUSTER_CONTEXT").map(PathBuf::from);
-    let flag = global.context.as_ref().filter(|given| Some(*given) != from_environment.as_ref());
+    let is_flag = |word: OsString| word == "--context" || word.as_encoded_bytes().starts_with(b"--context=");
+    let flag = global.context.as_ref().filter(|_| std::env::args_os().any(is_flag));
     flag.or(config.context.as_ref()).or(global.context.as_ref()).map(PathBuf::as_path)
 }
 
@@ -91,9 +103,9 @@ async fn rotate_keys(
     Signature { reason, by }: Signature,
 ) -> Result<()> {
     let request = RotateAuthorizerKeys { revoke_previous, by: Some(by), reason };
-    let done: Done = global.api()?.post("/v1/authorizer/keys/rotate", &request).await?;
+    let done = authorizer::cluster::rotate_keys(&global.api()?, &request).await?;
     let previous = if revoke_previous { "are no longer accepted" } else { "are accepted for another hour" };
     global.print(&done, |done| {
-        format!("authorizers sign with the next key since log index {}; earlier keys {previous}", done.index)
+        format!("authorizers sign with a new key since log index {}; earlier keys {previous}", done.index)
     })
 }

@@ -48,9 +48,10 @@ pub(super) fn run(global: &Global, arguments: &EnrolArguments) -> Result<()> {
     let EnrolArguments { dir, name, role, until, far_off, out } = arguments;
     let until = super::until(until, *far_off)?;
     let context = enrol(dir, *role, name, until, out, this_year())?;
+    let check = if *role == AccessRole::Authorizer { "authorizer --check" } else { "cluster status" };
     let text = format!(
         "{name} may ask as {role} until {until}, from any node with client_authority = \"…/ca.pem\" in its [api]\n\
-         Give them the folder; there:\n  muster cluster status --context {}",
+         Give them the folder; there:\n  muster {check} --context {}",
         context.display()
     );
     global.answer(fields! { name, role, until, context }, &text)

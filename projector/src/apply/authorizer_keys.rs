@@ -17,7 +17,10 @@ impl Step<'_> {
         keys.previous.push((keys.current, now.plus_millis(ACCESS_TOKEN_SECONDS_MAX * 1000)));
         keys.previous.retain(|(_, until)| *until > now && !event.revoke_previous);
         keys.previous.drain(..keys.previous.len().saturating_sub(PREVIOUS_MAX));
-        keys.current = keys.current.saturating_add(1);
+        // A counter would go back with a restore, and bring a stolen key into use again. Time does not.
+        let unused = now.as_millis().saturating_mul(2).max(keys.next.saturating_add(1));
+        keys.current = if event.revoke_previous { unused } else { keys.next };
+        keys.next = unused.saturating_add(1);
         keys.rotated = self.index;
         Outcome::Accepted
     }

@@ -41,11 +41,15 @@ impl Step<'_> {
         if self.state.has_level(event.level) {
             return Outcome::Duplicate;
         }
-        if !self.state.has_level(11) {
+        let had_change_times = self.state.has_level(11);
+        if !had_change_times {
             self.state.fill_in_level_11();
         }
         self.state.additions.raised_level = event.level;
-        self.all_changed();
+        // Change times start at level 11. A later raise changes no device, so incremental exports skip them all.
+        if !had_change_times {
+            self.all_changed();
+        }
         self.note(|| Note::LevelRaised(event.level));
         self.review_rollouts();
         Outcome::Accepted

@@ -208,10 +208,13 @@ impl Step<'_> {
         let Some(record) = self.state.records.get_mut(slot) else { return };
         record.incidents.contest.proof = Proof::NONE;
         record.incidents.suspect_until = Timestamp::ZERO;
-        let order = record.incidents.bound_by.and_then(|at| self.state.operations.get(at));
+        let bound_by = record.incidents.bound_by;
+        let order = bound_by.and_then(|at| self.state.operations.get(at));
         let by_person = order.is_some_and(|order| matches!(order.cause, Cause::Operator { .. }));
+        // Owning the identity does not excuse a flood, so such a restriction ends only with its own flag.
+        let for_usage = bound_by.is_some_and(|order| self.state.usage_flag_of(order).is_some());
         // People allowed each revocation.
-        if by_person || self.state.legitimacy_at(slot) == Some(Legitimacy::Revoked) {
+        if by_person || for_usage || self.state.legitimacy_at(slot) == Some(Legitimacy::Revoked) {
             return;
         }
         if let Some(record) = self.state.records.get_mut(slot) {

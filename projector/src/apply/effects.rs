@@ -21,10 +21,18 @@ pub struct AppliedEntry {
     pub effects: Vec<Effect>,
     /// Changes for live watchers.
     pub changes: Vec<Change>,
-    /// Devices whose right to use the service may have changed. A device can be listed more than once.
-    pub changed_devices: Vec<Slot>,
+    pub changed_devices: DeviceChanges,
     /// The input of scenarios; empty unless the fold keeps signals.
     pub noted: Vec<Note>,
+}
+
+/// The devices whose right to use the service may have changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeviceChanges {
+    /// A device can be listed more than once.
+    pub slots: Vec<Slot>,
+    /// The ban of a shared NATS user began or ended. Listing its devices would take a scan of the fleet.
+    pub has_others: bool,
 }
 
 /// One thing for the shell to do. Only the leader proposes; any node may dispatch, since devices obey idempotently.

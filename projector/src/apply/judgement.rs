@@ -113,7 +113,12 @@ impl WorkingState {
         boot: &BootId,
     ) -> Result<(), RejectionReason> {
         self.judge_code(slot, code)?;
-        if self.redeems(code) || self.rekey_is_demanded(slot) || self.is_asked(slot, boot) {
+        let answers_usage_flag = code.is_some() && !self.answerable_usage_flags(slot).is_empty();
+        if self.redeems(code)
+            || self.rekey_is_demanded(slot)
+            || self.is_asked(slot, boot)
+            || answers_usage_flag
+        {
             return Ok(());
         }
         let Some(record) = self.records.get(slot) else { return Ok(()) };

@@ -16,7 +16,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn device_changed(&mut self, slot: Slot) {
-        self.changed_devices.push(slot);
+        self.changed_devices.slots.push(slot);
         self.note_time(|changes, now| changes.devices.set(slot, now));
     }
 
@@ -29,8 +29,7 @@ impl Step<'_> {
         if let Some(slot) = source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
             self.device_changed(slot);
         } else if let Some(&at) = self.state.index.sources.get(source) {
-            self.changed_devices
-                .extend(self.state.on_sources(std::iter::once(source)).into_values().flatten());
+            self.changed_devices.has_others = true;
             self.note_time(|changes, now| changes.bans.set(at, now));
         }
     }

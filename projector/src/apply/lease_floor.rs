@@ -6,7 +6,20 @@ use crate::state::usage::LeaseFloor;
 use events::ids::Slot;
 use events::time::Timestamp;
 
+/// The most leases of one license that a restore is assumed to have lost. It bounds what a false report can skip.
+const LOST_LEASES_MAX: u32 = 1_000;
+
 impl Step<'_> {
+    /// A restore sets lease counters back, so a copy may hold a higher one than the owner would get next.
+    pub(super) fn recover_lease_counter(&mut self, slot: Slot, in_use: u32) {
+        let at = self.state.restored_at().and_then(|_| self.state.records.get(slot)?.license);
+        if let Some(license) = at.and_then(|at| self.state.licenses.get_mut(at))
+            && in_use.checked_sub(license.leases).is_some_and(|lost| lost <= LOST_LEASES_MAX)
+        {
+            license.leases = in_use;
+        }
+    }
+
     /// Earlier tokens open no session once the terminal in the device's row holds a new one. Its owner notices nothing.
     pub(crate) fn supersede_when_renewed(&mut self, slot: Slot) {
         if let Some(lease) = self.exclusive_lease(slot) {

@@ -1,7 +1,7 @@
 //! An entry that is being applied: the state, the entry's index, and the collected effects.
 
 use super::changes::Change;
-use super::effects::{Effect, Notice};
+use super::effects::{DeviceChanges, Effect, Notice};
 use super::large_change::GuardedWrite;
 use super::notes::Note;
 use super::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
@@ -29,7 +29,7 @@ pub(crate) struct Step<'a> {
     pub now: Timestamp,
     pub effects: Vec<Effect>,
     pub changes: Vec<Change>,
-    pub changed_devices: Vec<Slot>,
+    pub changed_devices: DeviceChanges,
     /// Facts for detectors, judged at the end.
     pub signals: Vec<Signal>,
     /// Decisions of people, for folds that keep signals.
@@ -59,7 +59,7 @@ impl<'a> Step<'a> {
             now,
             effects: Vec::new(),
             changes: Vec::new(),
-            changed_devices: Vec::new(),
+            changed_devices: DeviceChanges::default(),
             signals: Vec::new(),
             noted: Vec::new(),
             recalls: Vec::new(),
@@ -175,7 +175,7 @@ impl<'a> Step<'a> {
         }
         let at = self.state.records.get(slot)?.license?;
         let license = self.state.licenses.get_mut(at).filter(|l| l.state == LicenseState::Active)?;
-        license.leases += 1;
+        license.leases = license.leases.saturating_add(1);
         let lease = license.leases;
         let grant = self.state.lease_as_given(slot, lease, self.now)?;
         let lease_millis = u64::from(grant.plan.lease_seconds) * 1000;

@@ -67,6 +67,7 @@ impl Step<'_> {
             return;
         }
         let Some(amount) = self.join_usage(slot, entry, window_seconds) else { return };
+        self.recover_lease_counter(slot, entry.lease);
         let (kind, reason) = match entry.kind {
             UsageKind::RateLimited => (SignalKind::ServiceRateLimited, None),
             UsageKind::TooManySessions => (SignalKind::ServiceShared, Some(SharingReason::Sessions)),

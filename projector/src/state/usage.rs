@@ -30,12 +30,20 @@ pub(crate) struct LeaseFloor {
 }
 
 /// The key numbers of authorizers. The keys themselves are derived from the keyring.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthorizerKeyNumbers {
     /// The key that signs.
-    pub current: u32,
+    pub current: u64,
+    /// The key that will sign after the next rotation. It is published already.
+    pub next: u64,
     /// The entry of the last rotation; zero before the first.
     pub rotated: LogIndex,
     /// Earlier keys, each with the time until which it verifies.
-    pub previous: Vec<(u32, Timestamp)>,
+    pub previous: Vec<(u64, Timestamp)>,
+}
+
+impl Default for AuthorizerKeyNumbers {
+    fn default() -> Self {
+        AuthorizerKeyNumbers { current: 0, next: 1, rotated: 0, previous: Vec::new() }
+    }
 }

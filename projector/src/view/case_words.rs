@@ -26,13 +26,15 @@ pub(crate) const OWNER_SPARED: &str =
     "the terminal that counts as the owner's works, and only the other one with its identity is restricted";
 
 /// How the owner of an identity that several terminals use gets the rights back, and the others do not.
-const BY_CODE: &str = "the customer types the activation code at the terminal: it works again at once, and the other one \
-    stays restricted. Whoever lost the code shows the proof of purchase and gets another one: `muster license reissue`";
+const BY_CODE: &str = "the customer types the activation code at the terminal: it works again at once, and its copies \
+    do not. Whoever lost the code shows the proof of purchase and gets another one: `muster license reissue`";
 
 /// How a step can be lifted before its end. `by_code` says that the terminal asks for the activation code.
 pub(crate) fn way_back(kind: Option<FlagKind>, step: OperationKind, by_code: bool) -> String {
     match by_code {
-        true => format!("{BY_CODE}. `muster case decide --reverse` gives both their rights back"),
+        true => {
+            format!("{BY_CODE}. `muster case decide --reverse` gives the rights back, also to the copies")
+        }
         false => way_back_by_person(kind, step).to_owned(),
     }
 }
@@ -63,7 +65,7 @@ pub(crate) fn way_back_after_all(
     let name = subject.name();
     match (step, license) {
         (_, _) if by_code => {
-            format!("{BY_CODE}. `muster device reinstate {name}` gives both their rights back")
+            format!("{BY_CODE}. `muster device reinstate {name}` gives the rights back, also to the copies")
         }
         (OperationKind::BanSource, _) => format!("`muster source unban {name}` lets the connection in again"),
         (OperationKind::SuspendLicense, Some(license)) => {

@@ -90,7 +90,8 @@ fn the_released_rules_are_named_as_harmful_and_those_of_today_are_not() {
 
 #[test]
 fn a_rule_that_asks_whether_a_code_is_known_is_declined_before_level_11_as_older_members_decline_it() {
-    let adopted = || ScenariosAdopted { text: shipped().text(), by: "ada".into(), reason: "a test".into() };
+    let text = shipped().for_level_11().text();
+    let adopted = || ScenariosAdopted { text: text.clone(), by: "ada".into(), reason: "a test".into() };
     let mut world = World::of_level(10);
     assert_eq!(world.tell(adopted()), Outcome::Declined(Decline::Malformed));
     world.accept(LevelRaised { level: 11 });
@@ -138,7 +139,7 @@ fn a_copy_that_guesses_does_not_keep_the_owner_from_typing_his_code() {
 fn banning_world(ladder: &str) -> World {
     world_with(
         11,
-        &shipped().text(),
+        &shipped().for_level_11().text(),
         &format!("[policy.replay]\nwhen = {{ flag = \"replay\" }}\nladder = [{ladder}]\n"),
     )
 }

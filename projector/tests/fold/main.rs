@@ -57,4 +57,6 @@ mod steering;
 mod terminal;
 mod throttles;
 mod updates;
+mod usage;
+mod usage_survey;
 mod world;

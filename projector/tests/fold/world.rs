@@ -91,7 +91,9 @@ impl World {
         let payload = stamped(self.now(), &batch.encode().unwrap());
         let index = self.applied() + 1;
         let before = crate::last_changes::Reading::of(&self.fold);
+        let authorized = crate::usage::authorizations(&self.fold);
         let applied = self.fold.apply(index, &payload).unwrap();
+        crate::usage::assert_changes_are_listed(&authorized, &self.fold, &applied);
         before.assert_changes_are_noted(&self.fold);
         assert_eq!(applied.outcomes.events.len(), batch.events.len());
         assert_eq!(applied.outcomes.heartbeats.len(), batch.heartbeats.len());

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a story that meets an error has failed")]
 
 mod adoption;
+mod authorizer;
+mod authorizer_guide;
 mod backup;
 mod command_line;
 mod deploy;

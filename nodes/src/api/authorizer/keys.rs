@@ -48,7 +48,7 @@ pub fn authorizer_keys(keyring: &Keyring, numbers: &AuthorizerKeyNumbers) -> Opt
         Some(AuthorizerKey { public_key, mac_key, until })
     };
     let previous = numbers.previous.iter().rev().map(|(number, until)| (*number, Some(*until)));
-    let all = [(numbers.current, None), (numbers.current.checked_add(1)?, None)].into_iter().chain(previous);
+    let all = [(numbers.current, None), (numbers.next, None)].into_iter().chain(previous);
     Some(AuthorizerKeys {
         cluster: keyring.cluster,
         version: numbers.rotated,

@@ -19,6 +19,11 @@ const INSTANCES_MAX: usize = 32;
 pub(in crate::api) struct LogBudgets(Mutex<BTreeMap<String, BTreeMap<String, Timestamp>>>);
 
 impl LogBudgets {
+    /// Whether this login has sent a report since the node started.
+    pub(in crate::api) fn has_login(&self, name: &str) -> bool {
+        self.0.lock().keys().any(|login| login.eq_ignore_ascii_case(name))
+    }
+
     /// Takes the bytes for up to `wanted` entries, and returns how many may be logged.
     pub(super) fn take(&self, login: &str, instance: &str, wanted: usize, now: Timestamp) -> usize {
         let mut logins = self.0.lock();

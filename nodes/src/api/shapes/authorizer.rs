@@ -41,7 +41,7 @@ pub struct AuthorizerKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateAuthorizerKeys {
-    /// Stop accepting earlier keys at once. Every player must then renew its access token.
+    /// Sign with a key that was never published, and stop accepting all others at once. Every player must then renew its access token.
     #[serde(default)]
     pub revoke_previous: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -45,7 +45,7 @@ pub(super) const fn attack(kind: FlagKind) -> &'static str {
         FlagKind::LotLeak => "Leaked secrets of a lot",
         FlagKind::CodeBruteforce => "Guessed activation codes",
         FlagKind::CodeReuse => "Activation codes used again",
-        FlagKind::ImpossibleTravel => "Devices in two regions at once",
+        FlagKind::ImpossibleTravel => "Devices in use in several places at once",
         FlagKind::Rollback => "Older software than before",
         FlagKind::Tamper => "Altered hardware or records",
         FlagKind::Silence => "Devices that fell silent",

@@ -4,6 +4,7 @@
 //! Only people's files are checked so. What the log adopted stays in force when a scenario is removed.
 
 use crate::rules::file::{Item, Read, Reader};
+use crate::rules::scenario::shipped::shipped;
 use crate::rules::scenario::{Scenario, ScenarioSet};
 use crate::rules::signal::Field;
 use crate::text::{excerpt, near};
@@ -54,8 +55,10 @@ impl PolicyTargets {
         let mut raised = BTreeSet::new();
         for item in values(when, "scenario") {
             let name = item.get_ref().as_str().unwrap_or_default();
-            match self.scenarios.get(name) {
-                Some(finds) => drop(raised.insert(finds.kind)),
+            // The shipped policies name these, and an upgraded cluster can adopt them without those scenarios.
+            let for_service = || shipped().get(name).filter(|one| one.needs_level_12()).map(|one| one.raises);
+            match self.scenarios.get(name).map(|finds| finds.kind).or_else(for_service) {
+                Some(kind) => drop(raised.insert(kind)),
                 None => return reader.refuse(&item.span(), self.no_scenario(name)),
             }
         }

@@ -6,8 +6,11 @@ use super::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::{Field, SignalKind};
 
 impl Scenario {
-    /// This scenario without what level 11 brought.
+    /// This scenario without what later levels brought.
     fn for_level_10(&self) -> Scenario {
+        if self.needs_level_12() {
+            return self.for_level_11();
+        }
         let mut older = Scenario { tell_customer: String::new(), share: None, ..self.clone() };
         for conditions in [&mut older.conditions, &mut older.except] {
             conditions.retain(|(field, _)| !matches!(field, Field::Known | Field::Elsewhere));

@@ -13,7 +13,7 @@ impl Scenario {
     }
 
     /// A placeholder finds nothing. It keeps name, flag and subject, so that policies that name it pass the reader's checks.
-    fn for_level_11(&self) -> Scenario {
+    pub(super) fn for_level_11(&self) -> Scenario {
         if !self.needs_level_12() {
             return self.clone();
         }
@@ -49,6 +49,15 @@ impl ScenarioSet {
     #[must_use]
     pub fn needs_level_12(&self) -> bool {
         self.iter().any(Scenario::needs_level_12)
+    }
+
+    /// The name of a placeholder that an older reader changed. Adopting it would switch the real scenario off.
+    #[must_use]
+    pub fn edited_placeholder<'a>(&self, in_force: &'a ScenarioSet) -> Option<&'a str> {
+        let is_edited = |whole: &Scenario| {
+            self.get(&whole.name).is_some_and(|sent| !sent.needs_level_12() && *sent != whole.for_level_11())
+        };
+        in_force.iter().find(|one| one.needs_level_12() && is_edited(one)).map(|one| one.name.as_str())
     }
 
     /// Completes a set that an older reader sent. Unchanged placeholders become their scenarios again. If it sent no

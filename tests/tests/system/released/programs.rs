@@ -347,6 +347,24 @@ async fn todays_clients_work_with_a_released_cluster() {
     clients_are_served(&released, &tests::programs()).await;
 }
 
+#[tokio::test]
+async fn the_released_command_line_keeps_the_service_rules_when_it_changes_others() {
+    let Some(released) = released() else { return };
+    let cluster = Cluster::start(&tests::programs()).await;
+    let service_rules = || {
+        let text = cluster.run(&tests::muster(), "scenario show");
+        let set = projector::scenario::ScenarioSet::read(&text).unwrap();
+        set.iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
+    };
+    let before = service_rules();
+    assert!(!before.is_empty());
+    for line in ["scenario remove replay --yes --reason test", "scenario adopt --shipped --yes --reason test"]
+    {
+        cluster.run(&released.muster, line);
+        assert!(service_rules() == before, "{line}");
+    }
+}
+
 /// The recording of these programs. Several releases print the same version, so their API routes identify them.
 fn recording_of(released: &Programs) -> PathBuf {
     let routes = |document: &str| -> BTreeSet<String> {

@@ -1,0 +1,113 @@
+//! The local limits.
+
+use crate::support::{HOME, World, network};
+use authorizer::Config;
+use authorizer::config::Mode;
+use authorizer::decision::Refusal;
+use nodes::api::shapes::{DeviceAuthorization, DeviceLimit};
+
+#[test]
+fn a_device_gets_its_burst_and_then_its_rate_over_all_its_sessions() {
+    let world = World::new();
+    let (zombie, neighbor) = (world.terminal(1), world.terminal(2));
+    let authorizer = world.authorizer(Config::default(), &[&zombie, &neighbor]);
+    let [first, second, of_neighbor] =
+        [&zombie, &zombie, &neighbor].map(|terminal| world.open(&authorizer, terminal).unwrap());
+    assert_eq!(world.allowed(&authorizer, &first, 1_000), 200);
+    assert_eq!(world.check(&authorizer, &second), Err(Refusal::RateLimited));
+    assert_eq!(world.allowed(&authorizer, &of_neighbor, 200), 200);
+    world.wait(1_000);
+    assert_eq!(world.allowed(&authorizer, &second, 1_000), 20);
+    world.wait(-60_000);
+    assert!(world.check(&authorizer, &first).is_ok(), "a clock that is set back locks nobody out");
+}
+
+#[test]
+fn a_new_session_replaces_an_idle_one_and_is_otherwise_refused() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let [before_reboot, playing] = [(); 2].map(|()| world.open(&authorizer, &terminal).unwrap());
+    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::TooManySessions));
+    let playing = world.renew(&authorizer, &terminal, &playing).unwrap();
+    world.wait(31_000);
+    assert!(world.check(&authorizer, &playing).is_ok());
+    let after_reboot = world.open(&authorizer, &terminal).unwrap();
+    assert_eq!(world.check(&authorizer, &before_reboot), Err(Refusal::TooManySessions));
+    assert!(world.check(&authorizer, &after_reboot).is_ok() && world.check(&authorizer, &playing).is_ok());
+}
+
+#[test]
+fn sessions_that_were_opened_elsewhere_count_too() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizers = [(); 3].map(|()| world.authorizer(Config::default(), &[&terminal]));
+    let tokens = authorizers.each_ref().map(|authorizer| world.open(authorizer, &terminal).unwrap());
+    let refusals = tokens.map(|token| world.check(&authorizers[0], &token).err());
+    assert_eq!(refusals, [None, None, Some(Refusal::TooManySessions)]);
+}
+
+#[test]
+fn the_owner_displaces_copies_with_a_superseded_token_at_once() {
+    let world = World::new();
+    let copy = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&copy]);
+    let of_copies = [(); 2].map(|()| world.open(&authorizer, &copy).unwrap());
+    let owner = world.with_lease(&copy, 2);
+
+    world.change(&authorizer, DeviceAuthorization { min_lease_to_open: 2, ..owner.row() });
+    assert!(world.check(&authorizer, &of_copies[0]).is_ok());
+    assert_eq!(world.renew(&authorizer, &copy, &of_copies[0]), Err(Refusal::LicenseTokenSuperseded));
+    let of_owner = world.open(&authorizer, &owner).unwrap();
+
+    world.change(
+        &authorizer,
+        DeviceAuthorization { min_lease_to_open: 2, min_lease_to_continue: 2, ..owner.row() },
+    );
+    assert_eq!(
+        of_copies.map(|token| world.check(&authorizer, &token).err()),
+        [Some(Refusal::TokenSuperseded); 2]
+    );
+    let refusals: Vec<_> = (0..62).map(|_| world.open(&authorizer, &copy).unwrap_err()).collect();
+    assert_eq!(refusals.last(), Some(&Refusal::TooManyAttempts));
+    assert!(
+        world.renew(&authorizer, &owner, &of_owner).is_ok(),
+        "copies at its address do not lock the owner out"
+    );
+    assert_eq!(authorizer.take_report("a", world.now()).violations, []);
+}
+
+#[test]
+fn failed_attempts_block_new_sessions_from_their_address_but_no_renewals() {
+    let world = World::new();
+    let (playing, booting) = (world.terminal(1), world.terminal(2));
+    let authorizer = world.authorizer(Config::default(), &[&playing, &booting]);
+    let token = world.open(&authorizer, &playing).unwrap();
+    let statuses: Vec<_> = (0..61)
+        .map(|_| authorizer.begin_session(b"junk", HOME, world.now()).err().unwrap().status())
+        .collect();
+    assert_eq!(statuses, [vec![400; 60], vec![429]].concat());
+    assert_eq!(world.open(&authorizer, &booting), Err(Refusal::TooManyAttempts));
+    assert!(world.renew(&authorizer, &playing, &token).is_ok());
+    assert!(world.post(&authorizer, &world.request(&authorizer, &booting, None), network(1)).is_ok());
+    world.wait(1_000);
+    assert!(world.open(&authorizer, &booting).is_ok());
+}
+
+#[test]
+fn in_report_mode_nothing_is_refused_and_everything_is_reported() {
+    let world = World::new();
+    let (terminal, mut config) = (world.terminal(1), Config::default());
+    let limits = &mut config.limits;
+    (limits.requests.mode, limits.sessions.mode, limits.failed_attempts.mode) =
+        (Mode::Report, Mode::Report, Mode::Report);
+    let authorizer = world.authorizer(config, &[&terminal]);
+    assert!(
+        (0..70).all(|_| authorizer.begin_session(b"junk", HOME, world.now()).err().unwrap().status() == 400)
+    );
+    let tokens = [(); 3].map(|()| world.open(&authorizer, &terminal).unwrap());
+    assert_eq!(world.allowed(&authorizer, &tokens[0], 250) + world.allowed(&authorizer, &tokens[2], 1), 251);
+    let violations = authorizer.take_report("a", world.now()).violations;
+    let violations: Vec<_> = violations.iter().map(|violation| (violation.limit, violation.amount)).collect();
+    assert_eq!(violations, [(DeviceLimit::Requests, 51), (DeviceLimit::Sessions, 2)]);
+}

@@ -1,0 +1,11 @@
+//! The authorizer's decisions, with real tokens and proofs and a clock that the tests set.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
+
+mod cache;
+mod limits;
+mod reports;
+mod sessions;
+mod settings;
+mod state;
+mod support;

@@ -1,0 +1,61 @@
+//! What a usage report contains.
+
+use crate::support::{World, network};
+use authorizer::Config;
+use nodes::api::shapes::DeviceLimit;
+use std::net::IpAddr;
+
+/// One request a second for half a minute, from these addresses. Returns the networks that are reported.
+fn networks_reported(address_at: impl Fn(u8) -> IpAddr) -> Option<u32> {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let token = world.open(&authorizer, &terminal).unwrap();
+    for second in 0..30 {
+        world.wait(1_000);
+        authorizer.check(Some(&token), None, address_at(second), world.now()).unwrap();
+    }
+    let violations = authorizer.take_report("a", world.now()).violations;
+    violations
+        .iter()
+        .find(|violation| violation.limit == DeviceLimit::Networks)
+        .map(|violation| violation.amount)
+}
+
+#[test]
+fn networks_count_only_while_they_are_used_at_the_same_time() {
+    assert_eq!(networks_reported(|second| network(second % 5)), Some(5));
+    let two_uplinks = [
+        "198.18.0.1",
+        "198.18.1.1",
+        "2001:db8:1::1",
+        "2001:db8:2::1",
+        "2001:db8:2:ff::9",
+        "::ffff:198.18.0.9",
+    ];
+    assert_eq!(networks_reported(|second| two_uplinks[usize::from(second) % 6].parse().unwrap()), None);
+    assert_eq!(networks_reported(|second| network(second / 3)), None, "a terminal in a van");
+}
+
+#[test]
+fn a_report_has_each_violation_once_and_only_networks_as_addresses() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let token = world.open(&authorizer, &terminal).unwrap();
+    world.wait(10_000);
+    world.allowed(&authorizer, &token, 230);
+    let report = authorizer.take_report("a", world.now());
+    let (violation, session) = (report.violations[0], report.sessions[0]);
+    assert_eq!(
+        (violation.device, violation.limit, violation.amount, violation.lease),
+        (terminal.id, DeviceLimit::Requests, 30, 1)
+    );
+    assert_eq!(
+        (session.address.to_string().as_str(), session.age_seconds, session.renewed_seconds_ago),
+        ("198.18.0.0", 10, 10)
+    );
+    world.wait(31_000);
+    let report = authorizer.take_report("a", world.now());
+    assert!(report.violations.is_empty() && report.sessions.is_empty(), "{report:?}");
+}

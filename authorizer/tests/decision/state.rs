@@ -1,0 +1,97 @@
+//! How the feed changes decisions, and what happens without it.
+
+use crate::support::{HOME, World};
+use authorizer::Config;
+use authorizer::decision::Refusal;
+use nodes::api::shapes::{AuthorizationPage, DeviceAuthorization};
+use projector::view::ServiceReason::{self, *};
+
+#[test]
+fn every_reason_of_the_api_ends_a_running_session_under_the_same_name() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let token = world.open(&authorizer, &terminal).unwrap();
+    for reason in [Revoked, Banned, Restricted, HardwareChanged, Suspended, Cancelled, Expired, NoLicense] {
+        let license = Some(terminal.license).filter(|_| reason != NoLicense);
+        world.change(&authorizer, DeviceAuthorization { refusal: Some(reason), license, ..terminal.row() });
+        let refusal = world.check(&authorizer, &token).unwrap_err();
+        assert_eq!((refusal.status(), refusal.reason().into()), (403, serde_json::to_value(reason).unwrap()));
+        assert_eq!(world.renew(&authorizer, &terminal, &token), Err(refusal));
+        world.change(&authorizer, terminal.row());
+        assert!(world.check(&authorizer, &token).is_ok());
+    }
+    let unknown: ServiceReason = serde_json::from_str("\"paused\"").unwrap();
+    world.change(&authorizer, DeviceAuthorization { refusal: Some(unknown), ..terminal.row() });
+    assert_eq!(world.check(&authorizer, &token).unwrap_err().status(), 403);
+}
+
+#[test]
+fn the_current_entitlements_count_and_not_those_in_the_token() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let token = world.open(&authorizer, &terminal).unwrap();
+    let has = |entitlement| authorizer.check(Some(&token), Some(entitlement), HOME, world.now()).is_ok();
+    assert_eq!(["live", "sports", ""].map(has), [true, false, false]);
+    world.change(&authorizer, DeviceAuthorization { plan: Some(1), ..terminal.row() });
+    assert_eq!(["live", "sports", ""].map(has), [true, true, false]);
+}
+
+#[test]
+fn a_terminal_that_was_activated_after_the_last_page_is_served_until_the_feed_knows_better() {
+    for activated_after in [0, 60_000] {
+        let world = World::new();
+        let [first, second] = [(); 2].map(|()| world.authorizer(Config::default(), &[]));
+        world.wait(400);
+        [&first, &second].iter().for_each(|at| at.apply(&world.page(Vec::new()), world.now()));
+        world.wait(activated_after + 100);
+        let terminal = world.terminal(1);
+        let token = world.open(&first, &terminal).unwrap();
+        assert_eq!(world.check(&second, &token).unwrap().plan.entitlements, ["live"]);
+        world.change(&second, DeviceAuthorization { refusal: Some(Suspended), ..terminal.row() });
+        assert_eq!(world.check(&second, &token), Err(Refusal::Device(Suspended)));
+    }
+}
+
+#[test]
+fn a_newer_license_token_overrules_a_suspension_but_no_revocation() {
+    for (reason, is_served) in
+        [(Suspended, true), (Expired, true), (Revoked, false), (Restricted, false), (Banned, false)]
+    {
+        let world = World::new();
+        let terminal = world.terminal(1);
+        let authorizer = world.authorizer(Config::default(), &[]);
+        world.change(&authorizer, DeviceAuthorization { refusal: Some(reason), ..terminal.row() });
+        world.wait(5_000);
+        assert_eq!(world.open(&authorizer, &world.with_lease(&terminal, 2)).is_ok(), is_served, "{reason:?}");
+    }
+}
+
+#[test]
+fn a_new_listing_replaces_the_state_only_when_it_is_complete() {
+    let world = World::new();
+    let (kept, lost) = (world.terminal(1), world.terminal(2));
+    let authorizer = world.authorizer(Config::default(), &[&kept, &lost]);
+    let tokens = [&kept, &lost].map(|terminal| world.open(&authorizer, terminal).unwrap());
+    let refusals = || tokens.each_ref().map(|token| world.check(&authorizer, token).err());
+    world.wait(5_000);
+    authorizer.apply(&AuthorizationPage { reset: true, as_of: None, ..world.page(Vec::new()) }, world.now());
+    assert_eq!((refusals(), authorizer.state_age(world.now())), ([None, None], Some(5)));
+    world.change(&authorizer, kept.row());
+    assert_eq!(refusals(), [None, Some(Refusal::Device(NoLicense))]);
+}
+
+#[test]
+fn it_serves_without_the_cluster_up_to_the_configured_age() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    assert_eq!(world.check(&world.empty_authorizer(Config::default()), "a.b.c"), Err(Refusal::NotReady));
+    let authorizer = world.authorizer(Config { max_state_age: 3_600, ..Config::default() }, &[&terminal]);
+    world.wait(3_600_000);
+    let token = world.open(&authorizer, &terminal).unwrap();
+    world.wait(1_000);
+    assert_eq!(world.check(&authorizer, &token), Err(Refusal::StateTooOld));
+    authorizer.apply(&world.page(Vec::new()), world.now());
+    assert!(world.check(&authorizer, &token).is_ok());
+}

@@ -1,0 +1,97 @@
+//! Usage reports over the API, and the service rules as released command lines see them.
+
+use crate::support::device::Device;
+use crate::support::served::{Served, served, token_of};
+use events::ids::DeviceId;
+use events::vocabulary::LevelRaised;
+use nodes::api::shapes::{Done, ScenariosInForce};
+use nodes::config::AccessRole;
+use projector::Projector;
+use projector::scenario::shipped;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+
+async fn at_level_12() -> Served {
+    let served = served().await;
+    served.members.core(1).proposer().propose_events(&[LevelRaised { level: 12 }.into()]).await.unwrap();
+    served
+}
+
+async fn report(served: &Served, body: &Value) -> (StatusCode, Value) {
+    let request = served.http.post(format!("{}/v1/authorizer/usage", served.url)).json(body);
+    let response = request.bearer_auth(token_of(AccessRole::Authorizer)).send().await.unwrap();
+    (response.status(), response.json().await.unwrap())
+}
+
+fn flood(device: DeviceId, violations: usize) -> Value {
+    let violation = json!({ "device": device, "limit": "requests", "amount": 5_000, "lease": 1 });
+    json!({ "instance": "edge", "window_seconds": 30, "violations": vec![violation; violations] })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_beyond_the_limits_is_refused_with_the_field() {
+    let (served, device) = (at_level_12().await, Device::new().id());
+    let changed = |field: &str, value: Value| {
+        let mut body = flood(device, 1);
+        body[field] = value;
+        body
+    };
+    for (body, named) in [
+        (flood(device, 3_001), "violations"),
+        (changed("window_seconds", json!(0)), "window_seconds"),
+        (changed("window_seconds", json!(301)), "window_seconds"),
+        (changed("instance", json!("a".repeat(65))), "instance"),
+        (changed("url", json!("/films/1")), "url"),
+    ] {
+        let (status, refusal) = report(&served, &body).await;
+        assert!(status.is_client_error() && refusal.to_string().contains(named), "{status} {refusal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_devices_are_not_logged_and_repeated_reports_use_up_the_budget() {
+    let (served, device) = (at_level_12().await, Device::for_a_year());
+    assert_eq!(report(&served, &flood(device.id(), 10)).await.1["logged"], 0);
+
+    served.members.core(1).proposer().propose_events(&device.life()).await.unwrap();
+    let mut logged = Vec::new();
+    for _ in 0..10 {
+        let (status, receipt) = report(&served, &flood(device.id(), 1_000)).await;
+        assert_eq!(status, StatusCode::OK, "{receipt}");
+        let count = |field: &str| receipt[field].as_u64().unwrap();
+        assert_eq!(count("logged") + count("dropped"), 1_000);
+        logged.push(count("logged"));
+    }
+    // The burst holds about 1,600 entries, and the budget grows by 7 a second.
+    assert!(logged[0] > 0 && logged.iter().sum::<u64>() < 3_000, "{logged:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_command_line_gets_placeholders_and_its_adoptions_keep_the_service_rules() {
+    let mut served = at_level_12().await;
+    let signed = |text: &str| json!({ "text": text, "by": "kim", "reason": "a test" });
+    let _: Done = served.done("/v1/scenarios", &signed(&shipped().text())).await;
+    let projector = served.members.core(1).projector().clone();
+    let service_rules = || {
+        let in_force = |fold: &Projector| fold.scenarios().unwrap().clone();
+        projector.read(in_force).iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
+    };
+    let before = service_rules();
+    assert!(!before.is_empty());
+
+    let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
+    let client = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
+    served.http = client.user_agent("muster/0.1.0").build().unwrap();
+    let read = served.get::<ScenariosInForce>("/v1/scenarios").await.adopted.unwrap().text;
+    assert!(read.contains("[scenario.service-flood]") && !read.contains("\"service_"), "{read}");
+
+    let own = "[scenario.own]\non = \"code_refused\"\ngroup_by = \"source\"\ncapacity = 5\n\
+               leak_every = \"2h\"\nraises = \"code_bruteforce\"\n";
+    let added: Done = served.done("/v1/scenarios", &signed(&format!("{read}\n{own}"))).await;
+    assert!(added.warning.is_none() && service_rules() == before);
+    let edited = read.replace("a request limit that is too low", "a limit that is too low");
+    let (_, refusal) = served.refused("/v1/scenarios", &signed(&edited)).await;
+    assert!(refusal.message.contains("can change the scenario service-flood"), "{}", refusal.message);
+    let replaced: Done = served.done("/v1/scenarios", &signed(own)).await;
+    assert!(replaced.warning.unwrap().contains("service-flood") && service_rules() == before);
+}
