@@ -43,18 +43,8 @@ fn may_import(member: &str) -> &'static [&'static str] {
             "simulation",
             "control",
         ],
-        "ops" => &[
-            "events",
-            "fileio",
-            "projector",
-            "nodes",
-            "edge-agent",
-            "provisioning",
-            "simulation",
-            "control",
-            "authorizer",
-            "testbed",
-        ],
+        // All but itself and `tests`.
+        "ops" => &CRATES[..CRATES.len() - 2],
         "tests" => &[
             "events",
             "projector",

@@ -31,6 +31,8 @@ pub(super) struct Session {
     pub app: u8,
     /// A keyed hash of the last access token whose signature was verified, so that it is verified only once.
     pub token: u64,
+    /// The same of the token before it, which a player goes on using for the URLs that it has already.
+    pub previous_token: u64,
     pub lease: u32,
     /// When that token was issued.
     pub renewed: u32,
@@ -55,7 +57,7 @@ pub(super) struct Violations {
 
 impl Activity {
     pub(super) fn has_verified(&self, token: u64) -> bool {
-        self.sessions.iter().any(|session| session.token == token)
+        self.sessions.iter().any(|session| session.token == token || session.previous_token == token)
     }
 
     /// Records the use of a session. An unknown one needs a free place, or that of a session that is idle or whose license
@@ -72,8 +74,10 @@ impl Activity {
         };
         if let Some((at, known)) = of_app().find(|(_, known)| known.id == session.id) {
             // Requests with the previous token may still arrive after a renewal.
-            let latest = if session.renewed >= known.renewed { session } else { *known };
-            self.sessions[at] = Session { used: now, network: session.network, ..latest };
+            let (latest, other) =
+                if session.renewed >= known.renewed { (session, *known) } else { (*known, session) };
+            let previous_token = if other.token == latest.token { known.previous_token } else { other.token };
+            self.sessions[at] = Session { used: now, network: session.network, previous_token, ..latest };
         } else if of_app().count() < limit.per_app as usize {
             self.sessions.reserve_exact(1);
             self.sessions.push(session);
@@ -115,5 +119,23 @@ impl Activity {
             .map(|known| in_use_at(known.first))
             .max()
             .map_or(0, |count| u32::try_from(count).unwrap_or(u32::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tokens_before_and_after_a_renewal_are_verified_once() {
+        let (mut activity, network) = (Activity::default(), Network::of([192, 0, 2, 1].into()));
+        for token in [1, 2, 3, 3, 2, 3] {
+            let renewed = 100 * u32::try_from(token).expect("a small number");
+            let (id, previous_token) = (SessionId(7), token);
+            let session =
+                Session { id, app: 0, token, previous_token, lease: 1, renewed, used: 400, network };
+            assert!(activity.admit(session, SessionLimit::default(), 0));
+        }
+        assert_eq!([1, 2, 3].map(|token| activity.has_verified(token)), [false, true, true]);
     }
 }

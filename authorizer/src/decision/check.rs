@@ -51,8 +51,16 @@ impl Authorizer {
             return Err(Refusal::TokenSuperseded);
         }
         let (app, network) = (self.app_number(&app)?, Network::of(client));
-        let session =
-            Session { id: sid, app, token: fingerprint, lease, renewed: iat, used: seconds(now), network };
+        let session = Session {
+            id: sid,
+            app,
+            token: fingerprint,
+            previous_token: fingerprint,
+            lease,
+            renewed: iat,
+            used: seconds(now),
+            network,
+        };
         let activity = shard.entry(id).or_default().activity.get_or_insert_default();
         self.admit(activity, session, standing.min_lease)?;
         activity.use_network(network, seconds(now), self.config.limits.networks.per_device);

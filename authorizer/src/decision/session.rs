@@ -202,7 +202,16 @@ impl Authorizer {
         };
         let access_token = claims.sign(keys).ok_or(Refusal::Busy)?;
         let (app, token) = (self.app_number(&claims.app)?, self.hasher.hash_one(access_token.as_str()));
-        let session = Session { id: claims.sid, app, token, lease, renewed: issued, used: issued, network };
+        let session = Session {
+            id: claims.sid,
+            app,
+            token,
+            previous_token: token,
+            lease,
+            renewed: issued,
+            used: issued,
+            network,
+        };
         let mut shard = self.devices.shard_of(&device);
         self.admit(
             shard.entry(device).or_default().activity.get_or_insert_default(),

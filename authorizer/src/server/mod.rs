@@ -109,7 +109,12 @@ fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
 
 async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: CancellationToken) {
     let mut pause = RETRY_FIRST;
-    while let Some(stepped) = stopping.run_until_cancelled(follower.step()).await {
+    while let Some(mut stepped) = stopping.run_until_cancelled(follower.step()).await {
+        // A node cuts a waiting request short when its login is revoked. The next answer has the reason.
+        if stepped.is_err() && shared.problem.lock().is_none() {
+            let Some(again) = stopping.run_until_cancelled(follower.step()).await else { break };
+            stepped = again;
+        }
         let is_current = matches!(stepped, Ok(true));
         let problem = stepped.err().map(|error| format!("{error:#}").replace('\n', " "));
         let before = std::mem::replace(&mut *shared.problem.lock(), problem.clone());
@@ -193,6 +198,8 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, stoppin
         .header_read_timeout(IDLE_TIMEOUT)
         .max_buf_size(HEADER_BYTES_MAX)
         .title_case_headers(true)
+        // Responses are small, so one plain write is cheaper than a vectored one.
+        .writev(false)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     if stopping.run_until_cancelled(connection.as_mut()).await.is_none() {

@@ -24,7 +24,7 @@ pub(super) fn access_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
             headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
         let token = value_of(b"muster_token=", cookies)?;
         let unquoted = token.strip_prefix(b"\"").and_then(|token| token.strip_suffix(b"\""));
-        Some(String::from_utf8_lossy(unquoted.unwrap_or(token)))
+        Some(text(unquoted.unwrap_or(token)))
     };
     bearer_token(headers).or_else(in_url).or_else(in_cookie)
 }
@@ -32,7 +32,12 @@ pub(super) fn access_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
 pub(super) fn bearer_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked(7)?;
     let token = token.trim_ascii();
-    (scheme.eq_ignore_ascii_case(b"bearer ") && !token.is_empty()).then(|| String::from_utf8_lossy(token))
+    (scheme.eq_ignore_ascii_case(b"bearer ") && !token.is_empty()).then(|| text(token))
+}
+
+/// `from_utf8` is several times faster than `from_utf8_lossy` on ASCII.
+fn text(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 fn value_of<'a>(name: &[u8], mut pairs: impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {

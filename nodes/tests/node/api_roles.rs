@@ -188,5 +188,5 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 51, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 53, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -30,7 +30,10 @@ fn a_customer_whose_terminal_was_copied_is_told_to_type_the_code_and_then_needs_
     both_speak(&mut world, &mut honest, &mut copy, 1);
     let case = the_case(&world, &honest);
     assert!(case.way_back.starts_with("the customer types the activation code"), "{case:?}");
-    assert!(case.way_back.contains("`muster case decide --reverse` gives both"), "{case:?}");
+    assert!(
+        case.way_back.contains("`muster case decide --reverse` gives the rights back, also to the copies"),
+        "{case:?}"
+    );
 
     let (decision, by, reason) = (Decision::Upheld, "kim".into(), "seen in two towns".into());
     world.accept(CaseDecided { case: case.case.at(), decision, by, reason });

@@ -258,7 +258,12 @@ fn a_silent_identity_of_a_farm_is_restricted_until_its_terminal_connects() {
 
     world.wait(50 * HOUR);
     let old = leases(&world, &owner);
-    assert!(owner.resume(&mut world) && owner.beat(&mut world) == COMMITTED);
+    (owner.boot, owner.boot_count, owner.number) = (owner.random(), owner.boot_count + 1, 0);
+    let resumption = owner.resumption(&world);
+    let Outcome::Resumed(grant) = owner.introduced(&mut world, resumption) else { panic!("not resumed") };
+    assert_eq!(grant.interval_millis, 2_000, "the customer waits for the first heartbeat");
+    owner.enter(&grant);
+    assert_eq!(owner.beat(&mut world), COMMITTED);
     owner.rekey(&mut world);
     assert_eq!(
         (refusal(&world, &owner), world.flags(), floor(&world, &owner)),

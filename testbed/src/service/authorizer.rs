@@ -2,7 +2,8 @@
 
 use super::http_client;
 use crate::children::{Child, spawn};
-use crate::{ports, wait};
+use crate::ports;
+use crate::wait;
 use anyhow::{Context as _, Result, ensure};
 use control::files::{create_dir, write_public};
 use std::net::SocketAddr;

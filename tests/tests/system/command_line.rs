@@ -4,8 +4,9 @@ use crate::support::{muster, muster_json};
 use std::path::Path;
 use std::time::Duration;
 
-const NOUNS: [&str; 31] = [
+const NOUNS: [&str; 32] = [
     "node",
+    "authorizer",
     "cluster",
     "member",
     "access",

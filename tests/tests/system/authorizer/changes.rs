@@ -18,7 +18,11 @@ async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the
         (format!("source ban home.gate.{device}"), "banned", format!("source unban home.gate.{device}")),
         (format!("license suspend {license}"), "suspended", format!("license resume {license}")),
         (format!("device revoke {device} --yes"), "revoked", format!("device reinstate {device}")),
-        (format!("license cancel {license}"), "cancelled", format!("license renew {license} --days 30")),
+        (
+            format!("license cancel {license} --on now"),
+            "cancelled",
+            format!("license renew {license} --days 30"),
+        ),
     ] {
         site.run(&format!("{change} --reason test"));
         site.expect(&player, &format!("403 {reason}")).await;
@@ -29,7 +33,10 @@ async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the
     }
     let other = site.device(1);
     let of_other: Value = serde_json::from_str(&site.run(&format!("device explain {other} --json"))).unwrap();
-    site.run(&format!("license cancel {} --reason test", of_other["summary"]["license"].as_str().unwrap()));
+    site.run(&format!(
+        "license cancel {} --on now --reason test",
+        of_other["summary"]["license"].as_str().unwrap()
+    ));
     site.expect(&neighbor, "403 cancelled").await;
     site.run(&format!("license transfer {license} --to {other} --reason test"));
     site.expect(&player, "403 no_license").await;
@@ -110,6 +117,6 @@ async fn copies_are_flagged_and_stop_when_the_owner_types_the_code_and_the_token
     assert_eq!(copies[0].get("/check").await.unwrap().to_string(), "403 license_token_superseded");
 
     let data = stage.cluster.data_directory(1).unwrap();
-    let replayed = site.run(&format!("replay at 0s --data {} --device {device}", data.display()));
+    let replayed = site.run(&format!("device explain {device} --data {}", data.display()));
     assert!(replayed.contains("impossible_travel"), "{replayed}");
 }
