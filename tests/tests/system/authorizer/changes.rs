@@ -19,7 +19,7 @@ async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the
         (format!("license suspend {license}"), "suspended", format!("license resume {license}")),
         (format!("device revoke {device} --yes"), "revoked", format!("device reinstate {device}")),
         (
-            format!("license cancel {license} --on now"),
+            format!("license cancel {license} --now"),
             "cancelled",
             format!("license renew {license} --days 30"),
         ),
@@ -34,7 +34,7 @@ async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the
     let other = site.device(1);
     let of_other: Value = serde_json::from_str(&site.run(&format!("device explain {other} --json"))).unwrap();
     site.run(&format!(
-        "license cancel {} --on now --reason test",
+        "license cancel {} --now --reason test",
         of_other["summary"]["license"].as_str().unwrap()
     ));
     site.expect(&neighbor, "403 cancelled").await;
