@@ -42,20 +42,21 @@ pub(crate) enum RedteamCommand {
 
 #[derive(Args)]
 pub(crate) struct ServiceArguments {
-    /// The cases to run (`muster redteam list`) [default: all]
+    /// The cases to run [default: all]
     #[arg(value_name = "NAME")]
     names: Vec<String>,
+    /// List the cases, and run none
+    #[arg(long, conflicts_with = "names")]
+    list: bool,
 }
 
-/// An entry of `muster redteam list`.
+/// An entry of `muster redteam list` or `muster redteam service --list`.
 #[derive(Serialize)]
 struct Listed {
     name: &'static str,
     does: &'static str,
     raises: &'static [FlagKind],
     below: &'static [&'static str],
-    /// The subcommand that runs it.
-    command: &'static str,
 }
 
 #[derive(Args)]
@@ -107,7 +108,11 @@ struct ClusterArguments {
 
 pub(crate) async fn run(global: &Global, command: RedteamCommand) -> Result<()> {
     match command {
-        RedteamCommand::List => global.format().print(&listed(), |attacks| human_list(attacks)),
+        RedteamCommand::List => {
+            let listed =
+                |&Attack { name, does, raises, below, .. }: &Attack| Listed { name, does, raises, below };
+            print_list(global, attacks().iter().map(listed))
+        }
         RedteamCommand::Run(arguments) => play(global, &arguments).await,
         RedteamCommand::Delay(arguments) => measure_delay(global, &arguments).await,
         RedteamCommand::Farms(arguments) => measure_farms(global, &arguments).await,
@@ -151,6 +156,15 @@ async fn measure_farms(global: &Global, &FarmsArguments { farms, seed }: &FarmsA
 }
 
 async fn attack_service(global: &Global, arguments: &ServiceArguments) -> Result<()> {
+    if arguments.list {
+        let listed = |&ServiceCase { name, does, raises, below, .. }: &ServiceCase| Listed {
+            name,
+            does,
+            raises,
+            below,
+        };
+        return print_list(global, service::CASES.iter().map(listed));
+    }
     let cases = arguments.cases()?;
     let progress = |minutes: u32| {
         if minutes.is_multiple_of(5) {
@@ -223,7 +237,7 @@ impl ServiceArguments {
         {
             return Err(coded(
                 USAGE,
-                format!("there is no service case `{name}`: see `muster redteam list`"),
+                format!("there is no service case `{name}`: see `muster redteam service --list`"),
             ));
         }
         let is_wanted =
@@ -232,34 +246,15 @@ impl ServiceArguments {
     }
 }
 
-fn listed() -> Vec<Listed> {
-    let on_cluster = attacks().iter().map(|&Attack { name, does, raises, below, .. }| Listed {
-        name,
-        does,
-        raises,
-        below,
-        command: "run",
-    });
-    let on_service = service::CASES.iter().map(|&ServiceCase { name, does, raises, below, .. }| Listed {
-        name,
-        does,
-        raises,
-        below,
-        command: "service",
-    });
-    on_cluster.chain(on_service).collect()
+fn print_list(global: &Global, attacks: impl Iterator<Item = Listed>) -> Result<()> {
+    global.format().print(&attacks.collect::<Vec<_>>(), |attacks| human_list(attacks))
 }
 
 fn human_list(attacks: &[Listed]) -> String {
-    let mut table = Table::with_head(&["attack", "found as", "command", "what is done"]);
+    let mut table = Table::with_head(&["attack", "found as", "what is done"]);
     for attack in attacks {
         let raises: Vec<_> = attack.raises.iter().map(|kind| kind.as_str()).collect();
-        table.row([
-            attack.name.to_owned(),
-            raises.join(" or "),
-            attack.command.to_owned(),
-            attack.does.to_owned(),
-        ]);
+        table.row([attack.name.to_owned(), raises.join(" or "), attack.does.to_owned()]);
     }
     table.to_string()
 }

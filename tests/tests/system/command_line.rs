@@ -283,3 +283,14 @@ async fn a_link_ends_by_itself_at_sigterm() {
     }
     assert_eq!(link.stop(Duration::from_secs(30)).await.unwrap().code(), Some(0));
 }
+
+#[test]
+fn the_list_of_attacks_has_only_those_that_redteam_run_accepts() {
+    let names = |words: &[&str]| -> Vec<String> {
+        let listed: Vec<serde_json::Value> = serde_json::from_str(&muster(here(), words).stdout).unwrap();
+        listed.iter().map(|attack| attack["name"].as_str().unwrap().to_owned()).collect()
+    };
+    let runnable: Vec<_> = testbed::redteam::attacks().iter().map(|attack| attack.name).collect();
+    assert_eq!(names(&["redteam", "list", "--json"]), runnable);
+    assert!(names(&["redteam", "service", "--list", "--json"]).contains(&"service-flood".to_owned()));
+}
