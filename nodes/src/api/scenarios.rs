@@ -102,10 +102,7 @@ pub(super) async fn adopt(
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
     let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
     let warning = (!kept.is_empty()).then(|| {
-        format!(
-            "these scenarios stay in force; only muster 0.2.0 or later can remove them: {}",
-            kept.join(", ")
-        )
+        format!("these scenarios stay in force; `muster scenario remove` removes them: {}", kept.join(", "))
     });
     Ok(Json(Done { warning, ..done }))
 }
