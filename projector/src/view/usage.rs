@@ -36,6 +36,8 @@ pub struct SessionSeen {
 pub struct SessionSurvey {
     sessions: BTreeMap<(AddressDigest, DeviceId), Surveyed>,
     outdated: Vec<UsageEntry>,
+    /// Copies with a superseded token. They still count for the crowd at their address, so that later ones are found too.
+    stopped_copies: BTreeMap<AddressDigest, BTreeSet<DeviceId>>,
 }
 
 struct Surveyed {
@@ -105,6 +107,7 @@ impl SessionSurvey {
         };
         if state.is_outdated_token(slot, session) {
             self.outdated.extend(due(UsageKind::OutdatedToken));
+            self.stopped_copies.entry(address).or_default().extend(elsewhere.then_some(device));
         } else if !session.refused {
             let entry = match is_silent {
                 // A terminal that was just switched on plays before its first heartbeat.
@@ -128,10 +131,12 @@ impl SessionSurvey {
             by_address.entry(address).or_default().push(session);
         }
         let mut entries = self.outdated;
-        for sessions in by_address.values() {
+        for (address, sessions) in &by_address {
             let here = Silence::by_region(sessions.iter().copied());
             let silent = sessions.iter().filter(|session| session.is_silent).count();
-            let crowd = sessions.iter().filter(|session| session.elsewhere).count();
+            let stopped = self.stopped_copies.get(address).into_iter().flatten();
+            let crowd = sessions.iter().filter(|session| session.elsewhere).count()
+                + stopped.filter(|device| !self.sessions.contains_key(&(**address, **device))).count();
             let is_outage = |region: &str| {
                 let (all, here) = (in_regions[region], here[region]);
                 let (others, silent_others) = (all.devices - here.devices, all.silent - here.silent);

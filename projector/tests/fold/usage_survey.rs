@@ -77,6 +77,19 @@ fn a_crowd_away_from_its_heartbeats_is_logged_once() {
 }
 
 #[test]
+fn copies_that_join_a_stopped_crowd_are_logged() {
+    let (mut world, mut owners, others) = fleet(None);
+    let entries = survey(&world, &playing(&owners[..10], FARM, &others));
+    world.accept(UsageReported { window_seconds: 30, entries, overflow: 0 });
+    owners[..10].iter_mut().for_each(|owner| fetch_token(&mut world, owner));
+    let mut sessions = playing(&owners, FARM, &others);
+    sessions[..10].iter_mut().for_each(|session| session.refused = true);
+    let mut entries = survey(&world, &sessions);
+    entries.retain(|entry| entry.kind == UsageKind::CrowdedAddress);
+    assert_eq!(kinds(&entries), [(UsageKind::CrowdedAddress, 12, true); 2]);
+}
+
+#[test]
 fn silence_counts_unless_an_outage_or_a_recent_start_explains_it() {
     let (mut world, owners, mut others) = fleet(None);
     let sessions = playing(&owners, FARM, &others);

@@ -1,5 +1,5 @@
-//! The scene: honest terminals send heartbeats, attacks run against the cluster and the demo service, the leader
-//! is killed, and then the logs are checked.
+//! `muster dev --once`: legitimate terminals send heartbeats, attacks run against the cluster and the demo service, the
+//! leader is killed, and then the logs are checked.
 
 use super::DevPlan;
 use super::attacks::{Attacks, open_flags, prepare};
