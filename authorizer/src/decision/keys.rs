@@ -59,6 +59,10 @@ impl KeySet {
         &self.keys[0]
     }
 
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.keys.iter().any(|own| own.header == key.header)
+    }
+
     /// The keys that verify now. The next one is among them, since another authorizer may have switched to it already.
     pub(super) fn valid(&self, now: Timestamp) -> impl Iterator<Item = &Key> {
         self.keys.iter().filter(move |key| key.until.is_none_or(|until| now < until))

@@ -84,7 +84,15 @@ impl Authorizer {
     }
 
     pub fn set_keys(&self, keys: KeySet) {
-        *self.keys.write() = Some(Arc::new(keys));
+        let keys = Arc::new(keys);
+        let replaced = self.keys.write().replace(keys.clone());
+        // Tokens of a revoked key cannot be renewed, so their sessions must not keep new ones out.
+        if replaced.is_some_and(|replaced| !keys.contains(replaced.current())) {
+            for mut shard in self.devices.shards() {
+                let activities = shard.values_mut().filter_map(|device| device.activity.as_mut());
+                activities.for_each(|activity| activity.sessions.clear());
+            }
+        }
     }
 
     /// The keys, once they were fetched or read from the cache.

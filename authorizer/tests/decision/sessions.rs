@@ -146,6 +146,26 @@ fn keys_rotate_without_a_refusal_also_while_one_authorizer_lags() {
 }
 
 #[test]
+fn sessions_of_a_revoked_key_free_their_slots() {
+    let world = World::new();
+    let terminal = world.terminal(1);
+    let authorizer = world.authorizer(Config::default(), &[&terminal]);
+    let tokens = [(); 2].map(|()| world.open(&authorizer, &terminal).unwrap());
+    let previous = vec![(0, world.now().plus_millis(3_600_000))];
+    let rotated = AuthorizerKeyNumbers { current: 1, next: 2, rotated: 9, previous };
+    authorizer.set_keys(KeySet::new(&world.keys(&rotated)).unwrap());
+    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::TooManySessions));
+
+    let revoked = AuthorizerKeyNumbers { current: 3, next: 4, rotated: 10, previous: Vec::new() };
+    authorizer.set_keys(KeySet::new(&world.keys(&revoked)).unwrap());
+    for token in tokens {
+        let request = world.request(&authorizer, &terminal, Some(&token));
+        assert!(world.post(&authorizer, &request, HOME).is_ok());
+    }
+    assert_eq!(world.open(&authorizer, &terminal), Err(Refusal::TooManySessions));
+}
+
+#[test]
 fn arbitrary_input_is_refused() {
     let world = World::new();
     let authorizer = world.authorizer(Config::default(), &[]);

@@ -8,13 +8,14 @@ http:
     muster:
       rule: PathPrefix(`/muster/`)
       service: authorizer
-    # Traefik matches a path without decoding %2F, but many services decode it. Such paths get status 404.
+    # Traefik matches a path without decoding %2F, but many services decode it. Some also read a backslash as a slash,
+    # or remove `;parameters` from each segment. Such paths get status 404.
     sports:
-      rule: PathPrefix(`/sports/`) && !PathRegexp(`(?i)%2f|%5c`)
+      rule: PathPrefix(`/sports/`) && !PathRegexp(`(?i)%2f|%5c|;.*/|/\.\.;`)
       middlewares: [muster-sports]
       service: site
     site:
-      rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c`)
+      rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c|;.*/|/\.\.;`)
       priority: 1
       middlewares: [muster]
       service: site

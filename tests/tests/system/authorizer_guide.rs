@@ -198,6 +198,10 @@ impl Site {
         for path in ["/check/../muster/jwks.json", "/muster/%2e%2e/metrics", "/paid/..%2Fpublic/"] {
             assert_eq!(self.request(path, "").status, 400, "{path}");
         }
+        for path in ["/paid;x/a", "/public/%2e%2e;x/paid/a", "/public/..;", "/public/..%5cpaid/a"] {
+            assert_eq!(self.request(path, "").status, 400, "{path}");
+        }
+        assert_eq!(self.request("/public/a;session=1?next=/a;b/c", "").status, 200);
         assert_eq!(self.request("/_muster/check", TOKEN).status, 404);
     }
 
@@ -224,11 +228,20 @@ impl Site {
         requests.find(|it| it.status != 200).unwrap().assert_refused(429, "rate_limited");
     }
 
-    fn outages_give_503(&mut self, authorizer: &str) {
+    /// `healthy` is another authorizer, which accepts an older state.
+    fn outages_give_503(&mut self, authorizer: &str, healthy: &str) {
         self.shell.run("kill '%?node.toml'");
         self.shell.run(&format!("while curl -fs http://{authorizer}/health/ready; do sleep 0.2; done"));
         self.request("/vod/film.mp4", TOKEN).assert_refused(503, "state_too_old");
-        self.shell.run("kill '%?second/authorizer.toml' && wait '%?second/authorizer.toml'");
+        self.shell.run(&format!(
+            "kill '%?second-nginx' && wait '%?second-nginx'
+            sed -i '/server {authorizer}/{{p; s/{authorizer}/{healthy}/}}' second/muster-http.conf
+            nginx -p \"$PWD/second\" -c nginx.conf -g 'daemon off;' >second-nginx.log 2>&1 &
+            until curl -fs http://{}/public/; do sleep 0.1; done",
+            self.address
+        ));
+        assert_eq!([(); 4].map(|()| self.request("/muster/nonce", "-X POST").status), [200; 4]);
+        self.shell.run("for it in second edge; do kill \"%?$it/authorizer.toml\" && wait \"%?$it/authorizer.toml\"; done");
         self.request("/vod/film.mp4", TOKEN).assert_refused(503, "unavailable");
         self.request("/muster/nonce", "-X POST").assert_refused(503, "unavailable");
         assert_eq!(self.request("/public/still", "").status, 200);
@@ -309,5 +322,5 @@ fn the_guide_protects_an_nginx_site_and_its_snippets_survive_common_settings() {
     site.shell.run(&add_rules.replace(" --reason ", " --blind --reason "));
     assert_eq!(site.shell.run(LIST_SERVICE_RULES), shipped);
 
-    site.outages_give_503(second_authorizer);
+    site.outages_give_503(second_authorizer, authorizer);
 }
