@@ -67,12 +67,12 @@ impl Context {
         Ok(context)
     }
 
-    /// Adds a node's URL to the file, and leaves the rest unchanged.
-    pub fn add_api(path: &Path, url: String) -> Result<()> {
+    /// Changes the file. Its paths stay as they are written.
+    pub fn edit(path: &Path, change: impl FnOnce(&mut Context)) -> Result<()> {
         let text = read_text(path)?;
         let mut context: Context =
             json::read(&text).with_context(|| format!("{} is no context", path.display()))?;
-        context.apis.push(url);
+        change(&mut context);
         context.save(path)
     }
 

@@ -136,6 +136,15 @@ def check_ticket():
     assert unhex(part["answer"]) == bytes([VERSION, TICKET]) + ticket
 
 
+def check_restore_notice() -> None:
+    part = ALL["restore_notice"]
+    assert unhex(part["hello"]) == up_header(HELLO, suite=0x86, epoch=part["known_generation"], sequence=1)
+    answer = unhex(part["answer"])
+    assert answer[:6] == bytes([VERSION, TICKET]) + u32(part["generation"])
+    signed = b"muster v1 restore notice\0" + CLUSTER + u32(part["generation"])
+    check_signature(unhex(ALL["cluster"]["public"]["checkpoint_key"]), signed, answer[54:])
+
+
 def activation_body(fields):
     code = fields["code"]
     body = b"\x01" + code.replace("-", "")[:20].encode() if code else bytes(21)
@@ -331,6 +340,7 @@ def check_nodes():
 def main():
     check_identity()
     check_ticket()
+    check_restore_notice()
     epochs = ALL["epochs"]
     secret = check_activated(ALL["activation"], ALL["activation_answer"], epochs["activated"])
     check_activated(ALL["rekey"], ALL["rekey_answer"], epochs["rekeyed"])

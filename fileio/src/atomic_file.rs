@@ -49,6 +49,7 @@ impl NewFile {
         }
         let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         let new = NewFile { file, temporary, path: path.to_owned(), is_renamed: false };
+        crate::owner::preserve(&new.file, path);
         // The umask may have removed rights that the file's readers need.
         if new.file.metadata()?.mode() & mode != mode {
             new.file.set_permissions(Permissions::from_mode(mode))?;

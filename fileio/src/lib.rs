@@ -10,5 +10,6 @@
 //! tests cut the power between any two steps.
 
 pub mod atomic_file;
+pub mod owner;
 pub mod text_file;
 pub mod toml_text;

@@ -238,7 +238,7 @@ impl Writer {
         let mut write =
             |page| encode(&Record { cluster, received, page }, &mut out).map(|length| bytes += length);
         self.authorizer.export(&mut write)?;
-        write(AuthorizationPage { cursor: page.cursor, as_of: page.as_of, ..AuthorizationPage::default() })?;
+        write(AuthorizationPage { reset: false, plans: Vec::new(), devices: Vec::new(), ..page })?;
         out.into_inner()?.sync_all()?;
         new.replace()?;
         Ok(Log {

@@ -6,7 +6,7 @@ use events::ids::{DeviceId, LicenseId};
 use events::time::Timestamp;
 use nodes::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use projector::view::ServiceReason;
+use projector::view::{LostPeriod, ServiceReason};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +23,7 @@ pub(super) struct DeviceTable {
     as_of: AtomicU64,
     /// A listing of all devices is in progress.
     is_listing: Mutex<bool>,
+    lost_periods: RwLock<Vec<LostPeriod>>,
 }
 
 #[derive(Default)]
@@ -85,6 +86,7 @@ impl Default for DeviceTable {
             plans: RwLock::default(),
             as_of: AtomicU64::new(0),
             is_listing: Mutex::new(false),
+            lost_periods: RwLock::default(),
         }
     }
 }
@@ -110,6 +112,7 @@ impl DeviceTable {
     /// During a listing of all devices, the earlier state still answers for those that it has not reached.
     pub(super) fn apply(&self, page: &AuthorizationPage) {
         let mut is_listing = self.is_listing.lock();
+        self.lost_periods.write().clone_from(&page.lost_periods);
         if page.reset {
             *is_listing = true;
             self.shards()
@@ -186,7 +189,7 @@ impl DeviceTable {
     ///
     /// The cluster issues a license token only for an active license. So a token that is newer than the table overrules what
     /// the table says about the license, and a terminal that was activated a moment ago is served at once. It never overrules
-    /// a restriction of the device itself.
+    /// a restriction of the device itself. A token from a period that a restore has lost proves an activation or a renewal.
     pub(super) fn standing(&self, device: Option<&Device>, token: Licensed) -> Result<Standing, Refusal> {
         let unknown = Device::default();
         let device = device.unwrap_or(&unknown);
@@ -203,9 +206,21 @@ impl DeviceTable {
                     min_lease: device.min_lease_to_open,
                 })
             }
-            Some(reason) if !is_newer || !concerns_license(reason) => Err(Refusal::Device(reason)),
+            Some(reason)
+                if !concerns_license(reason)
+                    || !is_newer && !self.is_lost(token, reason, is_same_license) =>
+            {
+                Err(Refusal::Device(reason))
+            }
             None | Some(_) => Ok(Standing { plan: None, may_open: true, may_continue: true, min_lease: 0 }),
         }
+    }
+
+    fn is_lost(&self, token: Licensed, reason: ServiceReason, is_same_license: bool) -> bool {
+        let was_issued_in =
+            |lost: &LostPeriod| lost.after < token.as_of.plus_millis(999) && token.as_of < lost.until;
+        (!is_same_license || reason == ServiceReason::Expired)
+            && self.lost_periods.read().iter().any(was_issued_in)
     }
 }
 

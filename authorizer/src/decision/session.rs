@@ -175,12 +175,14 @@ impl Authorizer {
         let lease = u32::try_from(license.lease_counter).unwrap_or(u32::MAX);
         let licensed = Licensed { license: license.license, lease, as_of: license.issued_at };
         // Read first, so that the token never claims newer knowledge than the decision had.
-        let as_of = self.devices.as_of().max(license.issued_at);
+        let table_as_of = self.devices.as_of();
         let standing = self.devices.standing(self.devices.shard_of(&device).get(&device), licensed)?;
         if !standing.may_open {
             self.superseded.add(device, network, lease);
             return Err(Refusal::LicenseTokenSuperseded);
         }
+        let as_of =
+            if standing.plan.is_some() { table_as_of.max(license.issued_at) } else { license.issued_at };
         let AuthorizedPlan { name: plan, entitlements } = match standing.plan {
             Some(plan) => (*plan).clone(),
             None => AuthorizedPlan { name: license.plan, entitlements: license.entitlements },

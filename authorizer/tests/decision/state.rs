@@ -4,6 +4,7 @@ use crate::support::{HOME, World};
 use authorizer::Config;
 use authorizer::decision::Refusal;
 use nodes::api::shapes::{AuthorizationPage, DeviceAuthorization};
+use projector::view::LostPeriod;
 use projector::view::ServiceReason::{self, *};
 
 #[test]
@@ -80,6 +81,33 @@ fn a_new_listing_replaces_the_state_only_when_it_is_complete() {
     assert_eq!((refusals(), authorizer.state_age(world.now())), ([None, None], Some(5)));
     world.change(&authorizer, kept.row());
     assert_eq!(refusals(), [None, Some(Refusal::Device(NoLicense))]);
+}
+
+#[test]
+fn a_terminal_whose_activation_a_restore_has_lost_plays_until_its_token_expires_or_it_is_revoked() {
+    let world = World::new();
+    let cancelled_before = world.terminal(1);
+    world.wait(60_000);
+    let after = world.now();
+    world.wait(60_000);
+    let [lost, revoked] = [2, 3].map(|number| world.terminal(number));
+    world.wait(60_000);
+    let lost_periods = vec![LostPeriod { after, until: world.now() }];
+    let authorizer = world.authorizer(Config::default(), &[]);
+    let revocation = DeviceAuthorization { refusal: Some(Revoked), license: None, ..revoked.row() };
+    let follow_feed = |millis| {
+        world.wait(millis);
+        let page = world.page(vec![revocation]);
+        authorizer.apply(&AuthorizationPage { lost_periods: lost_periods.clone(), ..page }, world.now());
+    };
+    follow_feed(1_000);
+    let token = world.open(&authorizer, &lost).unwrap();
+    follow_feed(5_000);
+    assert_eq!(world.check(&authorizer, &token).unwrap().plan.entitlements, ["live"]);
+    assert_eq!(world.open(&authorizer, &cancelled_before), Err(Refusal::Device(NoLicense)));
+    assert_eq!(world.open(&authorizer, &revoked), Err(Refusal::Device(Revoked)));
+    follow_feed(72 * 3_600_000);
+    assert_eq!(world.open(&authorizer, &lost), Err(Refusal::LicenseTokenExpired));
 }
 
 #[test]

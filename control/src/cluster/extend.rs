@@ -14,6 +14,7 @@ use nodes::storage::birth::BirthFile;
 use nodes::storage::disk::OsDisk;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use toml::Value;
@@ -23,7 +24,7 @@ use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
 const GENERATION: Generation = 1;
 
 /// The file with the highest node id that was ever given. The nodes' folders may have been moved away.
-const LAST_ID_FILE: &str = "last-node-id";
+pub(super) const LAST_ID_FILE: &str = "last-node-id";
 
 /// One more node.
 #[derive(Clone)]
@@ -82,7 +83,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     };
     let mut description = ClusterDescription::load(wanted.dir, &like)?;
     description.learn(&place.region, &wanted.places, !wanted.learner)?;
-    let text = config_text(&read_text(wanted.like)?, &place)
+    let text = config_text(&read_text(wanted.like)?, host_of(&like.own_member().address), &place)
         .and_then(|text| description.apply_to(&text, &place.region))
         .with_context(|| format!("{} as a model", wanted.like.display()))?;
 
@@ -109,7 +110,7 @@ pub fn extend(wanted: &Extension<'_>, entropy: &dyn Entropy, this_year: i32) -> 
     let nats_configs = nats_configs.transpose()?.unwrap_or_default();
     let changed = description.change_others(wanted.dir, node)?;
     description.save(wanted.dir)?;
-    Context::add_api(&wanted.dir.join("context.json"), url)?;
+    Context::edit(&wanted.dir.join("context.json"), |context| context.apis.push(url))?;
     Ok(ExtensionFiles {
         config: own.join("node.toml"),
         nats_configs,
@@ -189,7 +190,7 @@ fn write_birth_file(cluster: ClusterId, node: NodeId, own: &Path, entropy: &dyn 
 }
 
 /// The highest id in the folder or the model's configuration.
-fn last_id(dir: &Path, like: &NodeConfig) -> NodeId {
+pub(super) fn last_id(dir: &Path, like: &NodeConfig) -> NodeId {
     let noted = std::fs::read_to_string(dir.join(LAST_ID_FILE)).ok();
     let noted = noted.and_then(|text| text.trim().parse::<NodeId>().ok());
     let laid_out = node_configs(dir).into_keys();
@@ -209,7 +210,7 @@ fn first_port(like: &NodeConfig, own: u16) -> u16 {
 }
 
 /// The model's text with the new node's values. The rest stays, with the operator's comments.
-fn config_text(like: &str, place: &NodeLocation<'_>) -> Result<String> {
+fn config_text(like: &str, model_host: &str, place: &NodeLocation<'_>) -> Result<String> {
     let mut text: DocumentMut = like.parse()?;
     let name = format!("node-{}", place.node);
     text["node"] = value(i64::try_from(place.node)?);
@@ -217,9 +218,15 @@ fn config_text(like: &str, place: &NodeLocation<'_>) -> Result<String> {
     text["region"] = value(place.region.as_str());
     text["data_directory"] = value(DATA_FOLDER);
     for (table, port) in [("peers", place.peers_port), ("api", place.api_port)] {
-        let listen = text[table]["listen"].as_str().unwrap_or("0.0.0.0:0");
-        let listen = format!("{}:{port}", host_of(listen));
-        text[table]["listen"] = value(listen);
+        let host = match host_of(text[table]["listen"].as_str().unwrap_or("0.0.0.0:0")) {
+            host if host != model_host || host == place.host => host,
+            // The model listens on its own address, which another host does not have.
+            _ if format!("{}:0", place.host).parse::<SocketAddr>().is_ok() => place.host,
+            host if host.starts_with('[') => "[::]",
+            _ if place.host == "localhost" => "127.0.0.1",
+            _ => "0.0.0.0",
+        };
+        text[table]["listen"] = value(format!("{host}:{port}"));
         text[table]["certificate"] = value("node.pem");
         text[table]["key"] = value("node.key");
     }
@@ -345,5 +352,6 @@ mod tests {
             (6, 7001),
             "another host begins with the first port"
         );
+        assert!(next.peers.listen.ip().is_unspecified(), "it cannot listen on the model's address");
     }
 }

@@ -22,8 +22,10 @@ mod init;
 mod nats_servers;
 mod node_config;
 pub mod regions;
+mod replace;
 
 pub use certify::{enrol, renew_authorities, renew_certificate, renew_nats_certificate};
 pub use description::{RegionAdditions, node_configs};
 pub use extend::{Extension, ExtensionFiles, extend};
 pub use init::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
+pub use replace::{Replacement, replace};

@@ -18,6 +18,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         Event::SecretsRewrapped(event) => event.devices.iter().map(|rewrapped| rewrapped.device).collect(),
         Event::UnitsLabelled(event) => event.labels.iter().map(|unit| unit.device).collect(),
         Event::DeviceActivated(event) => vec![event.device],
+        Event::ActivationLost(event) => vec![event.device],
         Event::SessionResumed(event) => vec![event.device],
         Event::HeartbeatObserved(event) => vec![event.device],
         Event::SpoolDrained(event) => vec![event.heartbeat.device],

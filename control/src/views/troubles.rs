@@ -118,6 +118,14 @@ impl Survey {
                 }
             }
         }
+        if found.iter().any(|one| one.trouble.code == troubles::RESTORE_WAITS.code) {
+            // Members that were not restored see only the effects.
+            let effects = [&troubles::NO_LEADER, &troubles::NO_QUORUM, &troubles::LOG_STANDS_STILL];
+            let worst = found.iter().map(|one| one.trouble.severity).max().unwrap_or(Severity::Outage);
+            found.retain(|one| effects.iter().all(|effect| one.trouble.code != effect.code));
+            let waiting = found.iter_mut().filter(|one| one.trouble.code == troubles::RESTORE_WAITS.code);
+            waiting.for_each(|one| one.trouble.severity = worst);
+        }
         found.sort_by_key(|one| (Reverse(one.trouble.severity), position(&one.trouble.code)));
         found
     }

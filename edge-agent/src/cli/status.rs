@@ -95,7 +95,9 @@ fn describe(status: &Status) -> String {
             if case.until == Timestamp::ZERO { String::new() } else { format!(", until {}", case.until) };
         text += &format!("case        {}{end}: {}\n", case.number, case.reason);
     }
-    if state.code_asked {
+    if state.activation_lost {
+        text += "code        asked for: the cluster was restored from a backup, and has lost the activation (`muster-agent activate`)\n";
+    } else if state.code_asked {
         text += "code        asked for: the activation code shows whose terminal this is (`muster-agent activate`)\n";
     }
     if state.activation_pending {

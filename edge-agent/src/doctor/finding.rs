@@ -80,6 +80,7 @@ findings! {
     AgentRunning = "AGENT_RUNNING", Fine, "";
     AgentNotRunning = "AGENT_NOT_RUNNING", Warning, "start it: systemctl start muster-agent, or /etc/init.d/S80muster-agent start";
     NotActivated = "NOT_ACTIVATED", Warning, "redeem an activation code: sudo -u muster muster-agent activate < code.txt";
+    ActivationLost = "ACTIVATION_LOST", Problem, "enter the activation code again before the license token expires: sudo -u muster muster-agent activate < code.txt";
     ActivationPending = "ACTIVATION_PENDING", Warning, "a sealed activation waits for its answer: bring the terminal online and let the agent run";
     RestrictedByCluster = "RESTRICTED_BY_CLUSTER", Problem, "the cluster restricted this terminal: ask its operator (`muster device explain`)";
     ClockRight = "CLOCK_RIGHT", Fine, "";

@@ -2,9 +2,9 @@
 //! and A/B slots must not contain agent state).
 
 use super::finding::FindingCode::{
-    ActivationPending, AgentNotRunning, AgentRunning, NotActivated, RestrictedByCluster, StateCopied,
-    StateDamaged, StateFull, StateInImage, StateInSlot, StateLost, StateNone, StateOtherDevice, StateRead,
-    StateReadOnly, StateUnreadable, StateVolatile,
+    ActivationLost, ActivationPending, AgentNotRunning, AgentRunning, NotActivated, RestrictedByCluster,
+    StateCopied, StateDamaged, StateFull, StateInImage, StateInSlot, StateLost, StateNone, StateOtherDevice,
+    StateRead, StateReadOnly, StateUnreadable, StateVolatile,
 };
 use super::finding::{FindingCode, Report};
 use super::mounts::{Mount, is_slot_name};
@@ -81,7 +81,12 @@ fn read(folder: &Path, report: &mut Report) -> Option<StateSummary> {
 fn tell(state: &StateSummary, report: &mut Report) {
     let epoch = state.epoch.map_or_else(|| "no epoch".to_owned(), |epoch| format!("epoch {epoch}"));
     report.add(StateRead, format!("{}, boots: {}, {epoch}", state.device, state.boot_count));
-    if state.activation_pending {
+    if state.activation_lost {
+        report.add(
+            ActivationLost,
+            "the cluster was restored from a backup that is older than this terminal's activation",
+        );
+    } else if state.activation_pending {
         report.add(ActivationPending, "sealed, on flash");
     } else if state.epoch.is_none() {
         report.add(NotActivated, "there is no session");

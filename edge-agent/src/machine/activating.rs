@@ -188,7 +188,10 @@ impl Activating {
                 renew(wait, core, world)
             }
             RejectionReason::EpochStale => self.outlived(core, world),
-            RejectionReason::RateExceeded if may_wait(core) => plan::rekey_later(core, world),
+            RejectionReason::RateExceeded if may_wait(core) => {
+                core.settle_restore();
+                plan::rekey_later(core, world)
+            }
             RejectionReason::RateExceeded
             | RejectionReason::ReplySubject
             | RejectionReason::Oversized
@@ -242,6 +245,9 @@ fn final_refusal(reason: RejectionReason, has_code: bool, core: &mut Core, world
         core.parts_were_told();
     }
     core.refusals = Refusals::default();
+    if !has_code && core.settle_restore() && reason == RejectionReason::NotLicensed {
+        core.lose_activation();
+    }
     if has_code {
         core.events.push_back(AgentEvent::ActivationRefused { reason });
     } else {

@@ -7,6 +7,7 @@ use super::exchange::Exchange;
 use super::known_time::KnownTime;
 use super::now::Now;
 use super::proving::Proving;
+use super::restore::PendingRestore;
 use super::saved::SavedState;
 use super::settings::Settings;
 use super::spooling::SpoolTimers;
@@ -60,6 +61,7 @@ pub(super) struct Core {
     pub rekey_directive: DirectiveId,
     /// Whether this boot already tried a re-key without any session.
     pub rekey_tried_blank: bool,
+    pub restore: Option<PendingRestore>,
     pub proving: Proving,
     /// Consecutive short-lived epochs.
     pub young_deaths: u32,
@@ -134,6 +136,7 @@ impl Core {
             rekey_tickets: 0,
             rekey_directive: DirectiveId::default(),
             rekey_tried_blank: false,
+            restore: None,
             proving: Proving::default(),
             young_deaths: 0,
             heartbeats: 0,
@@ -191,7 +194,10 @@ impl Core {
     ) -> Option<RejectionReason> {
         let refusal = Refusal::parse(bytes).ok()?;
         self.events.push_back(AgentEvent::Hinted { kind: exchange.kind, reason: refusal.reason });
-        let longest = self.rest_after(refusal.reason);
+        // A heartbeat in an epoch that a restore has lost must lead to a hello soon.
+        let is_about_epoch =
+            exchange.kind == TransmitKind::Heartbeat && refusal.reason == RejectionReason::NotAuthentic;
+        let longest = if is_about_epoch { self.rest_longest() } else { self.rest_after(refusal.reason) };
         let retry_after = u64::from(refusal.retry_after_millis);
         exchange.back_off(retry_after, longest, world.now, &self.settings, world.rng);
         Some(refusal.reason)

@@ -3,7 +3,7 @@
 use super::UpdateEvent;
 use bytes::Bytes;
 use events::envelope::HeartbeatStatus;
-use events::ids::{BootId, Epoch, LogIndex, Sequence};
+use events::ids::{BootId, Epoch, Generation, LogIndex, Sequence};
 use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -89,6 +89,10 @@ pub enum AgentEvent {
     CodeNeeded,
     /// Other terminals use this identity. The customer proves with the activation code that this one belongs to him.
     CodeAsked,
+    /// The cluster has signed that it was restored from a backup.
+    ClusterRestored {
+        generation: Generation,
+    },
     /// The cluster granted an epoch, and it is on flash.
     Granted {
         epoch: Epoch,

@@ -1,5 +1,5 @@
 //! Awaiting a ticket (protocol.md rule 1). An agent cannot check a ticket, so it passes the ticket on and trusts
-//! nothing in it.
+//! nothing in it, unless a signed notice vouches for its generation.
 
 use super::activating::Activating;
 use super::core::{Core, World};
@@ -7,7 +7,7 @@ use super::effects::{RequestId, TransmitKind};
 use super::exchange::Exchange;
 use super::phase::Phase;
 use super::resuming::Resuming;
-use events::envelope::ticket::{Ticket, encode_hello};
+use events::envelope::{RestoreNotice, Ticket};
 use events::license::ActivationCode;
 
 /// What the ticket is for.
@@ -30,7 +30,7 @@ pub(super) struct Hello {
 
 impl Hello {
     pub fn start(purpose: Purpose, core: &mut Core, delay: u64, world: &mut World<'_>) -> Self {
-        let bytes = encode_hello(core.saved.device);
+        let bytes = core.hello();
         let mut exchange = core.exchange(TransmitKind::Hello, bytes, delay, world.now);
         core.transmit(&mut exchange, world);
         Hello { purpose, exchange }
@@ -54,7 +54,10 @@ impl Hello {
         if request != self.exchange.request {
             return Phase::Hello(self);
         }
-        if let Ok(ticket) = Ticket::parse_answer(bytes) {
+        if let Some((ticket, notice)) = RestoreNotice::parse_answer(bytes) {
+            if let Some(notice) = notice {
+                core.take_restore_notice(&notice, &ticket, world);
+            }
             return self.use_ticket(&ticket, core, world);
         }
         let _hint = core.hint(bytes, &mut self.exchange, world);

@@ -43,6 +43,7 @@ mod phase;
 mod plan;
 mod proving;
 mod reporting;
+mod restore;
 mod resuming;
 mod saved;
 mod screen;

@@ -5,6 +5,7 @@
 //! sealed activation on flash ───────▶ Activating (the same bytes)
 //! a session on flash ───────────────▶ Hello → Resuming; refused again and again → Hello → Activating (re-key)
 //! neither, first time in this boot ─▶ Hello → Activating (re-key): a lost state heals if the device is licensed
+//! neither, after a restore ─────────▶ the screen asks for the code; a re-key each hour
 //! neither ──────────────────────────▶ AwaitingCode
 //! ```
 
@@ -37,6 +38,11 @@ pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase 
         core.rekey_tried_blank = true;
         return Phase::Hello(Hello::start(Purpose::Rekey, core, delay, world));
     }
+    if core.saved.has_lost_activation() {
+        // An operator may give the license back, or restore again from a later backup.
+        let wait = core.settings.rekey_interval + below(core.settings.rekey_jitter, world.rng);
+        return Phase::Hello(Hello::start(Purpose::Rekey, core, wait, world));
+    }
     core.events.push_back(AgentEvent::CodeNeeded);
     Phase::AwaitingCode
 }
@@ -59,6 +65,12 @@ pub(super) fn after_refused_resume(
 ) -> Phase {
     core.refusals.add(sealed, world.now);
     let delay = retry_after + full_jitter(&core.settings, core.refusals.count, world.rng);
+    if let Some(wait) = core.restore_rekey_in(world) {
+        core.events.push_back(AgentEvent::StartedOver {
+            why: "the restored cluster has lost the session: re-keying",
+        });
+        return Phase::Hello(Hello::start(Purpose::Rekey, core, wait.max(delay), world));
+    }
     if !core.refusals.are_enough(world.now, &core.settings) || !core.may_rekey() {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
@@ -77,6 +89,10 @@ pub(super) fn after_refused_resume(
 pub(super) fn rekey_later(core: &mut Core, world: &mut World<'_>) -> Phase {
     core.saved.activation = None;
     core.must_persist();
+    if core.restore.is_some() {
+        // The next refused resume leads to another re-key.
+        return next(core, 0, world);
+    }
     // If this re-key answered a challenge, the next verdict asks for it again.
     core.rekey_owed = !std::mem::take(&mut core.proving.is_under_way);
     core.rekey_tickets = 0;

@@ -24,9 +24,9 @@ use zeroize::Zeroizing;
 
 /// First byte of the payload. A layout that only adds fields at its end gets the next number. If a boot loader falls
 /// back to an older agent, that agent reads the fields that it knows.
-const LAYOUT: u8 = 9;
+const LAYOUT: u8 = 10;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 4] = [(5, 5), (6, 3), (7, 2), (8, 1)];
+const EARLIER_LAYOUTS: [(u8, usize); 5] = [(5, 6), (6, 4), (7, 3), (8, 2), (9, 1)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -103,6 +103,8 @@ pub(super) struct SavedState {
     pub spread_millis: u32,
     /// The components that differed from the record when the cluster saw the fingerprint last; bit n is kind n.
     pub told_differing: u16,
+    /// The generation of the last restore notice that a sealed answer followed.
+    pub restore_obeyed: Generation,
 }
 
 impl SavedState {
@@ -131,6 +133,7 @@ impl SavedState {
             case_words: None,
             spread_millis: 0,
             told_differing: 0,
+            restore_obeyed: 0,
         }
     }
 
@@ -175,6 +178,11 @@ impl SavedState {
         Some(ShownCase { number: notice.case, reason, kind: notice.kind, until: notice.until })
     }
 
+    /// Whether the cluster has lost this terminal's activation in a restore, and it still has no session.
+    pub fn has_lost_activation(&self) -> bool {
+        self.code_asked && self.newest_session().is_none()
+    }
+
     /// The newest session that the cluster granted.
     pub fn newest_session(&self) -> Option<&SavedSession> {
         self.next.as_ref().or(self.current.as_ref())
@@ -215,6 +223,8 @@ pub struct StateSummary {
     /// The cluster asks for the activation code. `muster-agent activate` sends it, also while the terminal is
     /// restricted.
     pub code_asked: bool,
+    /// The cluster was restored from a backup that is older than this terminal's activation. The code must be entered again.
+    pub activation_lost: bool,
     /// After a start or an outage the terminal waits for a random part of this before it logs in, unless a person waits.
     pub spread_millis: u32,
     /// For `doctor`, which checks the lease against it.
@@ -243,6 +253,7 @@ impl StateSummary {
             time_floor: saved.time_floor,
             case: saved.shown_case(),
             code_asked: saved.code_asked,
+            activation_lost: saved.has_lost_activation(),
             spread_millis: saved.spread_millis,
             time_reached: saved.time_reached,
             licensed: saved.license_token.is_some(),

@@ -42,6 +42,7 @@ pub(super) fn take_grant(
         // is useless.
         core.saved.keep(spoken);
     }
+    core.saved.code_asked &= !core.saved.has_lost_activation();
     core.saved.next_spoken = false;
     core.saved.next = Some(SavedSession {
         epoch: grant.epoch,
@@ -60,6 +61,7 @@ pub(super) fn take_grant(
     core.learn_legitimacy(grant.legitimacy);
     core.refusals = Refusals::default();
     core.ticket_refusals = 0;
+    core.settle_restore();
     if origin != SessionOrigin::Resume {
         core.rekey_owed = false;
     }

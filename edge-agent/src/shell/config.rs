@@ -217,7 +217,9 @@ impl Config {
         let or = |given: Option<Millis>, default: u64| given.map_or(default, Millis::get);
         Settings {
             firmware: self.firmware,
-            offered: SuiteSet::of(&self.suites).with_abilities(defaults.offered.abilities()),
+            offered: SuiteSet::of(&self.suites)
+                .with_abilities(defaults.offered.abilities())
+                .with_extensions(defaults.offered.extensions()),
             license_keys: self.license.keys.clone(),
             reply_timeout: or(self.timing.reply_timeout_ms, defaults.reply_timeout),
             backoff_first: or(self.timing.backoff_first_ms, defaults.backoff_first),

@@ -89,7 +89,7 @@ pub fn seal_activation(
     body: &ActivationBody,
 ) -> Result<PreparedActivation, HpkeError> {
     let id = device.public().device_id();
-    let header = Header { suite: offered.bits(), ..Header::new(MessageKind::Activation, id) };
+    let header = Header::offering(MessageKind::Activation, id, offered);
     let mut message = header.encode().to_vec();
     message.extend_from_slice(&cluster.cluster_key.id.to_le_bytes());
 

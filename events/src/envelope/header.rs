@@ -8,6 +8,7 @@
 use super::EnvelopeError;
 use crate::ids::{DeviceId, Epoch, LogIndex, Sequence};
 use crate::reader::Reader;
+use crate::vocabulary::challenge::abilities::HAS_EXTENSIONS;
 use crate::vocabulary::shared::{Suite, plain_enum};
 
 pub const PROTOCOL_VERSION: u8 = 1;
@@ -34,17 +35,17 @@ plain_enum! {
 }
 
 /// The suites that a device offers: bit `n` set offers the suite of number `n`. Bits 4 to 7 contain the agent's
-/// abilities; older nodes ignore them.
+/// abilities; older nodes ignore them. Bit 7 says that the header has 32 more of them in place of its sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
-pub struct SuiteSet(u8);
+pub struct SuiteSet(u8, #[serde(skip)] u32);
 
 impl SuiteSet {
-    pub const ALL: SuiteSet = SuiteSet(1 << Suite::Aes256Gcm as u8 | 1 << Suite::ChaCha20Poly1305 as u8);
+    pub const ALL: SuiteSet = SuiteSet(1 << Suite::Aes256Gcm as u8 | 1 << Suite::ChaCha20Poly1305 as u8, 0);
 
     #[must_use]
     pub const fn from_bits(bits: u8) -> Self {
-        SuiteSet(bits)
+        SuiteSet(bits, 0)
     }
 
     #[must_use]
@@ -54,13 +55,24 @@ impl SuiteSet {
 
     #[must_use]
     pub fn of(suites: &[Suite]) -> Self {
-        SuiteSet(suites.iter().fold(0, |bits, &suite| bits | 1 << suite as u8))
+        SuiteSet(suites.iter().fold(0, |bits, &suite| bits | 1 << suite as u8), 0)
     }
 
     /// The same suites with these abilities of the agent: see `vocabulary::challenge::abilities`.
     #[must_use]
     pub const fn with_abilities(self, abilities: u8) -> Self {
-        SuiteSet(self.0 & 0x0f | abilities << 4)
+        SuiteSet(self.0 & 0x0f | abilities << 4, 0)
+    }
+
+    /// The same with these further capabilities of the agent: see `vocabulary::challenge::extensions`.
+    #[must_use]
+    pub const fn with_extensions(self, extensions: u32) -> Self {
+        SuiteSet(self.0 | HAS_EXTENSIONS << 4, extensions)
+    }
+
+    #[must_use]
+    pub const fn extensions(self) -> u32 {
+        self.1
     }
 
     #[must_use]
@@ -83,10 +95,10 @@ impl SuiteSet {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub kind: MessageKind,
-    /// Heartbeat: the session's suite. Activation and resume: the suites offered. Else zero.
+    /// Heartbeat: the session's suite. Hello, activation and resume: the suites offered. Else zero.
     pub suite: u8,
     pub device: DeviceId,
-    /// Heartbeat: the session's epoch. Resume: the epoch resumed from. Else zero.
+    /// Heartbeat: the session's epoch. Resume: the epoch resumed from. Hello: the generation of the newest session. Else zero.
     pub epoch: Epoch,
     pub sequence: Sequence,
     /// Every sequence up to this one was answered.
@@ -101,6 +113,23 @@ impl Header {
     #[must_use]
     pub const fn new(kind: MessageKind, device: DeviceId) -> Self {
         Header { kind, suite: 0, device, epoch: 0, sequence: 0, acked: 0, seen: 0 }
+    }
+
+    /// The header of a hello, an activation or a resume that announces these suites and capabilities.
+    #[must_use]
+    pub const fn offering(kind: MessageKind, device: DeviceId, offered: SuiteSet) -> Self {
+        Header { suite: offered.bits(), sequence: offered.extensions(), ..Header::new(kind, device) }
+    }
+
+    /// What a hello, an activation or a resume announces.
+    #[must_use]
+    pub const fn offered(&self) -> SuiteSet {
+        let offered = SuiteSet::from_bits(self.suite);
+        if offered.abilities() & HAS_EXTENSIONS == 0 {
+            offered
+        } else {
+            offered.with_extensions(self.sequence)
+        }
     }
 
     #[must_use]
@@ -228,6 +257,15 @@ mod tests {
         assert_eq!((able.choose(&both), able.abilities()), (Ok(Suite::ChaCha20Poly1305), 0x0f));
         assert_eq!(SuiteSet::from_bits(0).with_abilities(0x0f).choose(&both), Err(EnvelopeError::Downgrade));
         assert_eq!(able.with_abilities(0), chacha());
+    }
+
+    #[test]
+    fn extensions_travel_in_the_header_and_count_only_with_their_bit() {
+        let device = DeviceId::from_bytes([1; 16]);
+        let extended = chacha().with_abilities(1).with_extensions(0x8000_0001);
+        let header = Header::offering(MessageKind::Resume, device, extended);
+        assert_eq!((header.suite, header.sequence, header.offered()), (0x94, 0x8000_0001, extended));
+        assert_eq!(Header { suite: 0x14, ..header }.offered().extensions(), 0);
     }
 
     fn chacha() -> SuiteSet {

@@ -151,7 +151,7 @@ impl GatedActivation<'_> {
             .map_err(|HpkeError| EnvelopeError::NotAuthentic)?;
         Ok(VerifiedActivation {
             device: header.device,
-            offered: SuiteSet::from_bits(header.suite),
+            offered: header.offered(),
             ticket,
             body: parse_body(&opened.plain)?,
             exporter: ExporterSecret::from_bytes(*opened.exported),

@@ -49,9 +49,8 @@ pub struct ResumeHead {
 /// Seals a resume under the resumption secret of `head.from_epoch`.
 #[must_use]
 pub fn seal_resume(secret: &ResumptionSecret, head: &ResumeHead, body: &ResumeBody) -> Vec<u8> {
-    let mut header = Header::new(MessageKind::Resume, head.device);
-    header.suite = head.offered.bits();
-    header.epoch = head.from_epoch;
+    let header =
+        Header { epoch: head.from_epoch, ..Header::offering(MessageKind::Resume, head.device, head.offered) };
     let mut message = Vec::with_capacity(RESUME_BYTES);
     message.extend_from_slice(&header.encode());
     message.extend_from_slice(&head.client_nonce);
@@ -101,7 +100,7 @@ impl<'a> ReceivedResume<'a> {
             device: header.device,
             from_epoch: header.epoch,
             client_nonce: reader.array()?,
-            offered: SuiteSet::from_bits(header.suite),
+            offered: header.offered(),
             ticket: Ticket::parse(&reader.array()?)?,
         };
         Ok(ReceivedResume { message, head })

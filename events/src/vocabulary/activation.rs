@@ -32,3 +32,10 @@ pub struct DeviceActivated {
     pub resumption: Wrapped,
     pub source: SourceId,
 }
+
+/// After a restore, a device without a license signed that it had a session which the log does not know. It was activated
+/// after the backup, and its owner must enter the code again.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct ActivationLost {
+    pub device: DeviceId,
+}

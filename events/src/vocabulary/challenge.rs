@@ -36,4 +36,12 @@ pub mod abilities {
     pub const SHOWS_WORDS: u8 = 2;
     /// It reads grants that end with a spread, and waits for its turn to log in.
     pub const SPREADS_LOGINS: u8 = 4;
+    /// Its header has [`extensions`](super::extensions). Agents set it from version 0.2.0 on.
+    pub const HAS_EXTENSIONS: u8 = 8;
+}
+
+/// Further capabilities of an agent. A node ignores bits that it does not know.
+pub mod extensions {
+    /// It reads a restore notice after a ticket.
+    pub const READS_RESTORE_NOTICES: u32 = 1;
 }

@@ -32,7 +32,7 @@ pub mod signal;
 pub mod update;
 
 pub use access::{LoginRestored, LoginRevoked, WriteAttributed};
-pub use activation::DeviceActivated;
+pub use activation::{ActivationLost, DeviceActivated};
 pub use authorizer::{AuthorizerKeysRotated, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
@@ -228,6 +228,7 @@ vocabulary! {
     124 => CodeReplaced since 11,
     130 => UsageReported since 12,
     131 => AuthorizerKeysRotated since 12,
+    132 => ActivationLost since 12,
     old:
 }
 

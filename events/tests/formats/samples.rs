@@ -442,5 +442,6 @@ pub fn samples() -> Vec<Event> {
             reason: "a host was stolen".into(),
         }
         .into(),
+        events::vocabulary::ActivationLost { device: events::ids::DeviceId::from_bytes([7; 16]) }.into(),
     ]
 }

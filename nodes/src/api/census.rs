@@ -5,7 +5,7 @@ use super::shapes::KeyUse;
 use events::ids::SourceId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
-use projector::view::Charts;
+use projector::view::{Charts, RestoreProgress};
 use projector::{FrozenState, RegionTerminals, WrappedCounts};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,6 +31,7 @@ pub(super) struct FleetCounts {
     pub banned: BTreeMap<SourceId, u64>,
     /// Secrets under keys that this node's keyring lacks.
     pub lacking: Vec<KeyUse>,
+    pub restore: Option<RestoreProgress>,
 }
 
 impl Census {
@@ -68,6 +69,7 @@ fn count(frozen: &FrozenState, charts: &Charts, keyring: &Keyring) -> FleetCount
         terminals,
         silent_a_day_ago,
         banned: frozen.silent_by_ban(),
+        restore: frozen.restore_progress(),
         lacking: uses.into_iter().filter(|one| one.is_needed() && !has(one)).collect(),
     }
 }

@@ -211,13 +211,19 @@ pub struct Status {
     /// None from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent_heartbeats: Option<RecentHeartbeats>,
-    /// Terminals that spoke before and missed more than three heartbeats: switched off, cut off, or refused. None from an
+    /// Licensed terminals that spoke before and missed more than three heartbeats: switched off, cut off, or refused. None from an
     /// older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent: Option<u64>,
     /// Silent terminals and those that were heard lately, by the region in which they spoke last.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub terminals: BTreeMap<String, RegionTerminalsView>,
+    /// For three days after a restore from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<projector::view::RestoreProgress>,
+    /// Of this node's last good backup; none if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_age_seconds: Option<u64>,
     /// Secrets under keys that this node's keyring lacks: it refuses whoever needs them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking_keys: Vec<KeyUse>,

@@ -78,6 +78,8 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
         recent_heartbeats: Some(RecentHeartbeats { count, within_millis }),
         silent: Some(counted.silent),
         terminals: terminals(counted.terminals.clone()),
+        restore: counted.restore.clone(),
+        backup_age_seconds: *deps.measures.backup_age_seconds.lock(),
         lacking_keys: counted.lacking.clone(),
         counters: state.counters_by_name(),
         troubles: None,

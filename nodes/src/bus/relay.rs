@@ -33,6 +33,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 const DIAL_WITHIN: Duration = Duration::from_secs(2);
+/// A full server sends this error right after its greeting.
+const SERVER_FULL: &str = "maximum connections exceeded";
+const REFUSAL_WITHIN: Duration = Duration::from_millis(100);
 /// After the client closed, the rest of the server's data is read for this time.
 const LAST_WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// While a node uses another region's server, it probes this often whether one of its own region answers again.
@@ -102,7 +105,9 @@ impl Relay {
     pub async fn probe(&self) -> Vec<ServerProbe> {
         let probe = async |server: ServerAddr| {
             let outcome = async {
-                let (mut stream, _, certificates) = dial(&server, &self.servers.trust).await?;
+                let probed =
+                    timeout(DIAL_WITHIN + REFUSAL_WITHIN, dial_for_probe(&server, &self.servers.trust)).await;
+                let (mut stream, _, certificates) = probed.map_err(|_| io::ErrorKind::TimedOut)??;
                 // The server logs an error for a connection that is reset.
                 let _ = stream.shutdown().await;
                 let _ =
@@ -196,6 +201,25 @@ async fn dial(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
 
 async fn dial_without_limit(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
     let (stream, greeting) = any_address((server.host(), server.port()), greeted).await?;
+    secure(server, trust, stream, greeting).await
+}
+
+/// A server at `max_connections` greets as usual, and then refuses in plain text, also if it requires TLS.
+async fn dial_for_probe(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
+    let (mut stream, mut greeting) = any_address((server.host(), server.port()), greeted).await?;
+    let _ = timeout(REFUSAL_WITHIN, stream.read_buf(&mut greeting)).await;
+    if String::from_utf8_lossy(&greeting).contains(SERVER_FULL) {
+        return Err(io::Error::new(io::ErrorKind::QuotaExceeded, SERVER_FULL));
+    }
+    secure(server, trust, stream, greeting).await
+}
+
+async fn secure(
+    server: &ServerAddr,
+    trust: &Trust,
+    stream: TcpStream,
+    greeting: BytesMut,
+) -> io::Result<Dialled> {
     let offers_tls = server.tls_required() || wants_tls(&greeting);
     if !trust.demands_tls() && !offers_tls {
         return Ok((Box::new(stream), greeting, Vec::new()));

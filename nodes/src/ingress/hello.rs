@@ -4,8 +4,8 @@ use super::context::IngressContext;
 use super::inbound_message::InboundMessage;
 use crate::bus::Outgoing;
 use bytes::Bytes;
-use events::envelope::Ticket;
 use events::envelope::ticket::parse_hello;
+use events::envelope::{RestoreNotice, Ticket};
 use events::ids::{Generation, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
@@ -15,26 +15,40 @@ use std::sync::Arc;
 pub(super) struct Hellos {
     context: Arc<IngressContext>,
     last: Option<(Moment, Bytes)>,
+    /// Signed once for each generation.
+    notice: Option<(Generation, RestoreNotice)>,
 }
 
 type Moment = (Generation, LogIndex, Timestamp);
 
 impl Hellos {
     pub fn new(context: Arc<IngressContext>) -> Self {
-        Hellos { context, last: None }
+        Hellos { context, last: None, notice: None }
     }
 
     pub fn admit(&mut self, received: InboundMessage) -> Option<Outgoing> {
         let header = parse_hello(&received.payload).ok();
-        if header.is_none_or(|header| Some(header.device) != received.device()) {
+        let Some(header) = header.filter(|header| Some(header.device) == received.device()) else {
             return self.context.refuse(received.refused(RejectionReason::Malformed));
-        }
+        };
         self.context.counters.tickets.add(1);
-        Some(Outgoing::to(received.inbox, self.ticket()))
+        let moment = self.context.projector.read(|fold| (fold.generation(), fold.applied(), fold.stamp()));
+        let (generation, ticket) = (moment.0, self.ticket(moment));
+        let answer = match RestoreNotice::is_wanted(&header, generation) {
+            true => self.notice(generation).append_to(&ticket).into(),
+            false => ticket,
+        };
+        Some(Outgoing::to(received.inbox, answer))
     }
 
-    fn ticket(&mut self) -> Bytes {
-        let moment = self.context.projector.read(|fold| (fold.generation(), fold.applied(), fold.stamp()));
+    fn notice(&mut self, generation: Generation) -> RestoreNotice {
+        let keyring = &self.context.keyring;
+        let sign = || (generation, RestoreNotice::sign(&keyring.checkpoint_key, keyring.cluster, generation));
+        self.notice.take_if(|(signed, _)| *signed != generation);
+        self.notice.get_or_insert_with(sign).1
+    }
+
+    fn ticket(&mut self, moment: Moment) -> Bytes {
         if let Some((at, ticket)) = &self.last
             && *at == moment
         {

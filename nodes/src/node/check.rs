@@ -12,6 +12,7 @@ use crate::storage::backup::RESTORING_FILE;
 use crate::storage::disk::{Disk, OsDisk};
 use crate::storage::error::StorageError;
 use crate::storage::inspect::inspect;
+use crate::storage::retention::ArchiveIdentity;
 use crate::webhooks::Receiver;
 use events::keyring::Keyring;
 use std::sync::Arc;
@@ -19,6 +20,18 @@ use std::sync::Arc;
 /// Loads each file as the start of a node does. The error names the first file that is missing or invalid. Returns
 /// warnings, with which a node starts nevertheless.
 pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
+    let keyring = load_files(config)?;
+    let roster = Roster::open(config, Arc::new(OsDisk));
+    let mut warnings = belong_together(config, &keyring, (&OsDisk, &roster), usize::MAX)?;
+    match ArchiveIdentity::of(config, Arc::new(OsDisk)).map(|archive| archive.check()) {
+        Some(Err(unknown @ StorageError::UnknownArchive { .. })) => warnings.push(unknown.to_string()),
+        _ => warnings.extend(config.retention.as_ref().and_then(archive_is_shut)),
+    }
+    Ok(warnings)
+}
+
+/// Loads the files that the configuration names, except for the data directory.
+pub(super) fn load_files(config: &NodeConfig) -> Result<Keyring, NodeError> {
     let keyring = keyring::load(config)?;
     PeerTls::load(&config.peers)?;
     crate::api::check_tls(&config.api)?;
@@ -27,10 +40,7 @@ pub fn check(config: &NodeConfig) -> Result<Vec<String>, NodeError> {
         Receiver::open(hook)?;
     }
     crate::telemetry::check(&config.telemetry)?;
-    let roster = Roster::open(config, Arc::new(OsDisk));
-    let mut warnings = belong_together(config, &keyring, (&OsDisk, &roster), usize::MAX)?;
-    warnings.extend(config.retention.as_ref().and_then(archive_is_shut));
-    Ok(warnings)
+    Ok(keyring)
 }
 
 /// Whether certificate, data folder, keyring and regions are those of this member. Each may be valid by itself. The

@@ -99,6 +99,7 @@ pub struct Core {
     roster: Arc<Roster>,
     held: LeadershipHold,
     heard: LeaderHeard,
+    measures: Arc<Measures>,
 }
 
 impl Core {
@@ -226,6 +227,7 @@ impl Core {
             projector: self.projector.clone(),
             clock_guard: self.clock_guard.clone(),
             disk: self.disk.clone(),
+            measures: self.measures.clone(),
         })
     }
 

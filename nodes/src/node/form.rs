@@ -49,7 +49,7 @@ fn all_are_empty(reports: &PeerReports, members: usize) -> bool {
     reports.len() + 1 == members && reports.values().all(|report| report.reachable)
 }
 
-fn membership(config: &NodeConfig) -> BTreeMap<NodeId, PeerNode> {
+pub(super) fn membership(config: &NodeConfig) -> BTreeMap<NodeId, PeerNode> {
     let node = |member: &crate::config::MemberConfig| PeerNode {
         peers_address: member.address.clone(),
         name: member.name.clone(),

@@ -18,7 +18,8 @@ pub(super) fn load(config: &NodeConfig) -> Result<Keyring, NodeError> {
     Err(NodeError::OtherKeyring { file: file.clone(), found: keyring.cluster, expected: config.cluster })
 }
 
-/// The keys of the node's log, for commands that work on its files.
-pub fn load_segment_keys(config: &NodeConfig) -> Result<SegmentKeys, NodeError> {
-    super::opening::segment_keys(config, &load(config)?)
+/// The keyring and the keys of the node's log, for commands that work on its files.
+pub fn load_keys(config: &NodeConfig) -> Result<(Keyring, SegmentKeys), NodeError> {
+    let keyring = load(config)?;
+    super::opening::segment_keys(config, &keyring).map(|keys| (keyring, keys))
 }

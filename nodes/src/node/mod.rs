@@ -12,7 +12,9 @@
 //! that awaits it, with that crate's optimisation and with all that it spawns: here, raft and every wire.
 
 mod addresses;
+mod archive_watch;
 mod backfill;
+mod backup_watch;
 mod blocking;
 mod certificate_watch;
 mod check;
@@ -35,6 +37,7 @@ pub mod retention;
 mod running;
 mod scrubbing;
 mod segment_repairer;
+mod segment_watch;
 mod service_switch;
 mod starting_points;
 mod task_end;
@@ -42,8 +45,10 @@ mod tree_indexer;
 
 pub use check::check;
 pub use error::NodeError;
-pub use keyring::load_segment_keys;
-pub use restore_check::{RunningLeader, running_leader};
+pub use keyring::load_keys;
+pub use restore_check::{
+    RunningLeader, check_before_restore, configured_membership, members_of, running_leader,
+};
 pub use running::{Node, NodeDeps};
 
 use crate::config::NodeConfig;

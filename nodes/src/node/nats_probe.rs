@@ -5,7 +5,7 @@ use crate::bus::{Bus, BusHealth, BusProbe, ServerProbe};
 use crate::certificate_ends::Validity;
 use crate::telemetry::measures::Measures;
 use crate::troubles::{
-    Finding, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_SERVER_FAILS, NATS_UNREACHABLE,
+    Finding, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_SERVER_FAILS, NATS_UNREACHABLE,
     NATS_UNTRUSTED,
 };
 use events::time::Timestamp;
@@ -17,6 +17,7 @@ use std::time::Duration;
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// The server reports each dropped answer, and nothing when the right is back.
 const DROPS_FOR: Duration = Duration::from_secs(10);
+const FULL_FOR: Duration = Duration::from_secs(60);
 
 /// Probes at an interval, and whenever the node's own connection changes.
 pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
@@ -35,6 +36,13 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>) {
                 let Ok(chain) = &server.outcome else { continue };
                 let chain = chain.iter().filter_map(|certificate| Validity::of(certificate)).collect();
                 measures.certificates.nats.lock().insert(server.address.clone(), chain);
+            }
+            if let Some(full) = servers.iter().find(|server| is_full(server)) {
+                // Terminals come and go, so a full server accepts a probe now and then.
+                board.raise_for(
+                    NATS_FULL.because(format!("{} ({})", NATS_FULL.cause, full.address)),
+                    FULL_FOR,
+                );
             }
             let found = judge(&servers, is_away);
             // A busy server may miss one probe.
@@ -75,6 +83,10 @@ fn judge(servers: &[ServerProbe], is_away: bool) -> Option<Finding> {
         None => format!("{address}: {error}"),
     });
     Some(trouble.because(format!("{} ({})", trouble.cause, each.collect::<Vec<_>>().join("; "))))
+}
+
+fn is_full(server: &ServerProbe) -> bool {
+    server.outcome.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::QuotaExceeded)
 }
 
 fn certificate_error(error: &io::Error) -> Option<&CertificateError> {

@@ -18,7 +18,7 @@ use crate::raft::inbound::{Inbound, Progress};
 use crate::raft::older_disk::DiskGuard;
 use crate::raft::snapshot::other_level;
 use crate::raft::snapshot_bytes::SnapshotBytes;
-use crate::raft_types::TypeConfig;
+use crate::raft_types::{LogId, TypeConfig, Vote};
 use crate::shared_projector::SharedProjector;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::log::DurableLog;
@@ -30,7 +30,7 @@ use events::ids::{LogIndex, NodeId};
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::{SnapshotResponse, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest};
 use openraft::type_config::alias::SnapshotOf;
 use projector::{SNAPSHOT_LEVEL_BYTES, SNAPSHOT_VERSION};
 use std::cmp::Ordering;
@@ -174,10 +174,37 @@ impl PeerHandler {
             return refused;
         }
         tracing::info!(from, bytes = data.total(), "received a snapshot");
+        if let Some(last) = meta.last_log_id
+            && let Err(stopped) = self.remove_entries_of_later_terms(vote, last).await
+        {
+            return PeerReply::Stopped(stopped.to_string());
+        }
         let snapshot = SnapshotOf::<TypeConfig, SnapshotBytes> { meta, snapshot: data };
         match self.raft.install_full_snapshot(vote, snapshot).await {
             Ok(response) => PeerReply::Snapshot(SnapshotReceipt::Installed(response)),
             Err(fatal) => PeerReply::Stopped(fatal.to_string()),
+        }
+    }
+
+    /// A log that is shorter than the leader's snapshot may end with entries of a later term, as after a restore with `--until`.
+    /// These cannot be in the leader's log. Raft overlooks that when it installs the snapshot, so they are removed first, each by an
+    /// append that conflicts with it.
+    async fn remove_entries_of_later_terms(
+        &self,
+        leader: Vote,
+        snapshot: LogId,
+    ) -> Result<(), RaftError<TypeConfig>> {
+        loop {
+            let last = self.raft.with_raft_state(|state| state.log_ids.last().copied()).await?;
+            let Some(last) = last.filter(|last| last.index < snapshot.index && *last > snapshot) else {
+                return Ok(());
+            };
+            let prev_log_id = Some(LogId::new(snapshot.leader_id, last.index));
+            let append =
+                AppendEntriesRequest { vote: leader, prev_log_id, entries: Vec::new(), leader_commit: None };
+            if self.raft.append_entries(append).await? != AppendEntriesResponse::Conflict {
+                return Ok(());
+            }
         }
     }
 

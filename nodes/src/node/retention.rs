@@ -4,11 +4,10 @@
 use super::blocking::blocking;
 use crate::clock::Clock;
 use crate::config::{NodeConfig, RetentionConfig};
-use crate::storage::LOG_FOLDER;
 use crate::storage::disk::Disk;
 use crate::storage::error::{Corruption, StorageError};
-use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
-use crate::storage::retention::{Holdings, RemovableSegment, Retention};
+use crate::storage::gaps::GapTracker;
+use crate::storage::retention::{AcceptedLoss, ArchiveIdentity, Holdings, RemovableSegment, Retention};
 use crate::telemetry::measures::{ArchiveReport, Measures};
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
@@ -27,6 +26,7 @@ pub struct RetentionTask {
     pub config: RetentionConfig,
     /// The history that was fetched to fill gaps, then the node's own log.
     pub logs: Vec<Arc<Retention>>,
+    pub identity: ArchiveIdentity,
     /// How many fetched entries no checkpoint covers yet. They may be set aside again, so they are not archived.
     pub unproven: watch::Receiver<u64>,
     pub disk: Arc<dyn Disk>,
@@ -47,19 +47,15 @@ impl RetentionTask {
         gaps: &Arc<GapTracker>,
     ) -> Option<Self> {
         let kept = config.retention.clone()?;
-        let (data, archive) = (&config.data_directory, kept.archive_of(config.node));
-        let (whose, keys) = ((config.cluster, config.node), || keys.clone());
-        let retention = |from, to| {
-            let of = Retention::new(disk.clone(), (data.join(from), to), whose, keys());
-            of.leaving_free(config.limits.disk_reserve_bytes)
-        };
-        let fetched = Arc::new(retention(BACKFILL_FOLDER, archive.join(BACKFILL_FOLDER)));
-        let logs =
-            vec![fetched.clone(), Arc::new(retention(LOG_FOLDER, archive.clone()).with_fetched(fetched))];
+        let (data, identity) = (&config.data_directory, ArchiveIdentity::of(config, disk.clone())?);
+        let [own, fetched] = identity.logs(config, keys);
+        let fetched = Arc::new(fetched);
+        let logs = vec![fetched.clone(), Arc::new(own.with_fetched(fetched))];
         let unproven = gaps.unproven();
         Some(RetentionTask {
             config: kept,
             logs,
+            identity,
             unproven,
             disk: disk.clone(),
             data: (data.clone(), config.limits.disk_reserve_bytes),
@@ -77,8 +73,9 @@ impl RetentionTask {
             let mut waiting_segments = 0;
             let failure = self.look(&mut waiting_segments).await.err();
             if looks % LOOKS_PER_CHECK == 0 || report.failure.is_some() || report.mixed.is_some() {
-                let logs = self.logs.clone();
-                report = tokio::task::spawn_blocking(move || check(&logs)).await.unwrap_or_default();
+                let (logs, identity) = (self.logs.clone(), self.identity.clone());
+                report =
+                    tokio::task::spawn_blocking(move || check(&logs, &identity)).await.unwrap_or_default();
             }
             report.waiting_segments = waiting_segments;
             report.failure = failure.or(report.failure);
@@ -91,6 +88,8 @@ impl RetentionTask {
 
     /// Archives segments, then removes those beyond the limits. Damage and lack of space are reported after that.
     async fn look(&self, waiting_segments: &mut u64) -> Result<(), String> {
+        let identity = self.identity.clone();
+        blocking(move || identity.check()).await.map_err(|e| e.to_string())?;
         let mut holdings = Vec::new();
         // The node's own log comes first, since it keeps an earlier history apart for both.
         for (number, log) in self.logs.iter().enumerate().rev() {
@@ -131,12 +130,13 @@ impl RetentionTask {
 }
 
 /// Reads the headers of the archives. Blocks.
-fn check(logs: &[Arc<Retention>]) -> ArchiveReport {
+fn check(logs: &[Arc<Retention>], identity: &ArchiveIdentity) -> ArchiveReport {
     let mut report = ArchiveReport::default();
-    for log in logs {
+    let AcceptedLoss { own, fetched } = identity.check().ok().flatten().unwrap_or_default();
+    for (log, accepted) in logs.iter().zip([fetched, own]) {
         let earlier = log.earlier_histories().unwrap_or_default();
         report.earlier_histories.extend(earlier.iter().map(|folder| folder.display().to_string()));
-        match log.check() {
+        match log.check().and_then(|()| log.absent_segments()?.check_manifest(accepted)) {
             Ok(()) => {}
             Err(mixed @ StorageError::MixedArchive { .. }) => report.mixed = Some(mixed.to_string()),
             Err(StorageError::Corrupt(Corruption { path, what, .. })) => {

@@ -6,7 +6,7 @@ use super::core::{Core, CoreDeps};
 use super::recent_changes::RecentChanges;
 use super::repair::Repair;
 use super::service_switch::ServiceSwitch;
-use super::{NodeError, certificate_watch, disk_forecast, keyring, nats_probe};
+use super::{NodeError, archive_watch, backup_watch, certificate_watch, disk_forecast, keyring, nats_probe};
 use crate::api::{ApiDeps, ApiServer, EarlyHealth};
 use crate::bus::{Bus, NatsBus, NatsOptions};
 use crate::clock::{Clock, SystemClock};
@@ -17,6 +17,7 @@ use crate::ingress::{Ingress, IngressDeps, IngressLimits, IngressParts};
 use crate::peers::tls::PeerTls;
 use crate::peers::{PeerCounters, PeerServer, PeerService, PeerTransport, Roster, TonicTransport};
 use crate::storage::disk::{Disk, OsDisk};
+use crate::storage::retention::{ArchiveGuard, ArchiveIdentity};
 use crate::telemetry::measures::{MeasuredDisk, Measures};
 use events::spread::LOGINS_PER_SECOND;
 use futures::future::BoxFuture;
@@ -97,13 +98,18 @@ impl Node {
             Arc::new(TonicTransport::new(config.cluster, config.node, tls.client, connect_within));
         let measures = Arc::new(Measures::default());
         let (bus_health, bus_server) = (deps.bus.health(), deps.bus.server());
+        let mut disk: Arc<dyn Disk> =
+            Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() });
+        if let Some(archive) = ArchiveIdentity::of(&config, disk.clone()) {
+            disk = Arc::new(ArchiveGuard::new(archive, deps.entropy.clone()));
+        }
         let core_deps = CoreDeps {
             roster: roster.clone(),
             config: config.clone(),
             keyring: keyring.clone(),
             clock: deps.clock.clone(),
             entropy: deps.entropy.clone(),
-            disk: Arc::new(MeasuredDisk { disk: deps.disk.clone(), measures: measures.clone() }),
+            disk,
             measures: measures.clone(),
             transport,
         };
@@ -208,10 +214,12 @@ impl Node {
                 ingress_levels: Arc::new(levels),
             },
         )?;
-        let certificates = certificate_watch::run(config.clone(), deps.clock, measures.clone());
-        let disks = disk_forecast::run(config.clone(), deps.disk, measures.clone());
+        let certificates = certificate_watch::run(config.clone(), deps.clock.clone(), measures.clone());
+        let disks = disk_forecast::run(config.clone(), deps.disk.clone(), measures.clone());
+        let backups = backup_watch::run(config.clone(), deps.disk.clone(), deps.clock, measures.clone());
+        let archive = archive_watch::run(ArchiveIdentity::of(&config, deps.disk), measures.clone());
         let probing = tokio::spawn(async move {
-            tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks);
+            tokio::join!(nats_probe::run(deps.bus, measures), certificates, disks, backups, archive);
         });
         let hand_over_within = Duration::from_millis(2 * config.raft.election_ms_max);
         tracing::info!(node = config.node, cluster = %config.cluster, %api_address, "the node runs");

@@ -18,6 +18,7 @@ use crate::storage::scrub::{Scrub, ScrubReport};
 use crate::telemetry::measures::Measures;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 
 /// The time between two checks.
 const AGAIN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
@@ -38,6 +39,8 @@ pub(super) struct ScrubTask {
     pub snapshots: Arc<SnapshotStore>,
     /// Triggers a new snapshot.
     pub grown: LogGrowth,
+    /// Ends the pause between two checks.
+    pub wake: Arc<Notify>,
 }
 
 impl ScrubTask {
@@ -68,7 +71,7 @@ impl ScrubTask {
             if self.check_snapshots().await > 0 {
                 self.grown.lost_one();
             }
-            tokio::time::sleep(AGAIN_AFTER).await;
+            let _ = tokio::time::timeout(AGAIN_AFTER, self.wake.notified()).await;
         }
     }
 

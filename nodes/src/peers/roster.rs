@@ -114,6 +114,12 @@ impl Roster {
         self.known.read().members.iter().filter(|member| member.votes).map(|member| member.id).collect()
     }
 
+    /// Whether the log says that this node was removed.
+    #[must_use]
+    pub fn was_removed(&self, node: NodeId) -> bool {
+        self.known.read().gone.contains(&node)
+    }
+
     /// Whether a node may use the peers' wire: all may except those that the log says were removed. A member whose
     /// removal was decided but not carried out may still use it, since a majority may need it until then.
     #[must_use]

@@ -3,9 +3,10 @@
 //! The contract is POSIX's, with nothing assumed: bytes written are lost in a power cut until [`DiskFile::sync_data`]
 //! returned, and a created, renamed or removed name until [`Disk::sync_dir`] returned.
 
+use fileio::owner;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -72,12 +73,18 @@ pub trait DiskFile: Send + Sync {
 
     /// `fdatasync`: makes contents and length durable.
     fn sync_data(&self) -> io::Result<()>;
+
+    /// Whether `path` still names this file; true if unknown.
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        let _ = path;
+        Ok(true)
+    }
 }
 
 /// A held lock; dropping it releases.
 pub trait DiskLock: Send + Sync {}
 
-/// The operating system's file system.
+/// The operating system's file system. What root creates gets the owner of its folder, so that the node's user can use it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsDisk;
 
@@ -87,7 +94,9 @@ const OWNER_ONLY_DIR: u32 = 0o700;
 impl Disk for OsDisk {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         use std::os::unix::fs::DirBuilderExt;
-        std::fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY_DIR).create(dir)
+        let new: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists() && dir.parent().is_some()).collect();
+        std::fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY_DIR).create(dir)?;
+        new.into_iter().rev().try_for_each(|dir| File::open(dir).map(|opened| owner::inherit(&opened, dir)))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -113,7 +122,9 @@ impl Disk for OsDisk {
     fn create_new(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(OWNER_ONLY_FILE);
-        Ok(Arc::new(OsFile(options.open(path)?)))
+        let file = options.open(path)?;
+        owner::inherit(&file, path);
+        Ok(Arc::new(OsFile(file)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -138,14 +149,16 @@ impl Disk for OsDisk {
     }
 
     fn are_on_one(&self, dir: &Path, other: &Path) -> io::Result<bool> {
-        use std::os::unix::fs::MetadataExt;
         Ok(std::fs::metadata(dir)?.dev() == std::fs::metadata(other)?.dev())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(OWNER_ONLY_FILE);
-        let file = options.open(path)?;
+        let file = match options.clone().create_new(true).open(path) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => options.open(path)?,
+            created => created.inspect(|file| owner::inherit(file, path))?,
+        };
         match file.try_lock() {
             Ok(()) => Ok(Box::new(OsLock { _file: file })),
             Err(TryLockError::WouldBlock) => Err(ErrorKind::WouldBlock.into()),
@@ -184,6 +197,14 @@ impl DiskFile for OsFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        let own = self.0.metadata()?;
+        match std::fs::metadata(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            named => named.map(|named| (named.dev(), named.ino()) == (own.dev(), own.ino())),
+        }
     }
 }
 

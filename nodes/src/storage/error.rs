@@ -30,6 +30,21 @@ pub enum StorageError {
         #[source]
         source: io::Error,
     },
+    #[error(
+        "{path} was deleted or replaced while the node was writing to it. Find out what did that, then start the node: it \
+         repairs its log from the other members. If a majority lost their files, see docs/recovery.md"
+    )]
+    Deleted { path: PathBuf },
+    #[error(
+        "{archive} is not this node's archive: {why}. Mount the archive's disk. If the archive is lost, or you have replaced \
+         it, run `muster cluster adopt-archive`"
+    )]
+    UnknownArchive { archive: PathBuf, why: String },
+    #[error(
+        "the archive {archive} lacks {file}, which the node has removed from its log. Copy the missing files from a backup or \
+         from cold storage. If they are lost, run `muster cluster adopt-archive`"
+    )]
+    IncompleteArchive { archive: PathBuf, file: PathBuf },
     #[error("{dir} is in use by another process; stop that node first")]
     InUse { dir: PathBuf },
     #[error(
@@ -71,7 +86,8 @@ pub enum StorageError {
         "there is no log, and no birth file {path}: node {node} has lived before and its data is gone, or \
          `muster cluster init` did not lay out this directory. A wiped node must not vote again under its old id. See that \
          its disk is mounted, and that `data_directory` names it. Else this node is gone for good: replace it with \
-         `muster cluster extend`, `muster member add` and `muster member remove {node}` (docs/members.md)"
+         `muster cluster extend`, `muster member add` and `muster member remove {node}` (docs/members.md). If a majority is lost, \
+         or this node is from `muster cluster replace`, restore it first (docs/recovery.md)"
     )]
     NoBirthFile { path: PathBuf, node: NodeId },
     #[error(
@@ -238,10 +254,13 @@ impl From<StorageError> for io::Error {
             | StorageError::NeedsRepair { .. }
             | StorageError::ManifestMalformed { .. }
             | StorageError::MixedArchive { .. }
+            | StorageError::UnknownArchive { .. }
+            | StorageError::IncompleteArchive { .. }
             | StorageError::PeersEntry { .. } => io::ErrorKind::InvalidData,
             StorageError::Refused(_) | StorageError::TooLarge(_) | StorageError::PurgeConflict { .. } => {
                 io::ErrorKind::InvalidInput
             }
+            StorageError::Deleted { .. } => io::ErrorKind::NotFound,
             StorageError::InUse { .. } => io::ErrorKind::ResourceBusy,
             StorageError::NoRoom { .. } => io::ErrorKind::StorageFull,
             StorageError::OtherCluster { .. }

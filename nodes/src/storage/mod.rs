@@ -71,5 +71,7 @@ pub use segment_file::segment_number_of;
 
 /// The log's folder within the data directory.
 pub const LOG_FOLDER: &str = "log";
+/// The file of the webhook cursors within the data directory.
+pub const CURSORS_FILE: &str = "webhooks.json";
 /// The snapshots' folder within the data directory.
 pub const SNAPSHOT_FOLDER: &str = "snapshots";

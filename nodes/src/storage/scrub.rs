@@ -7,7 +7,8 @@ use super::disk::Disk;
 use super::error::{Corruption, CorruptionKind, StorageError};
 use super::gaps::Gap;
 use super::log_reader::{History, LogReader};
-use super::segment_file::{numbers_of_segments, segment_number_of};
+use super::retention::RetiredSegments;
+use super::segment_file::{Owner, numbers_of_segments, segment_number_of, segment_path};
 use events::log::keys::SegmentKeys;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -64,6 +65,17 @@ impl Scrub {
             }
             from = next;
         }
+    }
+
+    /// The first segment file that is missing before the newest one. Reads no segment.
+    pub fn first_missing(&self) -> Result<Option<PathBuf>, StorageError> {
+        // Listed first, because retention records a removal before it deletes the files.
+        let present = numbers_of_segments(&*self.disk, &self.dir)?;
+        let owner = Owner { cluster: None, node: None, keys: self.keys.clone() };
+        let retired = RetiredSegments::read(&*self.disk, &self.dir, &owner)?.map_or(0, |it| it.through);
+        let mut expected = retired + 1..present.last().copied().unwrap_or(0);
+        let missing = expected.find(|segment| present.binary_search(segment).is_err());
+        Ok(missing.map(|segment| segment_path(&self.dir, segment)))
     }
 
     /// The segment with which the check continues after damage.

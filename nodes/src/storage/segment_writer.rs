@@ -104,6 +104,10 @@ impl SegmentWriter {
         if self.durable < self.written {
             let SegmentFile { path, file, .. } = &*self.current;
             file.sync_data().map_err(StorageError::io("syncing", path))?;
+            // Writing and syncing succeed on a deleted file too.
+            if !file.is_at(path).map_err(StorageError::io("checking", path))? {
+                return Err(StorageError::Deleted { path: path.clone() });
+            }
             self.durable = self.written;
         }
         Ok(())

@@ -303,7 +303,7 @@ impl SnapshotFiles {
         Ok(SnapshotOnDisk { path, file, header, cipher, shelf: None })
     }
 
-    fn load(&self, index: LogIndex) -> Result<StoredSnapshot, StorageError> {
+    pub(super) fn load(&self, index: LogIndex) -> Result<StoredSnapshot, StorageError> {
         let snapshot = self.open_file(index)?;
         let mut state = snapshot.read_all()?;
         // Removed in place, since copying the state would take as long as reading it.

@@ -55,6 +55,8 @@ pub struct Measures {
     pub archive_failures: Counter,
     /// What retention found when it looked last; none without retention.
     pub archive: Mutex<Option<ArchiveReport>>,
+    /// None if no backup of this node was recorded.
+    pub backup_age_seconds: Mutex<Option<u64>>,
     /// How often no snapshot was made because there was no room for it.
     pub snapshots_skipped: Counter,
     /// How often history from peers contradicted a signed checkpoint.
@@ -128,6 +130,7 @@ impl Default for Measures {
             damaged_segments: Gauge::default(),
             archive_failures: Counter::default(),
             archive: Mutex::default(),
+            backup_age_seconds: Mutex::default(),
             snapshots_skipped: Counter::default(),
             histories_disbelieved: Counter::default(),
         }
@@ -236,6 +239,10 @@ impl DiskFile for MeasuredFile {
         let synced = self.call(|| self.file.sync_data());
         self.measures.fsync_seconds.observe(began.elapsed().as_secs_f64());
         synced
+    }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        self.call(|| self.file.is_at(path))
     }
 }
 

@@ -149,11 +149,23 @@ troubles! {
         cause: "the other members went on without entries that this node has, so it takes no part",
         next_step: "keep its data directory, which shows what was lost, and replace the node",
     }
+    /// A segment file is missing from the folder of the log, in two checks that are 2 s apart.
+    LOG_FILES_MISSING {
+        severity: Failure, alert: critical("MusterLogFilesMissing", "0s"),
+        cause: "segment files were deleted from the node's log",
+        next_step: "stop whatever deletes them, and keep the other nodes running; copy the files back from a backup",
+    }
     /// The daily check or a start found a damaged segment.
     LOG_DAMAGED {
         alert: warning("MusterLogDamaged", "0s"),
         cause: "the node found damage in its log, and mends it from its peers",
         next_step: "check the disk; `log/damaged.json` names the file",
+    }
+    /// The id in the archive's folder is missing, or differs from the one in the data directory.
+    ARCHIVE_MISSING {
+        severity: Failure, alert: critical("MusterArchiveMissing", "5m"),
+        cause: "the archive is not mounted or was replaced, so nothing is archived, and backups fail",
+        next_step: "mount the archive's disk; if the archive is lost, run `muster cluster adopt-archive`",
     }
     /// Retention finds a segment in the archive that does not continue the one before it.
     ARCHIVE_MIXED {
@@ -167,6 +179,18 @@ troubles! {
         expression: Some(r#"muster_trouble{code=~"ARCHIVE_FAILS|ARCHIVE_MIXED"} == 1"#),
         cause: "the log cannot be archived, so nothing is removed from the node",
         next_step: "check the space, the mount and the rights of `retention.archive_directory`",
+    }
+    /// The last good backup of the node is older than the `--max-age` of that backup.
+    BACKUP_OLD {
+        alert: critical("MusterBackupOld", "1m"),
+        cause: "the last good backup of the node is too old",
+        next_step: "read the output of the backup job: `journalctl -u muster-backup`",
+    }
+    /// No node has recorded a backup.
+    NO_BACKUP {
+        seen: FromOutside, alert: warning("MusterNoBackup", "6h"), expression: Some("max(muster_backup_age_seconds) < 0"),
+        cause: "no node has been backed up",
+        next_step: "set up scheduled backups: `systemctl enable --now muster-backup.timer`",
     }
 
     /// The clock is more than 5 s from the median of the peers'.
@@ -198,6 +222,12 @@ troubles! {
         alert: warning("MusterPeerLost", "5m"),
         cause: "the node does not reach another member",
         next_step: "check that the member runs, and the network and the certificates between the two",
+    }
+    /// The node was restored, and a voter does not answer, or was restored in another way.
+    RESTORE_WAITS {
+        severity: Outage, unready: Some(NotReadyCode::NoLeader), alert: critical("MusterRestoreWaits", "5m"),
+        cause: "the node was restored from a backup, and waits for other members before an election",
+        next_step: "restore and start those members; if one is gone for good, stop this node, run `muster cluster restore` again with `--without`, and start it",
     }
     /// Raft knows no leader; from outside, no majority of the voters names the same one.
     NO_LEADER {
@@ -262,6 +292,12 @@ troubles! {
         cause: "nats-server does not let the node answer, so terminals get no verdicts",
         next_step: "give the nodes' user the right to publish that `muster source` writes, and reload the server",
     }
+    /// A server of `nats.urls` refused a new connection for that reason within the last minute.
+    NATS_FULL {
+        severity: Failure, alert: critical("MusterNatsFull", "1m"),
+        cause: "a NATS server has reached `max_connections`, so more terminals cannot connect",
+        next_step: "raise `max_connections` and the limit of open files of that server, and reload it; or add a server",
+    }
     /// The node has a connection, but two new ones in a row to a server of `nats.urls` failed.
     NATS_SERVER_FAILS {
         alert: warning("MusterNatsServerFails", "5m"),
@@ -286,6 +322,12 @@ troubles! {
         severity: Failure, alert: critical("MusterSecretsWithoutKey", "1m"),
         cause: "the keyring lacks a key, so the node refuses terminals",
         next_step: "give it the keyring that has the key, and restart it",
+    }
+    /// Within three days of a restore, more than one in a hundred terminals has not returned, or one waits for its code.
+    FLEET_RETURNING {
+        seen: ByAllNodes, alert: warning("MusterFleetReturning", "90m"),
+        cause: "the cluster was restored from a backup, and some terminals have not returned",
+        next_step: "wait: terminals return by themselves, and those with an agent before 0.2.0 take up to 90 minutes; `muster device list --silent` names the rest",
     }
     /// One of the next three, and nine in ten of the silent terminals are on banned sources.
     TERMINALS_BANNED {
@@ -356,7 +398,7 @@ troubles! {
         cause: "a rollout does not go on by itself",
         next_step: "`muster update status` says what it waits for",
     }
-    /// The changes of more than 1,000 entries wait for one receiver.
+    /// An event has waited five minutes for one receiver, or the changes of more than 1,000 entries wait.
     WEBHOOK_WAITS {
         is_confidential: true, alert: warning("MusterWebhookWaits", "15m"),
         cause: "a receiver of webhooks is slow or dead",

@@ -1,5 +1,7 @@
 //! Counters of deliveries, for the metrics.
 
+use events::time::Timestamp;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
 
@@ -11,6 +13,8 @@ pub struct WebhookCounters {
     pub(super) refused: Counter,
     pub(super) failed: Counter,
     pub(super) gaps: Counter,
+    /// When the oldest event that waits for delivery happened.
+    pub(super) oldest_waiting: Mutex<Option<Timestamp>>,
 }
 
 /// The values of one webhook in one scrape.
@@ -27,6 +31,8 @@ pub struct WebhookReading {
     pub gaps: u64,
     /// Entries whose changes wait for delivery; on the leader only.
     pub waiting: u64,
+    /// When the oldest event that waits for delivery happened; on the leader only.
+    pub oldest_waiting: Option<Timestamp>,
 }
 
 /// Reads the values of all webhooks of a node.
@@ -41,7 +47,7 @@ impl WebhookCounters {
         &self.name
     }
 
-    pub(super) fn read(&self, waiting: u64) -> WebhookReading {
+    pub(super) fn read(&self, waiting: u64, leads: bool) -> WebhookReading {
         WebhookReading {
             name: self.name.clone(),
             delivered: self.delivered.get(),
@@ -49,6 +55,7 @@ impl WebhookCounters {
             failed: self.failed.get(),
             gaps: self.gaps.get(),
             waiting,
+            oldest_waiting: self.oldest_waiting.lock().filter(|_| leads),
         }
     }
 }

@@ -13,8 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The file of the cursors within the data directory.
-pub const CURSORS_FILE: &str = "webhooks.json";
 /// The file is written at most this often.
 const KEEP_EVERY: Duration = Duration::from_secs(2);
 /// The most names that are accepted from peers; a cluster has a handful.

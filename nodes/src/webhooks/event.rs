@@ -25,6 +25,8 @@ pub struct CloudEvent {
     subject: Option<String>,
     /// The stamp of the log.
     time: String,
+    #[serde(skip)]
+    pub(super) at: Timestamp,
     datacontenttype: &'static str,
     data: Value,
 }
@@ -93,6 +95,7 @@ fn event(cluster: ClusterId, id: String, kind: &'static str, time: Timestamp, da
         kind,
         subject: None,
         time: time.to_string(),
+        at: time,
         datacontenttype: "application/json",
         data,
     }

@@ -26,7 +26,7 @@ mod tests;
 
 pub use crate::config::{SigningSecret, UnfitSecret};
 pub use counters::{WebhookCounters, WebhookReading, WebhookReadings};
-pub use cursors::{CURSORS_FILE, Cursors};
+pub use cursors::Cursors;
 pub use receiver::{Answer, Receiver, ReceiverError};
 pub use receivers_digest::receivers_digest;
 
@@ -131,7 +131,7 @@ impl Webhooks {
                 Some(&cursor) if leads => projector.feed().kept_after(cursor),
                 _ => 0,
             };
-            counters.iter().map(|counters| counters.read(waiting(counters.name()))).collect()
+            counters.iter().map(|counters| counters.read(waiting(counters.name()), leads)).collect()
         })
     }
 }

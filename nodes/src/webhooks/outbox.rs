@@ -17,6 +17,7 @@ use super::receiver::{Answer, Receiver};
 use crate::clock::Clock;
 use crate::entropy::Entropy;
 use events::ids::{ClusterId, LogIndex};
+use events::time::Timestamp;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +48,7 @@ struct Outgoing {
     id: String,
     kind: &'static str,
     body: Vec<u8>,
+    happened: Timestamp,
     /// Where the next leader begins while this event waits.
     after: LogIndex,
 }
@@ -67,6 +69,7 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn new(to: Destination, read: LogIndex) -> Self {
+        *to.counters.oldest_waiting.lock() = None;
         let (waiting, takes) = (VecDeque::new(), BTreeMap::new());
         Outbox { to, read, waiting, takes, last_taken: None, pause: RETRY_FIRST, due: Instant::now() }
     }
@@ -86,6 +89,10 @@ impl Outbox {
         self.to.cursors.delivered(self.to.counters.name(), cursor);
     }
 
+    fn publish_oldest(&self) {
+        *self.to.counters.oldest_waiting.lock() = self.waiting.front().map(|event| event.happened);
+    }
+
     /// When [`Outbox::retry`] has work; none if nothing waits.
     pub(super) fn due(&self) -> Option<Instant> {
         self.waiting.front().map(|_| self.due)
@@ -95,6 +102,7 @@ impl Outbox {
     pub(super) async fn send(&mut self, event: &CloudEvent) {
         let is_other_type = self.waiting.iter().rev().all(|waiting| waiting.kind != event.kind);
         self.waiting.push_back(Arc::new(self.outgoing(event)));
+        self.publish_oldest();
         if is_other_type {
             self.try_waiting().await;
         }
@@ -113,7 +121,13 @@ impl Outbox {
     }
 
     fn outgoing(&self, event: &CloudEvent) -> Outgoing {
-        Outgoing { id: event.id.clone(), kind: event.kind, body: event.body(), after: self.read }
+        Outgoing {
+            id: event.id.clone(),
+            kind: event.kind,
+            body: event.body(),
+            happened: event.at,
+            after: self.read,
+        }
     }
 
     async fn try_waiting(&mut self) {
@@ -202,6 +216,7 @@ impl Outbox {
         let Some(event) = self.waiting.remove(at) else { return };
         self.pause = RETRY_FIRST;
         self.store_cursor();
+        self.publish_oldest();
         if *answer == Answer::Taken {
             self.to.counters.delivered.inc();
             self.takes.insert(event.kind, true);

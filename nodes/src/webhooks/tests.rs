@@ -9,6 +9,7 @@ use crate::clock::SystemClock;
 use crate::config::Secret;
 use crate::entropy::OsEntropy;
 use crate::raft::snapshot::SnapshotStore;
+use crate::storage::CURSORS_FILE;
 use crate::storage::disk::OsDisk;
 use crate::storage::node_history::NodeHistory;
 use crate::storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
@@ -95,7 +96,7 @@ async fn undelivered_events_that_not_even_the_log_has_are_reported_once_as_a_gap
     assert!(told.contains("webhook.gap") && told.contains(&format!("\"from\":{from}")), "{told}");
     let mut moved = cursors.moved();
     moved.wait_for(|at| at["pager"] == last).await.unwrap();
-    assert_eq!(counters.read(0).gaps, 1);
+    assert_eq!(counters.read(0, true).gaps, 1);
     carrying.abort();
 }
 

@@ -4,7 +4,7 @@ groups:
     rules:
       - alert: MusterNotServed
         # Once for each cause, if the cluster has terminals.
-        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
+        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -115,6 +115,14 @@ groups:
           summary: "HISTORY_DIFFERS at {{ $labels.instance }}: the other members went on without entries that this node has, so it takes no part"
           next_step: "keep its data directory, which shows what was lost, and replace the node"
           runbook: docs/troubles.md#history_differs
+      - alert: MusterLogFilesMissing
+        expr: muster_trouble{code="LOG_FILES_MISSING"} == 1
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "LOG_FILES_MISSING at {{ $labels.instance }}: segment files were deleted from the node's log"
+          next_step: "stop whatever deletes them, and keep the other nodes running; copy the files back from a backup"
+          runbook: docs/troubles.md#log_files_missing
       - alert: MusterLogDamaged
         expr: muster_trouble{code="LOG_DAMAGED"} == 1
         for: 0s
@@ -123,6 +131,14 @@ groups:
           summary: "LOG_DAMAGED at {{ $labels.instance }}: the node found damage in its log, and mends it from its peers"
           next_step: "check the disk; `log/damaged.json` names the file"
           runbook: docs/troubles.md#log_damaged
+      - alert: MusterArchiveMissing
+        expr: muster_trouble{code="ARCHIVE_MISSING"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "ARCHIVE_MISSING at {{ $labels.instance }}: the archive is not mounted or was replaced, so nothing is archived, and backups fail"
+          next_step: "mount the archive's disk; if the archive is lost, run `muster cluster adopt-archive`"
+          runbook: docs/troubles.md#archive_missing
       - alert: MusterArchiveMixed
         expr: muster_trouble{code="ARCHIVE_MIXED"} == 1
         for: 15m
@@ -139,6 +155,22 @@ groups:
           summary: "ARCHIVE_FAILS at {{ $labels.instance }}: the log cannot be archived, so nothing is removed from the node"
           next_step: "check the space, the mount and the rights of `retention.archive_directory`"
           runbook: docs/troubles.md#archive_fails
+      - alert: MusterBackupOld
+        expr: muster_trouble{code="BACKUP_OLD"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "BACKUP_OLD at {{ $labels.instance }}: the last good backup of the node is too old"
+          next_step: "read the output of the backup job: `journalctl -u muster-backup`"
+          runbook: docs/troubles.md#backup_old
+      - alert: MusterNoBackup
+        expr: max(muster_backup_age_seconds) < 0
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "NO_BACKUP: no node has been backed up"
+          next_step: "set up scheduled backups: `systemctl enable --now muster-backup.timer`"
+          runbook: docs/troubles.md#no_backup
       - alert: MusterClockOff
         expr: muster_trouble{code="CLOCK_OFF"} == 1
         for: 5m
@@ -171,6 +203,14 @@ groups:
           summary: "PEER_LOST at {{ $labels.instance }}: the node does not reach another member"
           next_step: "check that the member runs, and the network and the certificates between the two"
           runbook: docs/troubles.md#peer_lost
+      - alert: MusterRestoreWaits
+        expr: muster_trouble{code="RESTORE_WAITS"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "RESTORE_WAITS at {{ $labels.instance }}: the node was restored from a backup, and waits for other members before an election"
+          next_step: "restore and start those members; if one is gone for good, stop this node, run `muster cluster restore` again with `--without`, and start it"
+          runbook: docs/troubles.md#restore_waits
       - alert: MusterNoLeader
         expr: (sum(muster_raft_leads) or vector(0)) < 1
         for: 30s
@@ -251,6 +291,14 @@ groups:
           summary: "NATS_DROPS_ANSWERS at {{ $labels.instance }}: nats-server does not let the node answer, so terminals get no verdicts"
           next_step: "give the nodes' user the right to publish that `muster source` writes, and reload the server"
           runbook: docs/troubles.md#nats_drops_answers
+      - alert: MusterNatsFull
+        expr: muster_trouble{code="NATS_FULL"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "NATS_FULL at {{ $labels.instance }}: a NATS server has reached `max_connections`, so more terminals cannot connect"
+          next_step: "raise `max_connections` and the limit of open files of that server, and reload it; or add a server"
+          runbook: docs/troubles.md#nats_full
       - alert: MusterNatsServerFails
         expr: muster_trouble{code="NATS_SERVER_FAILS"} == 1
         for: 5m
@@ -275,6 +323,14 @@ groups:
           summary: "KEYS_LACKING at {{ $labels.instance }}: the keyring lacks a key, so the node refuses terminals"
           next_step: "give it the keyring that has the key, and restart it"
           runbook: docs/troubles.md#keys_lacking
+      - alert: MusterFleetReturning
+        expr: max(muster_trouble{code="FLEET_RETURNING"}) == 1
+        for: 90m
+        labels: { severity: warning }
+        annotations:
+          summary: "FLEET_RETURNING: the cluster was restored from a backup, and some terminals have not returned"
+          next_step: "wait: terminals return by themselves, and those with an agent before 0.2.0 take up to 90 minutes; `muster device list --silent` names the rest"
+          runbook: docs/troubles.md#fleet_returning
       - alert: MusterTerminalsBanned
         expr: max(muster_trouble{code="TERMINALS_BANNED"}) == 1
         for: 2m

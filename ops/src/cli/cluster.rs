@@ -2,6 +2,8 @@
 
 mod backup;
 mod certify;
+mod replace;
+mod restore;
 mod status;
 mod transfer;
 
@@ -32,7 +34,9 @@ pub(crate) enum ClusterCommand {
     Init(InitArguments),
     Extend(ExtendArguments),
     Backup(backup::BackupArguments),
-    Restore(backup::RestoreArguments),
+    Restore(restore::RestoreArguments),
+    Replace(replace::ReplaceArguments),
+    AdoptArchive(backup::AdoptArchiveArguments),
     /// Report that the nodes' data was restored from a backup, so that terminals with newer data do not count as
     /// copies
     ///
@@ -161,7 +165,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::Init(arguments) => run_init(global, &arguments),
         ClusterCommand::Extend(arguments) => run_extend(global, &arguments),
         ClusterCommand::Backup(arguments) => backup::run_backup(global, &arguments),
-        ClusterCommand::Restore(arguments) => backup::run_restore(global, arguments).await,
+        ClusterCommand::Restore(arguments) => restore::run(global, arguments).await,
+        ClusterCommand::Replace(arguments) => replace::run(global, &arguments),
+        ClusterCommand::AdoptArchive(arguments) => backup::run_adopt_archive(global, &arguments),
         ClusterCommand::Restored => {
             let done: Done = global.api()?.post("/v1/restored", &DeclareRestore {}).await?;
             global.print(&done, |done| format!("a new generation began at log index {}", done.index))
@@ -224,15 +230,17 @@ fn even(nodes: usize) -> Option<String> {
     })
 }
 
+/// The configuration that new nodes are made from.
+fn model_node(dir: &Path, like: Option<&Path>) -> Result<PathBuf> {
+    let first = || node_configs(dir).into_values().find(|config| config.exists());
+    let none =
+        || usage(format!("there is no node in {}; give --like FILE, a node's node.toml", dir.display()));
+    like.map(Path::to_owned).or_else(first).ok_or_else(none)
+}
+
 fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
     let (host, region) = host_and_region(&arguments.host)?;
-    let first = || node_configs(&arguments.dir).into_values().find(|config| config.exists());
-    let like = arguments.like.clone().or_else(first).ok_or_else(|| {
-        usage(format!(
-            "there is no node in {}; give --like FILE, a node's node.toml",
-            arguments.dir.display()
-        ))
-    })?;
+    let like = model_node(&arguments.dir, arguments.like.as_deref())?;
     let home = region.clone().map_or_else(|| RegionName::from_str("home"), Ok);
     let home = home.map_err(|error| usage(format!("--host: {error}")))?;
     let nats_servers = arguments

@@ -200,6 +200,7 @@ impl Step<'_> {
             seconds => self.now.plus_millis(seconds.saturating_mul(1000)),
         };
         self.withdraw_recall(slot);
+        self.forget_lost_activation(slot);
         let source = self.state.has_level(11).then_some(source);
         let license = self.state.licenses.push(License {
             code: at,

@@ -23,6 +23,7 @@ impl Step<'_> {
                 self.state.quiet_until = self.now.plus_millis(QUIET_AFTER_RESTORE_MILLIS);
                 self.state.buckets.empty_all();
                 self.state.detection.empty_all();
+                self.note_lost_period();
                 self.all_changed();
                 self.note(|| Note::Restored);
             }

@@ -29,13 +29,17 @@ impl WorkingState {
     }
 
     /// The interval within which the first heartbeat of a session leaves; its verdict sets the usual one. It is short if
-    /// authorizers refuse the terminal until it has seen that verdict, which asks for a proof or announces a new token.
-    fn first_interval(&self, slot: Slot, row: &Row) -> u32 {
+    /// authorizers refuse the terminal until it has seen that verdict, which asks for a proof or announces a new token. It
+    /// is also short for a terminal that re-keys to return after a restore.
+    fn first_interval(&self, slot: Slot, row: &Row, link: &Link) -> u32 {
         let must_prove =
             row.legitimacy == Legitimacy::Restricted && !self.answerable_usage_flags(slot).is_empty();
         let lacks_token = self.license_at(slot).is_some_and(|license| license.leases < license.floor.to_open);
         let usual = self.interval_in(slot, row);
-        if must_prove || lacks_token { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
+        let is_returning = matches!(link.origin, Origin::Activation(_))
+            && self.has_level(12)
+            && self.spoke_before_restore(slot);
+        if must_prove || lacks_token || is_returning { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
     }
 
     /// The answer to the grant `link`.
@@ -56,7 +60,7 @@ impl WorkingState {
             resumption: (&link.resumption).into(),
             suite: link.suite,
             generation: link.generation,
-            interval_millis: self.first_interval(slot, row),
+            interval_millis: self.first_interval(slot, row, link),
             legitimacy: row.legitimacy,
             license: self.lease_as_given(slot, link.lease, link.granted_at),
         }))

@@ -48,6 +48,7 @@ mod recall;
 mod rejection;
 mod repeated_batch;
 mod request;
+mod restore;
 mod routine;
 mod scenarios;
 mod session;
@@ -195,6 +196,7 @@ impl Step<'_> {
             Event::LicenseTokenRecalled(event) => self.license_token_recalled(ordinal, &event),
             Event::ReferenceSet(event) => self.reference_set(&event),
             Event::DeviceActivated(event) => self.device_activated(event),
+            Event::ActivationLost(event) => self.activation_lost(&event),
             Event::SessionResumed(event) => self.session_resumed(event),
             Event::AbilitiesSeen(event) => self.abilities_seen(event),
             Event::ChallengeOrdered(event) => self.challenge_ordered(ordinal, event),

@@ -5,7 +5,7 @@ use super::effects::{AppliedEntry, WantOperation};
 use super::working_state::WorkingState;
 use super::{check_next, entry, order_unlogged};
 use crate::rules::scenario::ScenarioSet;
-use crate::rules::settings::{QUIET_AFTER_RESTORE_MILLIS, Settings};
+use crate::rules::settings::Settings;
 use crate::state::flag::Flag;
 use events::batch::BatchError;
 use events::ids::{ClusterId, Generation, LogIndex};
@@ -33,12 +33,6 @@ pub enum ApplyError {
     Gap { applied: LogIndex, got: LogIndex },
     #[error("entry {index}: {source}")]
     Entry { index: LogIndex, source: BatchError },
-}
-
-impl WorkingState {
-    pub(crate) fn restored_at(&self) -> Option<Timestamp> {
-        self.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS).map(Timestamp::from_millis)
-    }
 }
 
 impl Projector {

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The state at one index, to be encoded elsewhere.
 pub struct FrozenState {
-    state: State,
+    pub(crate) state: State,
 }
 
 impl Projector {
@@ -68,7 +68,8 @@ impl FrozenState {
         under
     }
 
-    /// Terminals that should send heartbeats, by the region in which they spoke last.
+    /// Terminals that should send heartbeats, by the region in which they spoke last. Customers without an active license
+    /// unplug their terminals, so these do not count as silent.
     #[must_use]
     pub fn terminals_by_region(&self) -> BTreeMap<String, RegionTerminals> {
         let mut by_source: BTreeMap<u32, RegionTerminals> = BTreeMap::new();
@@ -77,7 +78,10 @@ impl FrozenState {
         };
         for (slot, row) in self.state.rows.numbered().filter(|(_, row)| is_served(row)) {
             let counted = by_source.entry(row.source).or_default();
-            *if self.state.is_silent(slot, row) { &mut counted.silent } else { &mut counted.heard } += 1;
+            match self.state.is_silent(slot, row) {
+                true => counted.silent += u64::from(row.is_licensed()),
+                false => counted.heard += 1,
+            }
         }
         let mut regions: BTreeMap<String, RegionTerminals> = BTreeMap::new();
         for (source, RegionTerminals { heard, silent }) in by_source {
@@ -97,9 +101,9 @@ impl FrozenState {
             banned.map(|(at, source)| (at, (source.name.clone(), 0))).collect();
         if !banned.is_empty() {
             for (slot, row) in state.rows.numbered() {
-                banned
-                    .entry(row.source)
-                    .and_modify(|(_, count)| *count += u64::from(state.is_silent(slot, row)));
+                banned.entry(row.source).and_modify(|(_, count)| {
+                    *count += u64::from(state.is_silent(slot, row) && row.is_licensed())
+                });
             }
         }
         banned.into_values().filter(|(_, count)| *count > 0).collect()

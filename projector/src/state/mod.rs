@@ -46,6 +46,7 @@ pub(crate) mod pages;
 pub(crate) mod places;
 mod rare_list;
 mod requests;
+pub(crate) mod restore;
 pub(crate) mod row;
 pub(crate) mod secret;
 pub(crate) mod session;
@@ -90,6 +91,7 @@ use names::Names;
 use order::Order;
 use pages::Pages;
 use requests::Requests;
+use restore::Restores;
 use row::Row;
 use serde::{Deserialize, Serialize};
 use silence::Round;
@@ -173,6 +175,8 @@ pub(crate) struct Additions {
     pub census: Census,
     #[serde(with = "Since::<12>")]
     pub authorizer_keys: AuthorizerKeyNumbers,
+    #[serde(with = "Since::<12>")]
+    pub restores: Restores,
 }
 
 impl State {

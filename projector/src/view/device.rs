@@ -4,6 +4,7 @@ pub(super) mod authorization;
 mod explain;
 mod holders;
 mod order_in_force;
+mod restore;
 pub(super) mod service;
 
 use super::shapes::DeviceSummary;

@@ -24,6 +24,7 @@ pub(crate) mod preview;
 pub(crate) mod reactions;
 mod read;
 pub mod reasons;
+mod restore;
 mod scenario;
 pub(crate) mod scenario_test;
 mod shapes;
@@ -37,6 +38,7 @@ pub(crate) mod whole_story;
 pub use crate::apply::changes::LicenseMoveView;
 pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::checkpoints::CheckpointView;
+pub use crate::state::restore::LostPeriod;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
     BreakerPeriod, LargeChangeStanding, LicenseMove, LicenseState, RolloutEnding, RolloutStanding,
@@ -51,6 +53,7 @@ pub use explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, Us
 pub use impact::{Impact, ImpactEffect};
 pub use large_change::{LargeChangeStep, LargeChangeView};
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};
+pub use restore::RestoreProgress;
 pub use scenario::{AdoptionView, AllowanceView, Member, ScenarioFinding};
 pub use shapes::*;
 pub use story::StoryLine;

@@ -216,3 +216,16 @@ fn a_terminal_that_missed_heartbeats_is_silent_until_it_speaks_and_one_that_neve
     world.wait(HOUR);
     assert_eq!(silent(&world, &terminal), (false, 0), "nobody waits for what is written off");
 }
+
+#[test]
+fn a_terminal_whose_license_has_ended_is_not_counted_as_silent() {
+    let mut world = World::new();
+    Terminal::alive(&mut world, 1);
+    let silent = |world: &World| -> u64 {
+        world.fold.freeze().terminals_by_region().values().map(|region| region.silent).sum()
+    };
+    world.wait(HOUR);
+    assert_eq!(silent(&world), 1);
+    world.wait(crate::world::plan().term_seconds * 1_000);
+    assert_eq!(silent(&world), 0);
+}

@@ -3,9 +3,9 @@
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, INTERVAL, World};
 use events::ids::{ClusterId, Generation};
-use events::vocabulary::ClusterCreated;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::{ActivationLost, ClusterCreated};
 use projector::{Decline, Judgement, Outcome};
 
 fn generation(generation: Generation) -> ClusterCreated {
@@ -92,4 +92,45 @@ fn only_a_newer_generation_of_the_same_cluster_is_a_restore() {
     assert_eq!(world.fold.generation(), 1);
     world.accept(generation(5));
     assert_eq!(world.fold.generation(), 5);
+}
+
+#[test]
+fn a_restore_counts_who_has_returned_and_who_needs_the_code() {
+    let mut world = World::new();
+    let [mut back, away] = [1, 2].map(|unit| Terminal::alive(&mut world, unit));
+    let mut late = Terminal::burned(&mut world, 3);
+    let lost = ActivationLost { device: late.id };
+    assert_eq!(
+        (world.tell(lost.clone()), world.fold.freeze().restore_progress()),
+        (Outcome::Duplicate, None)
+    );
+    let recovery_point = world.now();
+    world.wait(600_000);
+    world.accept(generation(2));
+    let counts = |world: &World| {
+        let progress = world.fold.freeze().restore_progress().unwrap();
+        assert_eq!(progress.recovery_point, Some(recovery_point));
+        [progress.returned, progress.not_returned, progress.awaiting_code]
+    };
+    assert_eq!(counts(&world), [0, 2, 0]);
+
+    back.rekey(&mut world);
+    assert_eq!(back.beat(&mut world), COMMITTED);
+    // A terminal that was never activated claims no epoch, and one with a license has lost nothing.
+    let is_logged = |world: &World, slot, epoch| world.fold.is_new_lost_activation(slot, epoch);
+    assert!(
+        !is_logged(&world, late.slot, 0)
+            && !is_logged(&world, away.slot, 9)
+            && is_logged(&world, late.slot, 1)
+    );
+    world.accept(lost.clone());
+    assert_eq!((world.tell(lost), is_logged(&world, late.slot, 1)), (Outcome::Duplicate, false));
+    assert_eq!(counts(&world), [1, 1, 1]);
+    let explains =
+        |world: &World, slot| world.fold.device(slot).unwrap().explain().sentence.contains("restored");
+    assert_eq!([back.slot, away.slot, late.slot].map(|slot| explains(&world, slot)), [false, true, true]);
+
+    late.activate(&mut world, crate::world::code(3));
+    assert_eq!(late.beat(&mut world), COMMITTED);
+    assert_eq!((counts(&world), world.flags()), ([2, 1, 0], vec![]));
 }

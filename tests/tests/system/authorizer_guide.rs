@@ -1,14 +1,12 @@
 //! Follows docs/authorizer.md as written, with real nginx and a real agent. The shipped nginx snippets then protect a
 //! second site, which has the settings that commonly break `auth_request`.
 
+use crate::shell::{Shell, blocks};
 use axum::body::Bytes;
 use axum::extract::DefaultBodyLimit;
 use axum::http::HeaderMap;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Child, ChildStdout, Command, Stdio};
 
 const GUIDE: &str = "docs/authorizer.md";
 
@@ -68,56 +66,6 @@ muster scenario remove $(muster scenario show | sed -n 's/^\[scenario.\(service-
 "#;
 const LIST_SERVICE_RULES: &str =
     r"{ muster scenario show; muster policy show; } | grep '^\[[a-z]*\.service-' || true";
-
-fn blocks(guide: &str, language: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(tests::root().join(guide)).unwrap();
-    let fence = format!("```{language}\n");
-    text.split(&fence).skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect()
-}
-
-/// One shell session. Dropping it stops its jobs.
-struct Shell {
-    process: Child,
-    output: BufReader<ChildStdout>,
-    dir: tempfile::TempDir,
-}
-
-impl Shell {
-    fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        // The workers of an nginx that root starts run as another user.
-        std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
-        let [muster, nats] =
-            [tests::muster(), tests::nats_server()].map(|it| it.parent().unwrap().to_owned());
-        let path =
-            format!("{}:{}:{}:/usr/sbin", muster.display(), nats.display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new("timeout");
-        command.args(["240", "bash", "-eu"]).current_dir(&dir).env("PATH", path);
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(process.stdout.take().unwrap());
-        let mut shell = Shell { process, output, dir };
-        shell.run("trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT");
-        shell
-    }
-
-    /// Returns the output of the commands, and panics if one fails.
-    #[track_caller]
-    fn run(&mut self, commands: &str) -> String {
-        let input = self.process.stdin.as_mut().unwrap();
-        writeln!(input, "{{\n{commands}\n}} </dev/null >output 2>&1\necho done").unwrap();
-        let finished = self.output.read_line(&mut String::new()).unwrap() > 0;
-        let output = std::fs::read_to_string(self.dir.path().join("output")).unwrap();
-        assert!(finished, "{commands}\nfailed:\n{output}");
-        output
-    }
-}
-
-impl Drop for Shell {
-    fn drop(&mut self) {
-        drop(self.process.stdin.take());
-        let _ = self.process.wait();
-    }
-}
 
 #[derive(Debug)]
 struct Response {

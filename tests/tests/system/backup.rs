@@ -107,6 +107,9 @@ async fn a_backup_copies_what_is_new_and_a_wrong_one_is_refused_with_its_cause()
         assert_refused(dir, &restore("copy --check"), 5, cause);
         assert_refused(dir, &restore("copy"), 5, cause);
     }
+    assert!(!dir.join("nodes/1/data").exists());
+    // What an interrupted restore leaves.
+    run(dir, "mkdir -p nodes/1/data/log; touch nodes/1/data/restoring nodes/1/data/log/half.tmp");
     assert_refused(dir, "node --config nodes/1/node.toml", 1, "run `muster cluster restore` again");
 
     // Node 2 never comes back. Node 3 has the longer log, so nothing that it holds is lost.

@@ -10,6 +10,7 @@ mod license;
 mod network;
 mod power_cuts;
 mod restarts;
+mod restore;
 mod restricted;
 mod spool;
 mod spread;

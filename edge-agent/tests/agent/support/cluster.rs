@@ -2,13 +2,13 @@
 //! protocol.md and ARCHITECTURE.md and not from the nodes' code, so that both can be held against it.
 
 mod device;
+mod restore;
 
 use edge_agent::machine::TransmitKind;
 use events::case_notice::CaseNotice;
 use events::envelope::answer::GrantBody;
 use events::envelope::resume::ResumeHead;
 use events::envelope::session::EpochBinding;
-use events::envelope::ticket::parse_hello;
 use events::envelope::*;
 use events::identity::key::{DeviceSeed, PreSharedKey, PublicKey, SigningKey};
 use events::ids::{ClusterId, CodeDigest, DeviceId, Epoch, Generation, LogIndex, Sequence};
@@ -50,6 +50,8 @@ pub struct ModelCluster {
     /// What restricted terminals are told for their screens.
     pub notice: Option<CaseNotice>,
     pub words: Option<&'static str>,
+    /// Somebody puts this after every ticket, in place of the cluster's restore notice.
+    pub injected_notice: Option<RestoreNotice>,
     codes: BTreeMap<CodeDigest, Option<DeviceId>>,
     rng: SeededRng,
 }
@@ -146,6 +148,7 @@ impl ModelCluster {
             later_operation: None,
             notice: None,
             words: None,
+            injected_notice: None,
             codes: BTreeMap::new(),
             rng,
         }
@@ -214,13 +217,6 @@ impl ModelCluster {
         };
         let refusal = |reason| Refusal { reason, retry_after_millis: 0 }.encode().to_vec();
         Some(answered.unwrap_or_else(refusal))
-    }
-
-    fn hello(&mut self, bytes: &[u8]) -> Result<Vec<u8>, RejectionReason> {
-        parse_hello(bytes).map_err(EnvelopeError::reason)?;
-        let random = self.random();
-        let ticket = Ticket::issue(&self.keyring.ticket_key, self.generation, random, self.index, self.stamp);
-        Ok(ticket.encode_answer())
     }
 
     fn activation(&mut self, bytes: &[u8]) -> Result<Vec<u8>, RejectionReason> {

@@ -6,9 +6,10 @@ use super::world::{self, Constant, GENERATION};
 use super::{grant, hex};
 use events::envelope::ticket::encode_hello;
 use events::envelope::{
-    ActivationBody, Answer, PreparedActivation, SuiteSet, Ticket, after_activation, seal_activation,
-    seal_activation_answer,
+    ActivationBody, Answer, PreparedActivation, RestoreNotice, SuiteSet, Ticket, after_activation,
+    seal_activation, seal_activation_answer,
 };
+use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Suite;
 use serde_json::{Value, json};
@@ -33,6 +34,19 @@ pub fn ticket() -> Value {
         "stamp": ticket.stamp,
         "ticket": hex(ticket.encode()),
         "answer": hex(ticket.encode_answer()),
+    })
+}
+
+pub fn restore_notice() -> Value {
+    let (keyring, generation) = (world::keyring(), 1_800_000_000);
+    let offered = SuiteSet::ALL.with_extensions(READS_RESTORE_NOTICES);
+    let ticket = Ticket::issue(&keyring.ticket_key, generation, [0x42; 16], 1000, world::at(0));
+    let notice = RestoreNotice::sign(&keyring.checkpoint_key, keyring.cluster, generation);
+    json!({
+        "known_generation": GENERATION,
+        "hello": hex(RestoreNotice::request(world::device(), offered, GENERATION)),
+        "generation": generation,
+        "answer": hex(notice.append_to(&ticket.encode_answer())),
     })
 }
 

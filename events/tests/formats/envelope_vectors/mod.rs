@@ -53,6 +53,7 @@ fn computed() -> Value {
         "cluster": cluster(),
         "device": device(),
         "ticket": activation::ticket(),
+        "restore_notice": activation::restore_notice(),
         "activation": activation::vector(&activation),
         "activation_answer": activation::answers(&activation),
         "rekey": activation::vector(&rekey),

@@ -146,6 +146,7 @@ pub fn feed_page(
         keys_version: fold.authorizer_keys().rotated,
         plans: plans.into_iter().map(plan).collect(),
         devices: page.devices,
+        lost_periods: fold.lost_periods().to_vec(),
     }
 }
 

@@ -37,6 +37,13 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
     if hanging_disk(state).is_none() {
         disk(&state.deps.config.data_directory, &mut page);
     }
+    let age = state
+        .deps
+        .measures
+        .backup_age_seconds
+        .lock()
+        .map_or(-1, |age| i64::try_from(age).unwrap_or(i64::MAX));
+    page.gauge("backup_age_seconds", "Age of the last good backup of this node; -1 if it has none", age);
     serving(state, &mut page);
     webhooks(&state.deps, &mut page);
     counters(state, &mut page);
@@ -210,6 +217,11 @@ fn webhooks(deps: &ApiDeps, page: &mut Page) {
     let of = |count: fn(&WebhookReading) -> u64| webhooks.iter().map(move |one| (&one.name, count(one)));
     let help = "Entries whose changes wait for delivery";
     page.gauges("webhook_waiting_entries", help, "webhook", of(|one| one.waiting));
+    let now = deps.projector.read(projector::Projector::stamp);
+    let age = |one: &WebhookReading| one.oldest_waiting.map_or(0, |since| now.millis_since(since) / 1_000);
+    let (help, ages) =
+        ("Age of the oldest event that waits for delivery", webhooks.iter().map(|one| (&one.name, age(one))));
+    page.gauges("webhook_oldest_waiting_seconds", help, "webhook", ages);
     page.counters("webhook_delivered", "Events taken", "webhook", of(|one| one.delivered));
     page.counters("webhook_refused", "Events refused for good", "webhook", of(|one| one.refused));
     page.counters("webhook_failed", "Attempts that failed", "webhook", of(|one| one.failed));

@@ -3,7 +3,7 @@
 use super::Base64;
 use events::ids::{ClusterId, DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
-use projector::view::ServiceReason;
+use projector::view::{LostPeriod, ServiceReason};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
@@ -63,6 +63,10 @@ pub struct AuthorizationPage {
     pub plans: Vec<AuthorizedPlan>,
     /// A device that was never listed has no license.
     pub devices: Vec<DeviceAuthorization>,
+    /// Periods whose changes a restore has lost. A license token from such a period is valid until it expires, also if the
+    /// cluster no longer knows its license or its renewal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_periods: Vec<LostPeriod>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]

@@ -5,6 +5,8 @@ use crate::api::ApiState;
 use crate::api::census::FleetCounts;
 use crate::storage::LOG_FOLDER;
 use crate::troubles::{self, Finding};
+use crate::webhooks::WebhookReading;
+use events::time::Timestamp;
 use projector::{Projector, RegionTerminals};
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ const DISK_LOW_BYTES: u64 = 5_000_000_000;
 /// The sync of a large snapshot may take a while.
 const FOLDER_HANGS_AFTER: Duration = Duration::from_secs(60);
 const WEBHOOK_WAITING_MAX: u64 = 1_000;
+const WEBHOOK_AGE_MILLIS_MAX: u64 = 5 * 60_000;
 
 pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> {
     let deps = &state.deps;
@@ -31,12 +34,21 @@ pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> 
     if state.read(Projector::stalled_rollouts) > 0 {
         found.push(troubles::ROLLOUT_STALLED.found());
     }
-    for webhook in (deps.webhooks)().into_iter().filter(|webhook| webhook.waiting > WEBHOOK_WAITING_MAX) {
-        let what =
-            format!("the changes of {} entries wait for the receiver {}", webhook.waiting, webhook.name);
-        found.push(troubles::WEBHOOK_WAITS.because(what));
-    }
+    let now = state.read(Projector::stamp);
+    let late = (deps.webhooks)().into_iter().filter_map(|webhook| late_deliveries(&webhook, now));
+    found.extend(late.map(|what| troubles::WEBHOOK_WAITS.because(what)));
     found
+}
+
+fn late_deliveries(
+    WebhookReading { name, waiting, oldest_waiting, .. }: &WebhookReading,
+    now: Timestamp,
+) -> Option<String> {
+    if *waiting > WEBHOOK_WAITING_MAX {
+        return Some(format!("the changes of {waiting} entries wait for the receiver {name}"));
+    }
+    let since = oldest_waiting.filter(|since| now.millis_since(*since) > WEBHOOK_AGE_MILLIS_MAX)?;
+    Some(format!("the receiver {name} has not accepted an event of {since}, and all later ones wait"))
 }
 
 /// In many fleets people switch a large part of the devices off every night, so twice the number of a day ago is usual. A
@@ -61,6 +73,25 @@ pub(super) fn unusually_silent(counted: &FleetCounts) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_event_that_waits_for_five_minutes_is_a_health_issue() {
+        let after = |minutes: u64, oldest_waiting| {
+            let (name, waiting) = ("shop".to_owned(), 1);
+            let reading = WebhookReading {
+                name,
+                delivered: 0,
+                refused: 0,
+                failed: 9,
+                gaps: 0,
+                waiting,
+                oldest_waiting,
+            };
+            late_deliveries(&reading, Timestamp::from_millis(minutes * 60_000)).is_some()
+        };
+        let event = Some(Timestamp::from_millis(60_000));
+        assert_eq!([after(6, event), after(7, event), after(7, None)], [false, true, false]);
+    }
 
     #[test]
     fn devices_that_are_silent_every_night_are_no_trouble_and_a_region_that_stays_silent_is() {

@@ -6,6 +6,7 @@
 //! | `reported` | the node's status |
 //! | `measured` | what the status does not contain |
 //! | `banned` | whether a ban is why terminals are silent |
+//! | `restore` | whether a restore is why terminals are silent |
 //! | `times` | an older disk, and clocks that went ahead |
 //! | `trends` | how the status changes |
 
@@ -13,6 +14,7 @@ mod banned;
 mod measured;
 pub(super) mod readiness;
 mod reported;
+mod restore;
 mod times;
 mod trends;
 
@@ -22,8 +24,9 @@ use super::census::FleetCounts;
 use super::shapes::Status;
 use super::{ApiState, status};
 use crate::troubles::{
-    DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL, NO_ROOM, NotReadyCode, Severity,
-    TERMINALS_REFUSED, TERMINALS_SILENT, Trouble, position,
+    ARCHIVE_FAILS, ARCHIVE_MISSING, DEVICES_SILENT, DISK_LOW, Finding, GATE_FAILS, HEARTBEATS_FELL, LAGGING,
+    LOG_STANDS_STILL, NATS_FULL, NATS_SERVER_FAILS, NO_LEADER, NO_QUORUM, NO_ROOM, NotReadyCode,
+    RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT, Trouble, position,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +39,13 @@ const LOGGED_AT_LOOK: u32 = 3;
 const LOOKS_PER_LINE: u32 = 60;
 
 /// While the first exists, the second would add nothing.
-static INCLUDES: [(&Trouble, &Trouble); 6] = [
+static INCLUDES: [(&Trouble, &Trouble); 12] = [
+    (&ARCHIVE_MISSING, &ARCHIVE_FAILS),
+    (&NATS_FULL, &NATS_SERVER_FAILS),
+    (&RESTORE_WAITS, &NO_LEADER),
+    (&RESTORE_WAITS, &NO_QUORUM),
+    (&RESTORE_WAITS, &LOG_STANDS_STILL),
+    (&RESTORE_WAITS, &LAGGING),
     (&NO_ROOM, &DISK_LOW),
     (&TERMINALS_REFUSED, &TERMINALS_SILENT),
     (&TERMINALS_REFUSED, &HEARTBEATS_FELL),
@@ -52,6 +61,7 @@ pub(super) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> V
     found.extend(measured::troubles(state, counted));
     found.extend(times::others(state));
     banned::explain_silence(&mut found, counted);
+    restore::explain_silence(&mut found, status);
     let has = |trouble: &Trouble| found.iter().any(|finding| finding.trouble == trouble);
     let mut included: Vec<_> =
         INCLUDES.iter().filter(|(worse, _)| has(worse)).map(|(_, lesser)| *lesser).collect();

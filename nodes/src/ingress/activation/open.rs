@@ -12,7 +12,7 @@ use events::identity::key::PublicKey;
 use events::ids::Slot;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::ComponentKind;
-use events::vocabulary::{Event, TamperReported};
+use events::vocabulary::{ActivationLost, Event, TamperReported};
 use projector::Projector;
 use std::sync::Arc;
 
@@ -81,9 +81,20 @@ fn judge(
         // The code may have been issued, or the device licensed, by an entry that this node has not applied: this
         // refusal is final, so this node must first apply the log as far as the sender knows it (protocol.md rule 9).
         (Err(_), _) if waiter.verified.ticket.applied > applied => waiter.unavailable(context),
-        (Err(reason), _) => waiter.refuse(context, reason),
+        (Err(reason), _) => {
+            report_lost_activation(context, &waiter);
+            waiter.refuse(context, reason)
+        }
         (Ok(()), Err(error)) => waiter.refuse(context, error.reason()),
         (Ok(()), Ok(_)) => waiter.propose(context, None),
+    }
+}
+
+/// Logs that a refused terminal had a session which a restore has lost, so that operators can count such terminals.
+fn report_lost_activation(context: &IngressContext, waiter: &ActivationWaiter) {
+    let VerifiedActivation { device, body, .. } = &waiter.verified;
+    if context.projector.read(|fold| fold.is_new_lost_activation(waiter.slot, body.epoch_claimed)) {
+        context.propose_for_nobody(&ActivationLost { device: *device }.into(), None);
     }
 }
 

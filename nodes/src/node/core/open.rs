@@ -19,6 +19,7 @@ use crate::node::refold;
 use crate::node::retention::RetentionTask;
 use crate::node::scrubbing::ScrubTask;
 use crate::node::segment_repairer::SegmentRepairer;
+use crate::node::segment_watch::SegmentWatch;
 use crate::node::starting_points::PointKeeper;
 use crate::node::tree_indexer::TreeIndexer;
 use crate::peers::PeerTransport;
@@ -35,6 +36,7 @@ use crate::raft::purging::Transfers;
 use crate::raft::settings::settings;
 use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
+use crate::storage::CURSORS_FILE;
 use crate::storage::LOG_FOLDER;
 use crate::storage::backfill::BackfillPlace;
 use crate::storage::disk_space::{DiskSpace, DiskSpaceWatch};
@@ -42,7 +44,7 @@ use crate::storage::gaps::{BACKFILL_FOLDER, GapTracker};
 use crate::storage::node_history::NodeHistory;
 use crate::storage::scrub::Scrub;
 use crate::storage::starting_points::StartingPoints;
-use crate::webhooks::{CURSORS_FILE, Cursors, WebhookDeps, Webhooks};
+use crate::webhooks::{Cursors, WebhookDeps, Webhooks};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -74,6 +76,11 @@ impl Core {
         let disk_space = watch::Sender::new(DiskSpace::unknown(deps.config.limits.disk_reserve_bytes));
         let backfilling = backfilling(&deps, &recovered, &disk_space)?;
         let scrubbing = scrubbing(&deps, &recovered, &disk_space, &machine)?;
+        let segment_watch = SegmentWatch {
+            logs: [scrubbing.own.clone(), scrubbing.fetched.clone()],
+            measures: deps.measures.clone(),
+            scrub_now: scrubbing.wake.clone(),
+        };
         let retaining = retaining(&deps, &recovered)?;
 
         let transfers = Transfers::default();
@@ -105,6 +112,7 @@ impl Core {
             ("disk space", DiskSpaceWatch { disk, dir, space: disk_space.clone() }.run().boxed()),
             // It may end by itself.
             ("scrubbing", scrubbing.run().then(|()| std::future::pending()).boxed()),
+            ("segment watch", segment_watch.run().boxed()),
             ("starting points", point_keeper.run().boxed()),
             ("the tree's index", tree_indexer(&deps, &recovered, &disk_space).run().boxed()),
         ];
@@ -159,6 +167,7 @@ impl Core {
             gaps: recovered.gaps,
             maintenance: Mutex::new(maintenance),
             webhook_readings,
+            measures: deps.measures,
         })
     }
 }
@@ -245,6 +254,7 @@ fn scrubbing(
         repairer,
         snapshots: recovered.shelf.clone(),
         grown: machine.grown(),
+        wake: Arc::default(),
     })
 }
 

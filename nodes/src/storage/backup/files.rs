@@ -45,6 +45,7 @@ pub(super) fn files_below(dir: &Path) -> Result<Vec<(PathBuf, Metadata)>, Storag
 pub(super) fn copy(from: &File, metadata: &Metadata, to: &Path) -> Result<String, StorageError> {
     make_way(to)?;
     let copied = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to).and_then(|file| {
+        fileio::owner::inherit(&file, to);
         let (digest, _) = pipe(&mut from.take(metadata.len()), &mut &file)?;
         file.sync_data()?;
         // Some file systems keep no times. Then each backup copies everything.
@@ -64,6 +65,19 @@ pub(super) fn link(from: &Path, to: &Path) -> Result<bool, StorageError> {
     std::fs::rename(&temporary, to).map_err(StorageError::io("renaming to", to))?;
     // A rename does nothing if both names are of one file already.
     make_way(&temporary).map(|()| true)
+}
+
+/// Removes a folder with all that is in it, if it exists.
+pub(super) fn remove_folder(dir: &Path) -> Result<(), StorageError> {
+    match std::fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::io("removing", dir)(error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// A name within a backup, without its first folder.
+pub(super) fn below_top(name: &Path) -> PathBuf {
+    name.iter().skip(1).collect()
 }
 
 /// The digest and the length of a file.

@@ -1,20 +1,44 @@
 //! Backups of one node: its data directory and its archive, copied while it runs.
 //!
 //! ```text
-//!   DIR/node-1/000001-2026-12-25T030000Z/   a complete backup; it never changes
+//!   DIR/node-1/000001-2026-12-25T030000Z/   a complete backup
 //!   DIR/node-1/000002-2026-12-26T030000Z/   the next one; unchanged files are hard links
 //!       data/  archive/                     the files, encrypted as on the node
 //!       SHA256SUMS                          as `sha256sum` prints it
 //!       backup.json                         whose and when, and the digest of that list; sealed with the keyring
 //!   DIR/node-1/unfinished/                  a backup that runs or was interrupted; the next one continues it
+//!   DIR/node-1/damaged.txt                  files that a check found damaged; the next backup replaces them
 //! ```
+//!
+//! | file | job |
+//! |---|---|
+//! | `store` | the folder of one node's backups: lock, owner, pruning |
+//! | `take`, `listing`, `copier` | takes a backup |
+//! | `find` | chooses the backup to restore |
+//! | `plan`, `sources` | what a restore keeps and what it leaves out |
+//! | `restore` | puts the files of a backup back |
+//! | `rebuild` | writes a new log from a backup, for any node and up to any entry |
 
+mod copier;
+mod error;
 mod files;
+mod find;
+mod listing;
+mod plan;
+mod rebuild;
 mod restore;
+mod sources;
+mod store;
 mod take;
 
-pub use restore::{RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore};
-pub use take::{NewBackup, take};
+pub use error::BackupError;
+pub use plan::{LeftOut, RestorePlan, RestoreTarget};
+pub use rebuild::{NewMembership, REBUILD_TERMS, rebuild};
+pub use restore::{
+    RESTORED_FILE, RESTORING_FILE, RestoreNote, RestoreOutcome, generation_at, restore, update_note,
+};
+pub use store::{BackupStore, KeepPolicy};
+pub use take::{LastBackup, NewBackup, TakeOptions, take};
 
 use super::disk::OsDisk;
 use super::error::StorageError;
@@ -23,6 +47,8 @@ use super::segment_file::Owner;
 use crate::config::NodeConfig;
 use data_encoding::HEXLOWER;
 use events::ids::{ClusterId, LogIndex, NodeId};
+use events::keyring::Keyring;
+use events::keyring::rotation::KeyList;
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -36,45 +62,11 @@ const UNFINISHED_FOLDER: &str = "unfinished";
 const DATA: &str = "data";
 const ARCHIVE: &str = "archive";
 
-/// Is called with the bytes that are done, and with all bytes.
+/// Is called with the work that is done, and with all work.
 pub type ReportProgress<'a> = &'a mut dyn FnMut(u64, u64);
 
 /// The SHA-256 of each file in hexadecimal, by its path within the backup.
 type Digests = BTreeMap<PathBuf, String>;
-
-#[derive(Debug, thiserror::Error)]
-pub enum BackupError {
-    #[error("{dir} holds no backup of node {node}")]
-    NoBackup { dir: PathBuf, node: NodeId },
-    #[error("the backup {dir} is incomplete: {why}. Use an earlier one, or copy it again")]
-    Incomplete { dir: PathBuf, why: String },
-    #[error(
-        "{file} is damaged or cut off: it differs from what was backed up. Use an earlier backup, or copy it again"
-    )]
-    Damaged { file: PathBuf },
-    #[error("the backup {dir} is of cluster {found}, and this node is of cluster {expected}")]
-    OtherCluster { dir: PathBuf, found: ClusterId, expected: ClusterId },
-    #[error(
-        "the backup {dir} is of node {found}, and this is node {expected}; each node needs its own backup"
-    )]
-    OtherNode { dir: PathBuf, found: NodeId, expected: NodeId },
-    #[error(
-        "the data directory is not empty: {file} is there. Nothing was changed. Move the directory away and keep it"
-    )]
-    NotEmpty { file: PathBuf },
-    #[error("{dir} holds no log; run this on the node's machine, after its first start")]
-    NoLog { dir: PathBuf },
-    #[error("{to} is inside {source_dir}, which is backed up; choose a folder on another disk")]
-    InsideSource { to: PathBuf, source_dir: PathBuf },
-    #[error("another backup is writing to {dir}")]
-    Busy { dir: PathBuf },
-    #[error("the node changed its files during each attempt to copy them; run it again, it continues")]
-    KeepsChanging,
-    #[error("the copy does not pass its check, so it is no backup: {0}")]
-    FailedCheck(StorageError),
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-}
 
 /// What `backup.json` says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,54 +78,50 @@ pub struct BackupSummary {
     pub last_index: LogIndex,
     pub bytes: u64,
     digests_sha256: String,
+    /// The number of the key that was in use, for each purpose. Empty before version 0.2.0.
+    #[serde(default)]
+    keys_in_use: BTreeMap<String, u32>,
 }
 
-/// A complete backup of this node.
+/// A complete backup.
 pub struct Backup {
     pub dir: PathBuf,
     pub summary: BackupSummary,
     digests: Digests,
+    keys: SegmentKeys,
 }
 
 impl Backup {
-    /// Opens the backup in `from`, or the newest one of this node below it. Only the list of files is checked.
-    pub fn open(from: &Path, config: &NodeConfig, keys: &SegmentKeys) -> Result<Backup, BackupError> {
-        let own = folder_of_node(from, config);
-        let parent = if own.is_dir() { own } else { from.to_owned() };
-        let dir = match newest_in(&parent)? {
-            Some((_, newest)) => newest,
-            None if parent.join(UNFINISHED_FOLDER).is_dir() => parent.join(UNFINISHED_FOLDER),
-            None if [SUMMARY_FILE, DIGESTS_FILE, DATA].iter().any(|name| parent.join(name).exists()) => {
-                parent
-            }
-            None => return Err(BackupError::NoBackup { dir: from.to_owned(), node: config.node }),
-        };
-        let summary = read_summary(&dir, config, keys)?;
-        let file = dir.join(DIGESTS_FILE);
-        let text = read_part(&dir, DIGESTS_FILE)?;
+    /// Opens the backup in `dir`, of any node unless one is named. Only the list of files is checked.
+    fn open_at(
+        dir: &Path,
+        cluster: ClusterId,
+        node: Option<NodeId>,
+        keys: &SegmentKeys,
+    ) -> Result<Backup, BackupError> {
+        let summary = read_summary(dir, cluster, node, keys)?;
+        let text = read_part(dir, DIGESTS_FILE)?;
         if HEXLOWER.encode(&Sha256::digest(&text)) != summary.digests_sha256 {
-            return Err(BackupError::Damaged { file });
+            return Err(BackupError::DamagedList { file: dir.join(DIGESTS_FILE) });
         }
         let text = String::from_utf8_lossy(&text);
         let lines = text.lines().filter_map(|line| line.split_once("  "));
         let digests = lines.map(|(digest, path)| (path.into(), digest.to_owned())).collect();
-        Ok(Backup { dir, summary, digests })
+        Ok(Backup { dir: dir.to_owned(), summary, digests, keys: keys.clone() })
     }
 
-    /// Reads all files, and compares them with their digests.
+    /// Reads all files, and compares them with their digests. The next backup into the same folder replaces damaged ones.
     pub fn check(&self, progress: ReportProgress<'_>) -> Result<(), BackupError> {
         self.check_presence()?;
-        let mut done = 0;
-        for (path, digest) in &self.digests {
-            let file = self.dir.join(path);
-            let (found, bytes) = files::digest_of(&file)?;
-            if found != *digest {
-                return Err(BackupError::Damaged { file });
+        let (mut done, mut damaged) = (0, Vec::new());
+        for name in self.digests.keys() {
+            if !self.is_intact(name) {
+                damaged.push(name.as_path());
             }
-            done += bytes;
+            done += self.dir.join(name).metadata().map_or(0, |file| file.len());
             progress(done, self.summary.bytes);
         }
-        Ok(())
+        if damaged.is_empty() { Ok(()) } else { Err(self.damaged(&damaged)) }
     }
 
     /// The backup's copy of the node's data directory.
@@ -142,30 +130,69 @@ impl Backup {
         self.dir.join(DATA)
     }
 
+    /// The keys that were in use at the time of the backup and that this keyring lacks, by purpose and number.
+    #[must_use]
+    pub fn keys_missing_from(&self, keyring: &Keyring) -> Vec<(&'static str, u32)> {
+        let missing = |list: KeyList| {
+            let key = *self.summary.keys_in_use.get(list.as_str())?;
+            // A lower number was retired later.
+            keyring.key_numbers(list).0.iter().all(|known| *known < key).then_some((list.as_str(), key))
+        };
+        KeyList::ALL.into_iter().filter_map(missing).collect()
+    }
+
+    /// A file that cannot be read is damaged too.
+    fn is_intact(&self, name: &Path) -> bool {
+        files::digest_of(&self.dir.join(name)).is_ok_and(|(found, _)| self.digests.get(name) == Some(&found))
+    }
+
     fn check_presence(&self) -> Result<(), BackupError> {
-        match self.digests.keys().find(|path| !self.dir.join(path).is_file()) {
-            Some(path) => Err(lacks(&self.dir, path)),
-            None => Ok(()),
+        for name in self.digests.keys() {
+            let file = self.dir.join(name);
+            match std::fs::File::open(&file) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                    return Err(lacks(&self.dir, name));
+                }
+                opened => drop(opened.map_err(StorageError::io("opening", &file))?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Records damaged files for the next backup, and returns the error with advice.
+    fn damaged(&self, names: &[&Path]) -> BackupError {
+        store::note_damage(&self.dir, names);
+        let file = self.dir.join(names.first().copied().unwrap_or(Path::new("")));
+        BackupError::Damaged {
+            file,
+            others: names.len().saturating_sub(1),
+            intact: self.sibling_without(names),
         }
     }
 }
 
-fn read_summary(dir: &Path, config: &NodeConfig, keys: &SegmentKeys) -> Result<BackupSummary, BackupError> {
+fn read_summary(
+    dir: &Path,
+    cluster: ClusterId,
+    node: Option<NodeId>,
+    keys: &SegmentKeys,
+) -> Result<BackupSummary, BackupError> {
     let file = dir.join(SUMMARY_FILE);
     // Another cluster's seal cannot be checked, so the owner is compared first.
     let text = read_part(dir, SUMMARY_FILE)?;
     let claimed = serde_json::Deserializer::from_slice(&text).into_iter::<BackupSummary>().next();
-    let Some(Ok(claimed)) = claimed else { return Err(BackupError::Damaged { file }) };
+    let Some(Ok(claimed)) = claimed else { return Err(BackupError::DamagedList { file }) };
     let dir = dir.to_owned();
-    if claimed.cluster != config.cluster {
-        return Err(BackupError::OtherCluster { dir, found: claimed.cluster, expected: config.cluster });
+    if claimed.cluster != cluster {
+        return Err(BackupError::OtherCluster { dir, found: claimed.cluster, expected: cluster });
     }
-    if claimed.node != config.node {
-        return Err(BackupError::OtherNode { dir, found: claimed.node, expected: config.node });
+    if let Some(expected) = node.filter(|node| *node != claimed.node) {
+        return Err(BackupError::OtherNode { dir, found: claimed.node, expected });
     }
-    match json_file::read_sealed(&OsDisk, &file, &owner(config, keys)) {
+    match json_file::read_sealed(&OsDisk, &file, &Owner { cluster: Some(cluster), node, keys: keys.clone() })
+    {
         Ok(Some(summary)) => Ok(summary),
-        Ok(None) | Err(StorageError::Corrupt(_)) => Err(BackupError::Damaged { file }),
+        Ok(None) | Err(StorageError::Corrupt(_)) => Err(BackupError::DamagedList { file }),
         Err(error) => Err(error.into()),
     }
 }
@@ -179,30 +206,28 @@ fn read_part(dir: &Path, name: &str) -> Result<Vec<u8>, BackupError> {
 }
 
 fn lacks(dir: &Path, file: &Path) -> BackupError {
-    let why = format!("it lacks {}, so the backup or a copy of it was cut off", file.display());
-    BackupError::Incomplete { dir: dir.to_owned(), why }
+    BackupError::Incomplete { dir: dir.to_owned(), file: file.to_owned() }
 }
 
-fn owner(config: &NodeConfig, keys: &SegmentKeys) -> Owner {
-    Owner { cluster: Some(config.cluster), node: Some(config.node), keys: keys.clone() }
-}
-
-fn folder_of_node(dir: &Path, config: &NodeConfig) -> PathBuf {
-    dir.join(format!("node-{}", config.node))
+fn folder_of_node(dir: &Path, node: NodeId) -> PathBuf {
+    dir.join(format!("node-{node}"))
 }
 
 /// The folders of the node, by their names within a backup.
-fn sources(config: &NodeConfig) -> Vec<(&'static str, PathBuf)> {
+fn folders_of(config: &NodeConfig) -> Vec<(&'static str, PathBuf)> {
     let archive = config.retention.as_ref().map(|retention| (ARCHIVE, retention.archive_of(config.node)));
     [(DATA, config.data_directory.clone())].into_iter().chain(archive).collect()
 }
 
-/// The backup with the highest number. Numbers give the order, since a clock may go back.
-fn newest_in(dir: &Path) -> Result<Option<(u64, PathBuf)>, StorageError> {
+/// The backups in the folder of one node, the newest first. Numbers give the order, since a clock may go back.
+fn numbered_in(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
     let numbered = |path: PathBuf| {
         let (number, _) =
             path.file_name()?.to_str()?.split_once('-').filter(|(number, _)| number.len() >= 6)?;
         Some((number.parse().ok()?, path))
     };
-    Ok(files::entries_of(dir)?.into_iter().filter(|path| path.is_dir()).filter_map(numbered).max())
+    let mut found: Vec<_> =
+        files::entries_of(dir)?.into_iter().filter(|path| path.is_dir()).filter_map(numbered).collect();
+    found.sort_unstable_by(|one, other| other.cmp(one));
+    Ok(found)
 }

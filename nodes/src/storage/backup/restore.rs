@@ -6,22 +6,23 @@
 //! ```
 
 use super::files::{self, files_below};
-use super::{ARCHIVE, Backup, BackupError, DATA, ReportProgress, sources};
+use super::listing::NOT_BACKED_UP;
+use super::{ARCHIVE, Backup, BackupError, DATA, ReportProgress, folders_of};
 use crate::config::NodeConfig;
-use crate::storage::disk::OsDisk;
+use crate::storage::birth::BIRTH_FILE;
+use crate::storage::disk::{DiskLock, OsDisk};
 use crate::storage::error::StorageError;
-use crate::storage::files::remove_if_there;
-use crate::storage::retention::MANIFEST_FILE;
+use crate::storage::files::{remove_if_there, replace_file, sync_dir};
+use crate::storage::retention::{MANIFEST_FILE, Manifest, RetiredSegments};
+use crate::storage::segment_file::Owner;
 use crate::storage::{LOG_FOLDER, json_file, log};
 use events::ids::{Generation, NodeId};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::fs::File;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Is in the data directory while a restore is not finished.
+/// Is in the data directory while a restore is not finished. Its lines name the archives that the restore has set aside.
 pub const RESTORING_FILE: &str = "restoring";
 /// Is in the data directory until the cluster has the generation that this file names, or a later one.
 pub const RESTORED_FILE: &str = "restored.json";
@@ -34,74 +35,161 @@ pub fn generation_at(now: Timestamp) -> Generation {
 }
 
 /// What `restored.json` says.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct RestoreNote {
     pub generation: Generation,
     /// The members that the node does not wait for.
     pub without: Vec<NodeId>,
+    /// Of a rebuilt log: the term of the entry that names the new members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuilt_in_term: Option<u64>,
+    /// Of a rebuilt log: the members of the backup that the new cluster does not have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_members: Vec<NodeId>,
 }
 
+impl RestoreNote {
+    /// The note of a node that was restored completely, and still waits for its cluster.
+    #[must_use]
+    pub fn waiting_in(data: &Path) -> Option<RestoreNote> {
+        let note = json_file::read(&OsDisk, &data.join(RESTORED_FILE)).ok().flatten();
+        note.filter(|_| !data.join(RESTORING_FILE).exists())
+    }
+}
+
+/// What became of an archive that had survived.
 pub enum RestoreOutcome {
-    Restored,
-    /// An archive survived, so that of the backup was not needed.
+    NoArchive,
+    /// It has all that the backup has, and is still in use.
     KeptArchive,
-    /// The node still waited for other members, and only its note was changed.
-    RestoredBefore,
+    /// It was renamed to this.
+    MovedArchive(PathBuf),
 }
 
-/// Restores the data directory, and the archive if it is gone. No file that was there is changed.
+/// Changes the members that a restored node does not wait for. The node must be stopped.
+pub fn update_note(config: &NodeConfig, note: &RestoreNote) -> Result<(), BackupError> {
+    let _lock = log::prepare(&OsDisk, &config.data_directory.join(LOG_FOLDER))?;
+    Ok(json_file::persist(&OsDisk, &config.data_directory.join(RESTORED_FILE), note)?)
+}
+
+/// Restores the data directory, and the archive unless it has survived. No file that was there is changed.
 pub fn restore(
     backup: &Backup,
     config: &NodeConfig,
-    without: Vec<NodeId>,
-    now: Timestamp,
+    note: &RestoreNote,
     progress: ReportProgress<'_>,
 ) -> Result<RestoreOutcome, BackupError> {
     backup.check_presence()?;
-    let data = &config.data_directory;
-    let (marker, note_file) = (data.join(RESTORING_FILE), data.join(RESTORED_FILE));
-    let note = RestoreNote { generation: generation_at(now), without };
-    if note_file.exists() && !marker.exists() && !note.without.is_empty() {
-        let _lock = log::prepare(&OsDisk, &data.join(LOG_FOLDER))?;
-        json_file::persist(&OsDisk, &note_file, &note)?;
-        hand_over(data, nearest_existing(data).1, &[note_file]);
-        return Ok(RestoreOutcome::RestoredBefore);
-    }
-    let mut targets = sources(config);
-    let is_in_archive =
-        |file: &Path| targets.iter().any(|(name, dir)| *name == ARCHIVE && file.starts_with(dir));
-    let present = || -> Result<Vec<PathBuf>, StorageError> {
-        let files = files_below(data)?.into_iter().map(|(file, _)| file);
-        Ok(files.filter(|file| *file != marker && !is_in_archive(file)).collect())
+    let is_resumed_rebuild = !archives_set_aside(config).is_empty();
+    let (restoring, _lock) = Restoring::begin(config)?;
+    let mut targets = folders_of(config);
+    let survivor = targets.iter().find(|(name, dir)| *name == ARCHIVE && dir.join(MANIFEST_FILE).exists());
+    let outcome = match survivor {
+        None => RestoreOutcome::NoArchive,
+        Some((_, archive)) if !is_resumed_rebuild && fits(backup, archive)? => RestoreOutcome::KeptArchive,
+        Some(_) => restoring.set_archive_aside()?,
     };
-    let remove_all = || present()?.iter().try_for_each(|file| remove_if_there(&OsDisk, file));
-    if let Some(file) = present()?.pop().filter(|_| !marker.exists()) {
-        return Err(BackupError::NotEmpty { file });
-    }
-    let owners: Vec<_> = targets.iter().map(|(_, dir)| nearest_existing(dir)).collect();
-    let _lock = log::prepare(&OsDisk, &data.join(LOG_FOLDER))?;
-    File::create(&marker).map_err(StorageError::io("creating", &marker))?;
-    files::sync_folders(data, std::slice::from_ref(&marker))?;
-    remove_all()?;
-
-    let kept_archive = targets.iter().any(|(name, dir)| *name == ARCHIVE && dir.join(MANIFEST_FILE).exists());
-    targets.retain(|(name, _)| *name == DATA || !kept_archive);
+    targets.retain(|(name, _)| *name == DATA || !matches!(outcome, RestoreOutcome::KeptArchive));
     let mut done = 0;
-    for ((name, dir), (top, owner)) in targets.iter().zip(owners) {
-        let mut written = copy_folder(backup, name, dir, &mut |bytes| {
+    for (name, dir) in &targets {
+        let top = dir.ancestors().find(|dir| dir.exists()).unwrap_or(dir);
+        let written = copy_folder(backup, name, dir, &mut |bytes| {
             done += bytes;
             progress(done, backup.summary.bytes);
         })?;
-        if *name == DATA {
-            json_file::persist(&OsDisk, &note_file, &note)?;
-            written.extend([note_file.clone(), data.join(LOG_FOLDER).join("lock")]);
-        }
-        hand_over(&top, owner, &written);
-        files::sync_folders(&top, &written)?;
+        files::sync_folders(top, &written)?;
     }
-    remove_if_there(&OsDisk, &marker)?;
-    files::sync_folders(data, &[marker])?;
-    Ok(if kept_archive { RestoreOutcome::KeptArchive } else { RestoreOutcome::Restored })
+    restoring.finish(note)?;
+    Ok(outcome)
+}
+
+/// The data directory of a restore that has begun.
+pub(super) struct Restoring<'a> {
+    config: &'a NodeConfig,
+    marker: PathBuf,
+}
+
+impl<'a> Restoring<'a> {
+    /// Marks an empty data directory, or empties that of an interrupted restore. Returns the lock of its log too.
+    pub fn begin(config: &'a NodeConfig) -> Result<(Self, Box<dyn DiskLock>), BackupError> {
+        let (data, marker) = (&config.data_directory, config.data_directory.join(RESTORING_FILE));
+        Backup::check_destination(config)?;
+        let lock = log::prepare(&OsDisk, &data.join(LOG_FOLDER))?;
+        let restoring = Restoring { config, marker };
+        restoring.mark(&archives_set_aside(config))?;
+        let present = files_below(data)?.into_iter().map(|(file, _)| file);
+        present
+            .filter(|file| *file != restoring.marker)
+            .try_for_each(|file| remove_if_there(&OsDisk, &file))?;
+        Ok((restoring, lock))
+    }
+
+    /// Renames the node's archive, so that the restore can write a new one.
+    pub fn set_archive_aside(&self) -> Result<RestoreOutcome, StorageError> {
+        let Some(retention) = &self.config.retention else { return Ok(RestoreOutcome::NoArchive) };
+        let archive = retention.archive_of(self.config.node);
+        let aside = (1..).map(|number| archive.with_extension(format!("before-restore-{number}")));
+        let aside = aside.into_iter().find(|dir| !dir.exists()).unwrap_or_default();
+        // Recorded first: a restore that begins again must find it, and must not keep a half-written archive.
+        self.mark(&[archives_set_aside(self.config), vec![aside.clone()]].concat())?;
+        if files::entries_of(&archive)?.iter().all(|entry| entry.ends_with("lost+found")) {
+            return Ok(RestoreOutcome::NoArchive);
+        }
+        std::fs::rename(&archive, &aside)
+            .map_err(StorageError::io("moving the surviving archive to", &aside))?;
+        sync_dir(&OsDisk, &retention.archive_directory)?;
+        Ok(RestoreOutcome::MovedArchive(aside))
+    }
+
+    pub fn finish(self, note: &RestoreNote) -> Result<(), StorageError> {
+        let data = &self.config.data_directory;
+        json_file::persist(&OsDisk, &data.join(RESTORED_FILE), note)?;
+        remove_if_there(&OsDisk, &self.marker)?;
+        sync_dir(&OsDisk, data)
+    }
+
+    fn mark(&self, set_aside: &[PathBuf]) -> Result<(), StorageError> {
+        let names = set_aside.iter().filter_map(|dir| dir.file_name());
+        let lines: String = names.map(|name| format!("{}\n", name.display())).collect();
+        replace_file(&OsDisk, &self.marker, &self.marker.with_extension("tmp"), lines.as_bytes())
+    }
+}
+
+impl Backup {
+    /// Refuses a data directory that holds more than a bootstrap file, or than an interrupted restore left.
+    pub fn check_destination(config: &NodeConfig) -> Result<(), BackupError> {
+        let (data, marker) = (&config.data_directory, config.data_directory.join(RESTORING_FILE));
+        let is_harmless =
+            |file: &PathBuf| *file == data.join(BIRTH_FILE) || *file == marker.with_extension("tmp");
+        let mut present = files_below(data)?.into_iter().map(|(file, _)| file);
+        match present.find(|file| !is_harmless(file)).filter(|_| !marker.exists()) {
+            Some(file) => Err(BackupError::NotEmpty { file }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The archives that an interrupted restore has renamed, or was about to.
+pub(super) fn archives_set_aside(config: &NodeConfig) -> Vec<PathBuf> {
+    let text = std::fs::read_to_string(config.data_directory.join(RESTORING_FILE)).unwrap_or_default();
+    let Some(retention) = &config.retention else { return Vec::new() };
+    text.lines().map(|name| retention.archive_directory.join(name)).collect()
+}
+
+/// Whether an archive that has survived lists all segments that the backup's log lacks and that the backup's archive lists.
+fn fits(backup: &Backup, archive: &Path) -> Result<bool, StorageError> {
+    let owner = Owner { cluster: None, node: None, keys: backup.keys.clone() };
+    let retired = RetiredSegments::read(&OsDisk, &backup.data_directory().join(LOG_FOLDER), &owner)?;
+    let (own, Ok(Some(found))) =
+        (Manifest::read(&OsDisk, &backup.dir.join(ARCHIVE))?, Manifest::read(&OsDisk, archive))
+    else {
+        return Ok(false);
+    };
+    let digest = |manifest: &Manifest, segment| manifest.find(segment).map(|line| line.sha256.clone());
+    let mut needed = 1..=retired.map_or(0, |retired| retired.through);
+    Ok(needed.all(|segment| {
+        own.as_ref().and_then(|own| digest(own, segment)).is_none_or(|it| Some(it) == digest(&found, segment))
+    }))
 }
 
 /// Copies one folder of the backup, and returns the files in their new place. Manifests come last, since an archive with
@@ -112,8 +200,10 @@ fn copy_folder(
     to: &Path,
     count: &mut dyn FnMut(u64),
 ) -> Result<Vec<PathBuf>, BackupError> {
+    let names = backup.digests.keys().filter_map(|name| name.strip_prefix(folder).ok());
+    // An earlier release backs up all files of a newer node.
     let mut names: Vec<&Path> =
-        backup.digests.keys().filter_map(|name| name.strip_prefix(folder).ok()).collect();
+        names.filter(|name| !NOT_BACKED_UP.iter().any(|own| name.ends_with(own))).collect();
     names.sort_by_key(|name| (name.ends_with(MANIFEST_FILE), *name == Path::new(MANIFEST_FILE)));
     for name in &names {
         let (in_backup, target) = (Path::new(folder).join(name), to.join(name));
@@ -129,25 +219,10 @@ fn copy_folder(
         let temporary = target.with_extension("tmp");
         if files::copy(&source, &metadata, &temporary)? != *digest {
             remove_if_there(&OsDisk, &temporary)?;
-            return Err(BackupError::Damaged { file });
+            return Err(backup.damaged(&[&in_backup]));
         }
         std::fs::rename(&temporary, &target).map_err(StorageError::io("renaming to", &target))?;
         count(metadata.len());
     }
     Ok(names.into_iter().map(|name| to.join(name)).collect())
-}
-
-/// The folder itself or the nearest one above it that exists, with its user and group.
-fn nearest_existing(dir: &Path) -> (PathBuf, Option<(u32, u32)>) {
-    let existing = dir.ancestors().find_map(|dir| Some((dir, dir.metadata().ok()?)));
-    existing.map_or((dir.to_owned(), None), |(dir, it)| (dir.to_owned(), Some((it.uid(), it.gid()))))
-}
-
-/// Gives new files to the owner of the folder above them: root restores, and the node runs as another user. Only root may
-/// do so, and the files of any other user are right as they are.
-fn hand_over(top: &Path, owner: Option<(u32, u32)>, files: &[PathBuf]) {
-    let paths: BTreeSet<&Path> = files.iter().flat_map(|file| file.ancestors()).collect();
-    for path in paths.into_iter().filter(|path| path.starts_with(top) && *path != top) {
-        let _ = std::os::unix::fs::chown(path, owner.map(|(user, _)| user), owner.map(|(_, group)| group));
-    }
 }

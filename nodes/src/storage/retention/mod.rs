@@ -15,19 +15,26 @@
 //! - A copy is checked frame by frame before its line is written. The original is removed only if the copy has the same
 //!   bytes at that moment (compare.rs).
 //! - No file of the archive is overwritten with other bytes. The history before a restore is kept apart (histories.rs).
+//! - Nothing is written to, or removed because of, a folder that is not the node's archive (identity.rs, guard.rs).
 //! - Archiving stops at damage: earlier segments are archived and removed nevertheless, and the damage is reported
 //!   each time.
 //! - If the archive is on the log's disk, no copy may use the log's reserved space (disk_reserve_bytes).
 
+mod absent;
 mod check;
 mod compare;
+mod guard;
 mod headers;
 mod histories;
+mod identity;
 mod manifest;
 mod missing;
 mod retired;
 
+pub use absent::AbsentSegments;
 pub use check::check_archive;
+pub use guard::ArchiveGuard;
+pub use identity::{ARCHIVE_ID_FILE, AcceptedLoss, ArchiveIdentity};
 pub use manifest::{ArchivedSegment, MANIFEST_FILE, Manifest};
 pub use missing::MissingSegments;
 pub(super) use retired::RetiredSegments;

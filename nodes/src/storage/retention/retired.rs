@@ -17,7 +17,7 @@ use events::log::standing::Standing;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-const FILE: &str = "retired.json";
+pub(super) const RETIRED_FILE: &str = "retired.json";
 
 /// All segments up to this one are only in the archive. The other fields are the log's state at its end, as in the
 /// next header, so that the log can be repaired if that header is damaged.
@@ -64,7 +64,7 @@ impl RetiredSegments {
         dir: &Path,
         owner: &Owner,
     ) -> Result<Option<RetiredSegments>, StorageError> {
-        let path = dir.join(FILE);
+        let path = dir.join(RETIRED_FILE);
         let error = match json_file::read_sealed::<RetiredSegments>(disk, &path, owner) {
             Ok(None) => return Ok(None),
             Ok(Some(retired)) => {
@@ -123,7 +123,7 @@ impl RetiredSegments {
 
     /// Writes the file; when this returns it is durable.
     pub(super) fn persist(&self, disk: &dyn Disk, dir: &Path, owner: &Owner) -> Result<(), StorageError> {
-        json_file::persist_sealed(disk, &dir.join(FILE), self, owner)
+        json_file::persist_sealed(disk, &dir.join(RETIRED_FILE), self, owner)
     }
 
     /// Removes retired segments that are still there after an interrupted removal. The caller must have checked that

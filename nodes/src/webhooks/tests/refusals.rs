@@ -65,7 +65,7 @@ impl Scene {
 
     /// What was taken, how many were refused, and where the next leader would begin.
     fn stands(&self) -> (Vec<u64>, u64, u64) {
-        (self.taken.lock().clone(), self.to.counters.read(0).refused, self.to.cursors.all()["pager"])
+        (self.taken.lock().clone(), self.to.counters.read(0, true).refused, self.to.cursors.all()["pager"])
     }
 }
 
@@ -134,7 +134,7 @@ async fn a_receiver_that_is_gone_is_asked_once_a_day_and_then_hears_what_it_miss
         scene.stands()
     });
     let asked = async |times| {
-        while counters.read(0).failed < times {
+        while counters.read(0, true).failed < times {
             tokio::task::yield_now().await;
         }
     };
@@ -144,5 +144,5 @@ async fn a_receiver_that_is_gone_is_asked_once_a_day_and_then_hears_what_it_miss
     asked(2).await;
     *answers.lock() = strict;
     pass(24 * HOUR).await;
-    assert_eq!((sending.await.unwrap(), counters.read(0).failed), ((vec![1, 2], 0, 2), 2));
+    assert_eq!((sending.await.unwrap(), counters.read(0, true).failed), ((vec![1, 2], 0, 2), 2));
 }

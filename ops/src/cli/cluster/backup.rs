@@ -1,26 +1,36 @@
-//! `muster cluster backup` and `restore`: one node's files, on its machine.
+//! `muster cluster backup` and `adopt-archive`: one node's files, on its machine.
 
 use crate::cli::Global;
+use crate::cli::answer::fields;
 use crate::cli::progress::Progress;
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded};
-use control::output::thousands;
+use control::exit::{CHECK_FAILED, FAILED, USAGE, coded, usage};
+use control::output::{counted, say, thousands};
 use events::ids::{ClusterId, LogIndex, NodeId};
+use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
 use nodes::clock::{Clock, SystemClock};
 use nodes::config::NodeConfig;
-use nodes::node::{RunningLeader, running_leader};
-use nodes::storage::backup::{self, Backup, BackupError, ReportProgress, RestoreOutcome};
+use nodes::entropy::OsEntropy;
+use nodes::storage::backup::{
+    self, Backup, BackupError, BackupStore, KeepPolicy, LastBackup, ReportProgress, TakeOptions,
+};
+use nodes::storage::disk::OsDisk;
 use nodes::storage::error::StorageError;
+use nodes::storage::retention::ArchiveIdentity;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Copy one node's data and archive while it runs; later runs copy only what is new
 ///
-/// Run it on each node's machine. Each run makes a complete backup in a new folder below DIR/node-<n>, and shares unchanged
-/// files with the one before by hard links; you may delete any of them. An interrupted run is continued by the next. The
-/// backup is encrypted, and the keyring is not in it.
+/// Run it on the node's machine. Each run makes a complete backup in a new folder below DIR/node-<n>, and shares unchanged
+/// files with the one before by hard links; you may delete any of them. Each run also verifies a part of the shared files,
+/// and copies damaged ones again. An interrupted run is continued by the next. The backup is encrypted, and the keyring is
+/// not in it. Exit code 5: the archive is not mounted, or files are missing or damaged. See docs/backups.md.
 #[derive(Args)]
 pub(crate) struct BackupArguments {
     /// The node's configuration (TOML)
@@ -29,92 +39,144 @@ pub(crate) struct BackupArguments {
     /// The folder of all backups
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    /// Copy every file, and share none with earlier backups
+    #[arg(long)]
+    full: bool,
+    /// Afterwards delete this node's backups, except for the newest N and those of --keep-daily
+    #[arg(long, value_name = "N")]
+    keep_last: Option<usize>,
+    /// Afterwards delete this node's backups, except for the newest of each of N days (UTC) and those of --keep-last
+    #[arg(long, value_name = "N")]
+    keep_daily: Option<usize>,
+    /// Run this program with the folder of the new backup as its argument. The backup counts as good only if it succeeds
+    #[arg(long, value_name = "PROGRAM", env = "MUSTER_BACKUP_UPLOAD")]
+    upload: Option<PathBuf>,
+    /// The node raises the health issue BACKUP_OLD if no good backup follows within this time
+    #[arg(long, value_name = "TIME", default_value = "25h", value_parser = events::span::read)]
+    max_age: Duration,
 }
 
-/// Put a node's backup into its empty data directory, after a majority of the nodes was lost
+/// Accept the folder in `retention.archive_directory` as the node's archive, after the real one was lost or replaced
 ///
-/// Run it on the machine of each lost node, then start all nodes in any order. They continue the longest log, and start a new
-/// generation by themselves. Nothing is overwritten. Exit code 2: the backup is of another cluster or node, or the directory
-/// is not empty. 4: a member still leads. 5: the backup is cut off or damaged.
+/// A node writes only to the archive that it knows, so that a disk which is not mounted causes no loss. This command gives up
+/// on all history that the folder lacks, and creates the folder if it is missing. The node may run.
 #[derive(Args)]
-pub(crate) struct RestoreArguments {
+pub(crate) struct AdoptArchiveArguments {
     /// The node's configuration (TOML)
     #[arg(long, value_name = "FILE", env = "MUSTER_NODE_CONFIG")]
     config: PathBuf,
-    /// The folder of all backups, for the newest of this node; or the folder of one backup
-    #[arg(long, value_name = "DIR")]
-    from: PathBuf,
-    /// A member that does not come back, so the node does not wait for it; may be given again
-    #[arg(long, value_name = "N", value_delimiter = ',')]
-    without: Vec<NodeId>,
-    /// Only read the whole backup and check it; the node may run
-    #[arg(long, conflicts_with = "without")]
-    check: bool,
 }
 
+/// The fields that `backup` and `restore` print about a backup.
 #[derive(Serialize)]
-struct BackupReport {
+pub(super) struct BackupReport {
     backup: PathBuf,
     cluster: ClusterId,
     node: NodeId,
     taken_at: String,
     last_index: LogIndex,
     bytes: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    copied_bytes: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct NewBackupReport {
+    #[serde(flatten)]
+    backup: BackupReport,
+    copied_bytes: u64,
+    /// Files that were damaged in earlier backups.
+    replaced: Vec<PathBuf>,
+    not_included: Vec<String>,
+    pruned: Vec<PathBuf>,
 }
 
 pub(super) fn run_backup(global: &Global, arguments: &BackupArguments) -> Result<()> {
-    let (config, keys) = load(&arguments.config)?;
+    let (config, keyring, keys) = load(&arguments.config)?;
+    let store = BackupStore::open(&config, &arguments.to).map_err(with_code)?;
     let now = SystemClock::new().now();
-    let new = with_progress(global, |progress| backup::take(&config, &keys, &arguments.to, now, progress))?;
-    let result = format!("{} bytes were copied", thousands(new.copied_bytes));
-    print(global, &new.backup, Some(new.copied_bytes), &result)
-}
-
-pub(super) async fn run_restore(global: &Global, arguments: RestoreArguments) -> Result<()> {
-    let (config, keys) = load(&arguments.config)?;
-    let backup = Backup::open(&arguments.from, &config, &keys).map_err(with_code)?;
-    if arguments.check {
-        with_progress(global, |progress| backup.check(progress))?;
-        return print(global, &backup, None, "every file is as it was backed up");
-    }
-    control::tls::install_provider();
-    if let Some(RunningLeader { node, has_majority }) = running_leader(&config, &backup).await? {
-        let why = match has_majority {
-            true => format!(
-                "the cluster works, and node {node} leads it. A node with older data must not join it. Replace this node \
-                 instead: `muster cluster extend`, `muster member add`, `muster member remove {}`",
-                config.node
-            ),
-            false => format!(
-                "node {node} still leads, without a majority. Stop it, restore, and then start all nodes"
-            ),
-        };
-        return Err(coded(REFUSED, why));
-    }
-    let now = SystemClock::new().now();
-    let outcome = with_progress(global, |progress| {
-        backup::restore(&backup, &config, arguments.without, now, progress)
-    })?;
-    let done = match outcome {
-        RestoreOutcome::Restored => "is restored",
-        RestoreOutcome::KeptArchive => "is restored, and its archive was kept as it is",
-        RestoreOutcome::RestoredBefore => {
-            "was restored before; only the members that it waits for have changed"
-        }
+    let options = TakeOptions { config: &config, keyring: &keyring, keys: &keys, full: arguments.full, now };
+    let new = with_progress(global, |progress| backup::take(&store, &options, progress))?;
+    let upload = arguments.upload.as_deref().map_or(Ok(()), |program| upload(program, &new.backup.dir));
+    // Also after a failed upload, so that an outage of the remote store does not fill the disk.
+    let pruned = match (arguments.keep_last, arguments.keep_daily) {
+        (None, None) => Ok(Vec::new()),
+        (last, daily) => store.prune(KeepPolicy { last: last.unwrap_or(0), daily: daily.unwrap_or(0) }),
     };
-    let result = format!("node {} {done}. Restore the other lost nodes, then start all nodes", config.node);
-    print(global, &backup, None, &result)
+    upload?;
+    let last = LastBackup { taken_at: now, max_age_seconds: arguments.max_age.as_secs() };
+    if let Err(error) = last.write(&config.data_directory) {
+        say(&format!("The node cannot report the age of this backup: {error}"));
+    }
+    let report = NewBackupReport {
+        backup: BackupReport::of(&new.backup),
+        copied_bytes: new.copied_bytes,
+        replaced: new.replaced,
+        not_included: new.not_included,
+        pruned: pruned.context("the backup is complete, but older ones were not deleted")?,
+    };
+    global.format().print(&report, |report| {
+        let mut lines =
+            vec![report.backup.to_string(), format!("{} bytes were copied", thousands(report.copied_bytes))];
+        let replaced = |file: &PathBuf| {
+            format!(
+                "{} was damaged in an earlier backup, and was copied again; check that disk",
+                file.display()
+            )
+        };
+        lines.extend(report.replaced.iter().map(replaced));
+        lines.extend(report.not_included.iter().map(|what| format!("not included: {what}")));
+        lines.extend(
+            (!report.pruned.is_empty())
+                .then(|| format!("deleted {}", counted(report.pruned.len() as u64, "older backup"))),
+        );
+        lines.join("\n")
+    })
 }
 
-fn load(path: &Path) -> Result<(NodeConfig, SegmentKeys)> {
-    let config = NodeConfig::load(path).map_err(|error| coded(USAGE, error.to_string()))?;
-    let keys = nodes::node::load_segment_keys(&config).map_err(|error| coded(USAGE, error.to_string()))?;
-    Ok((config, keys))
+fn upload(program: &Path, backup: &Path) -> Result<()> {
+    let failed = |why: String| {
+        coded(
+            FAILED,
+            format!(
+                "the backup {} is complete, but was not uploaded: {}: {why}",
+                backup.display(),
+                program.display()
+            ),
+        )
+    };
+    // Standard output is for the report.
+    match Command::new(program).arg(backup).stdout(std::io::stderr()).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(failed(status.to_string())),
+        Err(error) => Err(failed(error.to_string())),
+    }
 }
 
-fn with_progress<T>(
+pub(super) fn run_adopt_archive(global: &Global, arguments: &AdoptArchiveArguments) -> Result<()> {
+    let (config, _, keys) = load(&arguments.config)?;
+    let identity = ArchiveIdentity::of(&config, Arc::new(OsDisk));
+    let identity =
+        identity.ok_or_else(|| usage(format!("{} has no `[retention]`", arguments.config.display())))?;
+    let lost = identity.replace(&config, &keys, &OsEntropy)?;
+    let (node, archive, lacks_history) = (config.node, &identity.archive, lost.own > 0 || lost.fetched > 0);
+    let loss = match lacks_history {
+        true => {
+            ". It lacks older history, which this node's backups will lack too. Keep its earlier backups, and back up another node"
+        }
+        false => "",
+    };
+    global.answer(
+        fields! { node, archive, lacks_history },
+        &format!("{} is now the archive of node {node}{loss}", archive.display()),
+    )
+}
+
+pub(super) fn load(path: &Path) -> Result<(NodeConfig, Keyring, SegmentKeys)> {
+    let config = NodeConfig::load(path).map_err(usage)?;
+    let (keyring, keys) = nodes::node::load_keys(&config).map_err(usage)?;
+    Ok((config, keyring, keys))
+}
+
+pub(super) fn with_progress<T>(
     global: &Global,
     work: impl FnOnce(ReportProgress<'_>) -> Result<T, BackupError>,
 ) -> Result<T> {
@@ -126,36 +188,59 @@ fn with_progress<T>(
     done.map_err(with_code)
 }
 
-fn with_code(error: BackupError) -> anyhow::Error {
+pub(super) fn with_code(error: BackupError) -> anyhow::Error {
     let code = match &error {
-        BackupError::Incomplete { .. } | BackupError::Damaged { .. } | BackupError::FailedCheck(_) => {
-            CHECK_FAILED
-        }
+        BackupError::Incomplete { .. }
+        | BackupError::DamagedList { .. }
+        | BackupError::Damaged { .. }
+        | BackupError::DamagedArchive { .. }
+        | BackupError::FailedCheck(_)
+        | BackupError::Unreadable { .. }
+        | BackupError::Storage(
+            StorageError::UnknownArchive { .. } | StorageError::IncompleteArchive { .. },
+        ) => CHECK_FAILED,
         BackupError::NoBackup { .. }
+        | BackupError::NoBackupOfNode { .. }
         | BackupError::OtherCluster { .. }
         | BackupError::OtherNode { .. }
         | BackupError::NotEmpty { .. }
         | BackupError::NoLog { .. }
         | BackupError::InsideSource { .. }
+        | BackupError::NoHistory { .. }
+        | BackupError::BeyondEnd { .. }
+        | BackupError::BeforeBeginning
+        | BackupError::NoSnapshot { .. }
         | BackupError::Storage(StorageError::Key { .. }) => USAGE,
-        BackupError::Busy { .. } | BackupError::KeepsChanging | BackupError::Storage(_) => FAILED,
+        BackupError::Busy { .. }
+        | BackupError::ForeignFiles { .. }
+        | BackupError::KeepsChanging
+        | BackupError::Storage(_) => FAILED,
     };
     coded(code, error.to_string())
 }
 
-fn print(global: &Global, backup: &Backup, copied_bytes: Option<u64>, result: &str) -> Result<()> {
-    let summary = &backup.summary;
-    let report = BackupReport {
-        backup: backup.dir.clone(),
-        cluster: summary.cluster,
-        node: summary.node,
-        taken_at: summary.taken_at.to_string(),
-        last_index: summary.last_index,
-        bytes: summary.bytes,
-        copied_bytes,
-    };
-    global.format().print(&report, |BackupReport { backup, taken_at, last_index, bytes, .. }| {
-        let (dir, bytes) = (backup.display(), thousands(*bytes));
-        format!("backup {dir}\ntaken at {taken_at}, up to log index {last_index}, {bytes} bytes\n{result}")
-    })
+impl BackupReport {
+    pub(super) fn of(backup: &Backup) -> Self {
+        let summary = &backup.summary;
+        BackupReport {
+            backup: backup.dir.clone(),
+            cluster: summary.cluster,
+            node: summary.node,
+            taken_at: summary.taken_at.to_string(),
+            last_index: summary.last_index,
+            bytes: summary.bytes,
+        }
+    }
+}
+
+impl std::fmt::Display for BackupReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let BackupReport { backup, taken_at, last_index, bytes, .. } = self;
+        write!(
+            f,
+            "backup {}\ntaken at {taken_at}, up to log index {last_index}, {} bytes",
+            backup.display(),
+            thousands(*bytes)
+        )
+    }
 }

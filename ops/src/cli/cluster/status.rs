@@ -8,6 +8,7 @@ use control::views::regions::{RegionStatus, human_regions};
 use control::views::troubles::{ClusterTrouble, Survey, exit_code};
 use events::time::Timestamp;
 use nodes::api::shapes::{ClockView, DigestAt, Status};
+use projector::view::RestoreProgress;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -96,8 +97,9 @@ fn human_status(cluster: &ClusterStatus) -> String {
     let archives: String = reached.iter().copied().map(human_archive).collect();
     let troubles = if troubles.is_empty() { "troubles: none\n".to_owned() } else { format!("\n{troubles}") };
     format!(
-        "{head}{leader}{nodes}{regions}{}{archives}{}{troubles}",
+        "{head}{leader}{nodes}{regions}{}{archives}{}{}{troubles}",
         human_upgrade(&reached),
+        human_recovery(&reached),
         human_counts(first)
     )
 }
@@ -158,6 +160,24 @@ fn human_archive(status: &Status) -> String {
         ));
     }
     text
+}
+
+/// The newest backup, and the progress after a recent restore.
+fn human_recovery(reached: &[&Status]) -> String {
+    let backups = reached.iter().filter_map(|status| Some((status.backup_age_seconds?, &status.name)));
+    let backup = backups.min().map(|(age, name)| {
+        format!("last backup: {} ago ({name})\n", humantime::format_duration(Duration::from_secs(age)))
+    });
+    let newest = reached.iter().max_by_key(|status| status.applied);
+    let restore = newest.and_then(|status| status.restore.as_ref()).map(|restore| {
+        let RestoreProgress { restored_at, recovery_point, returned, not_returned, awaiting_code, .. } = restore;
+        let point = recovery_point.map(|point| format!(", to the recovery point {point}")).unwrap_or_default();
+        format!(
+            "restored: at {restored_at}{point}\nterminals since then: {returned} returned, {not_returned} not yet, {awaiting_code} need \
+             their activation code again\n"
+        )
+    });
+    backup.into_iter().chain(restore).collect()
 }
 
 /// Whether an upgrade is under way.

@@ -26,6 +26,7 @@ impl Step<'_> {
     /// Checks as many devices as are due since the last time.
     pub(crate) fn look_for_silence(&mut self) {
         let last_entry = std::mem::replace(&mut self.state.round.last_entry, self.now);
+        self.note_pause(last_entry);
         if self.now.millis_since(last_entry) >= CLUSTER_DOWN_MILLIS {
             self.state.round.listens_since = self.now;
         }

@@ -48,6 +48,10 @@ impl DeviceView<'_> {
             Some(failed) => format!("{sentence}; its update to firmware {} failed", failed.firmware),
             None => sentence,
         };
+        let (sentence, next_step) = match self.missing_since_restore() {
+            Some((missing, wait)) => (format!("{sentence}; {missing}"), next_step.or(Some(wait))),
+            None => (sentence, next_step),
+        };
         let mut refusals: Vec<_> = self
             .record
             .incidents
@@ -98,6 +102,9 @@ impl DeviceView<'_> {
     }
 
     fn standing(&self) -> Sentences {
+        if let Some(lost) = self.lost_activation().filter(|_| self.legitimacy() == Legitimacy::Provisioned) {
+            return lost;
+        }
         match self.legitimacy() {
             Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
             Legitimacy::Suspect => self.suspect(),

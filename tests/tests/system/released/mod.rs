@@ -5,7 +5,7 @@ mod life;
 mod names;
 mod newer;
 mod openapi;
-mod programs;
+pub(crate) mod programs;
 mod recorded;
 mod snapshots;
 mod stored;

@@ -23,7 +23,7 @@ use tests::TemporaryStage;
 const SHORT_HISTORY: &str =
     "\n[raft]\nkeep_entries = 5\n\n[retention]\nage_days_max = 1\ncheck_seconds = 1\n";
 
-pub(super) fn released() -> Option<Programs> {
+pub(crate) fn released() -> Option<Programs> {
     let folder = PathBuf::from(std::env::var_os("MUSTER_RELEASED")?);
     Some(Programs::of(folder.join("muster"), tests::nats_server()).unwrap())
 }
@@ -33,24 +33,24 @@ fn has_newest_level(status: &Status) -> bool {
 }
 
 /// Three nodes with terminals that send heartbeats all the time.
-pub(super) struct Cluster {
-    pub(super) staged: TemporaryStage,
+pub(crate) struct Cluster {
+    pub(crate) staged: TemporaryStage,
     /// The reasons of the orders that were confirmed.
-    pub(super) ordered: Vec<String>,
+    pub(crate) ordered: Vec<String>,
 }
 
 impl Cluster {
-    pub(super) async fn start(programs: &Programs) -> Self {
+    pub(crate) async fn start(programs: &Programs) -> Self {
         Cluster { staged: tests::staged_with(programs, 16).await, ordered: Vec::new() }
     }
 
-    pub(super) fn data(&self, node: NodeId) -> PathBuf {
+    pub(crate) fn data(&self, node: NodeId) -> PathBuf {
         self.staged.stage.cluster.data_directory(node).unwrap()
     }
 
     /// Runs a command that must succeed, and returns its output.
     #[track_caller]
-    pub(super) fn run(&self, muster: &Path, line: &str) -> String {
+    pub(crate) fn run(&self, muster: &Path, line: &str) -> String {
         let mut command = Command::new(muster);
         command.args(line.split(' ')).current_dir(self.staged.dir.path());
         let ran = ran(command.env("MUSTER_CONTEXT", "context.json").output().unwrap());
@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     /// Waits until the statuses of the nodes that answer fit.
-    pub(super) async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
+    pub(crate) async fn until(&mut self, what: &str, fit: impl Fn(&[Status]) -> bool) {
         let deadline = Instant::now() + Duration::from_secs(90);
         loop {
             self.staged.stage.cluster.still_running().unwrap();
@@ -74,12 +74,12 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn applied(&self) -> u64 {
+    pub(crate) async fn applied(&self) -> u64 {
         self.staged.stage.cluster.statuses().await.iter().map(|status| status.applied).max().unwrap()
     }
 
     /// Terminals are answered, and the command lines of both versions write.
-    pub(super) async fn serves(&mut self) {
+    pub(crate) async fn serves(&mut self) {
         let heard = || self.staged.stage.crowd.counters().heartbeats_acknowledged;
         let wanted = heard() + 20;
         until("more heartbeats", || (heard() >= wanted).then_some(())).await;
@@ -95,14 +95,14 @@ impl Cluster {
         self.staged.stage.cluster.stop(node).await.unwrap();
     }
 
-    pub(super) async fn start_as(&mut self, node: NodeId, programs: &Programs) {
+    pub(crate) async fn start_as(&mut self, node: NodeId, programs: &Programs) {
         self.staged.stage.cluster.use_program(&programs.muster);
         self.staged.stage.cluster.start(node).unwrap();
         self.until("it answers", |all| all.iter().any(|status| status.node == node)).await;
     }
 
     /// One step of docs/upgrading.md.
-    pub(super) async fn restart_as(&mut self, node: NodeId, programs: &Programs) {
+    pub(crate) async fn restart_as(&mut self, node: NodeId, programs: &Programs) {
         self.stop(node).await;
         self.start_as(node, programs).await;
         self.staged.stage.cluster.wait_until_ready().await.unwrap();
@@ -132,7 +132,7 @@ impl Cluster {
         self.serves().await;
     }
 
-    pub(super) async fn shorten_history(&mut self, released: &Programs) {
+    pub(crate) async fn shorten_history(&mut self, released: &Programs) {
         for node in 1..=3 {
             let config = self.data(node).with_file_name("node.toml");
             let text =
@@ -143,7 +143,7 @@ impl Cluster {
     }
 
     /// The nodes that run make snapshots, and purge all that they have now. They purge in the background, so they make several.
-    pub(super) async fn purge(&mut self) {
+    pub(crate) async fn purge(&mut self) {
         for _ in 0..3 {
             let now = self.applied().await + 10;
             self.until("the log grows", |all| all.iter().all(|status| status.applied > now)).await;
@@ -158,7 +158,7 @@ impl Cluster {
     }
 
     /// Has the released node remove its archived segments: their lines in the manifest are made two days older.
-    pub(super) async fn remove_old_segments(&mut self, node: NodeId, released: &Programs) {
+    pub(crate) async fn remove_old_segments(&mut self, node: NodeId, released: &Programs) {
         // A start begins a segment, whose header says which earlier ones raft no longer needs.
         self.restart_as(node, released).await;
         let manifest = self.data(node).with_file_name(ARCHIVE).join(format!("node-{node}/manifest.jsonl"));
@@ -179,7 +179,7 @@ impl Cluster {
         self.staged.stage.cluster.settle().await.unwrap();
     }
 
-    pub(super) async fn until_gaps_are_filled(&self, node: NodeId) {
+    pub(crate) async fn until_gaps_are_filled(&self, node: NodeId) {
         let gaps = self.data(node).join("backfill/gaps.json");
         let is_whole = || std::fs::read_to_string(&gaps).map_or(true, |gaps| !gaps.contains("through"));
         until("gaps to be filled", || is_whole().then_some(())).await;

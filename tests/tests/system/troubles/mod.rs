@@ -4,6 +4,6 @@ mod access;
 mod certificates;
 mod disks;
 mod nats;
-mod observer;
+pub(crate) mod observer;
 mod rules;
 mod wrong_times;

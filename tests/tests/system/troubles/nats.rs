@@ -5,8 +5,8 @@ use control::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
 use nodes::gate::{GatePublic, SpeaksFor};
 use nodes::troubles::{
-    GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_REFUSES, NATS_UNREACHABLE, NATS_UNTRUSTED,
-    TERMINALS_REFUSED, TERMINALS_SILENT,
+    GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_REFUSES, NATS_UNREACHABLE,
+    NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,
 };
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -218,4 +218,27 @@ async fn wrong_settings_of_terminals_and_of_the_server_are_named_everywhere() {
     observer.sees(&NATS_DROPS_ANSWERS, ALL, 5).await;
     site.mend_server();
     observer.sees_all_clear().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_at_its_connection_limit_is_named_everywhere() {
+    let mut site = Site::start().await;
+    let mut observer = Observer::of(&site.cluster).await;
+    site.restart_server(&[("tls { cert_file", "max_connections: 30\ntls { cert_file")]);
+    site.mend_fleet().await;
+    observer.sees_all_clear().await;
+    // The server closes each of them after a few seconds.
+    let connect_again_and_again = |_| {
+        let address = site.url.replace("nats://", "");
+        tokio::spawn(async move {
+            loop {
+                if let Ok(mut stream) = tokio::net::TcpStream::connect(&address).await {
+                    let _closed = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+                }
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        })
+    };
+    let _clients: Vec<_> = (0..40).map(connect_again_and_again).collect();
+    observer.sees(&NATS_FULL, ALL, 5).await;
 }

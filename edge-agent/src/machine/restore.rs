@@ -1,0 +1,80 @@
+//! Returns to a cluster that was restored from a backup, and may have lost this terminal's sessions (protocol.md rule 7).
+//!
+//! ```text
+//!   signed notice ─▶ each session on flash is refused once ─▶ a random part of the spread ─▶ re-key
+//!                                                      granted ◀──┴──▶ no license: the screen asks for the code
+//! ```
+//!
+//! A notice counts only above the generation of the newest session, and until a sealed answer comes. So a replay of it
+//! causes at most one re-key for each real restore.
+
+use super::backoff::below;
+use super::core::{Core, World};
+use super::effects::AgentEvent;
+use events::envelope::ticket::encode_hello;
+use events::envelope::{RestoreNotice, Ticket};
+use events::ids::Generation;
+use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
+
+/// A verified notice that no sealed answer has followed yet.
+#[derive(Clone, Copy)]
+pub(super) struct PendingRestore {
+    generation: Generation,
+    /// When this terminal may re-key, in monotonic milliseconds.
+    due: u64,
+}
+
+impl Core {
+    /// The newest generation that the terminal knows; none if it has no session to lose.
+    fn known_generation(&self) -> Option<Generation> {
+        let pending = self.restore.map_or(0, |restore| restore.generation);
+        Some(self.saved.newest_session()?.generation.max(self.saved.restore_obeyed).max(pending))
+    }
+
+    pub fn hello(&self) -> Vec<u8> {
+        let (device, offered) = (self.saved.device, self.settings.offered);
+        match self.known_generation().filter(|_| offered.extensions() & READS_RESTORE_NOTICES != 0) {
+            Some(known) => RestoreNotice::request(device, offered, known),
+            None => encode_hello(device),
+        }
+    }
+
+    pub fn take_restore_notice(&mut self, notice: &RestoreNotice, ticket: &Ticket, world: &mut World<'_>) {
+        let generation = ticket.generation;
+        if self.known_generation().is_none_or(|known| generation <= known)
+            || !notice.verifies(&self.cluster, generation)
+        {
+            return;
+        }
+        // A generation is the time of the restore in seconds. A terminal that has waited for its login does not wait again.
+        let passed = ticket.stamp.as_millis().saturating_sub(u64::from(generation) * 1_000);
+        let wait = below(self.saved.spread_millis.into(), world.rng).saturating_sub(passed);
+        self.restore = Some(PendingRestore { generation, due: world.now.monotonic_millis + wait });
+        // Refusals from before the restore say nothing about the restored cluster.
+        (self.refusals, self.ticket_refusals) = Default::default();
+        self.events.push_back(AgentEvent::ClusterRestored { generation });
+    }
+
+    /// Milliseconds until the re-key that a restore allows; none while a session on flash may still work.
+    pub fn restore_rekey_in(&self, world: &World<'_>) -> Option<u64> {
+        let sessions = u32::from(self.saved.current.is_some()) + u32::from(self.saved.next.is_some());
+        let restore = self.restore.filter(|_| self.refusals.count >= sessions && self.may_rekey())?;
+        Some(restore.due.saturating_sub(world.now.monotonic_millis))
+    }
+
+    /// A sealed answer came, so the notice is obeyed. Returns whether one was pending.
+    pub fn settle_restore(&mut self) -> bool {
+        let Some(restore) = self.restore.take() else { return false };
+        self.saved.restore_obeyed = restore.generation;
+        self.must_persist();
+        true
+    }
+
+    /// The restored cluster has no license for this terminal. The license token stays in use until it expires.
+    pub fn lose_activation(&mut self) {
+        (self.saved.current, self.saved.next, self.saved.next_spoken) = (None, None, false);
+        (self.saved.code_asked, self.rekey_tried_blank) = (true, true);
+        self.must_persist();
+        self.events.push_back(AgentEvent::CodeNeeded);
+    }
+}

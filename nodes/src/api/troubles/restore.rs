@@ -1,0 +1,34 @@
+//! Terminals that are silent after a restore have lost their sessions, which is no fault of NATS or the network.
+
+use crate::api::shapes::Status;
+use crate::troubles::{
+    DEVICES_SILENT, FLEET_RETURNING, Finding, HEARTBEATS_FELL, RESTORE_WAITS, TERMINALS_REFUSED,
+    TERMINALS_SILENT,
+};
+use projector::view::RestoreProgress;
+
+/// By then a part of any fleet is back, so a fleet that is still silent as a whole has another problem.
+const ALL_SILENT_MILLIS: u64 = 30 * 60_000;
+/// By then the slowest agents are back.
+const SOME_SILENT_MILLIS: u64 = 2 * 3_600_000;
+
+/// Replaces the health issues about silent terminals that the restore explains.
+pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
+    let is_waiting = found.iter().any(|finding| *finding.trouble == RESTORE_WAITS);
+    let returning = status.restore.as_ref().filter(|_| !is_waiting).and_then(|restore| {
+        let RestoreProgress { restored_at, returned, not_returned, awaiting_code, .. } = restore;
+        let all = returned + not_returned;
+        let what = format!(
+            "the cluster was restored at {restored_at}; {not_returned} of {all} terminals have not returned, and \
+             {awaiting_code} wait for their activation code"
+        );
+        (not_returned * 100 > all || *awaiting_code > 0).then(|| (status.stamp.millis_since(*restored_at), what))
+    });
+    let since = returning.as_ref().map(|(since, _)| *since).or(is_waiting.then_some(0)).unwrap_or(u64::MAX);
+    found.retain(|finding| {
+        let is_one_of = |troubles: [&_; 2]| troubles.contains(&finding.trouble);
+        !(is_one_of([&TERMINALS_SILENT, &TERMINALS_REFUSED]) && since < ALL_SILENT_MILLIS
+            || is_one_of([&DEVICES_SILENT, &HEARTBEATS_FELL]) && since < SOME_SILENT_MILLIS)
+    });
+    found.extend(returning.map(|(_, what)| FLEET_RETURNING.because(what)));
+}

@@ -1,0 +1,25 @@
+//! Reports an archive that is not mounted, or that was replaced.
+
+use crate::storage::error::StorageError;
+use crate::storage::retention::ArchiveIdentity;
+use crate::telemetry::measures::Measures;
+use crate::troubles::ARCHIVE_MISSING;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+pub(super) async fn run(identity: Option<ArchiveIdentity>, measures: Arc<Measures>) {
+    while let Some(identity) = identity.clone() {
+        let what = match tokio::task::spawn_blocking(move || identity.check()).await {
+            Ok(Err(StorageError::UnknownArchive { archive, why })) => Some(format!(
+                "{} is not its archive: {why}. Nothing is archived or removed",
+                archive.display()
+            )),
+            // Retention reports other errors.
+            _ => None,
+        };
+        measures.troubles.set(&ARCHIVE_MISSING, what);
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}

@@ -1,0 +1,36 @@
+//! Reports the age of the last good backup, which `muster cluster backup` records in the data directory.
+
+use super::blocking::blocking;
+use crate::clock::Clock;
+use crate::config::NodeConfig;
+use crate::storage::backup::LastBackup;
+use crate::storage::disk::Disk;
+use crate::telemetry::measures::Measures;
+use crate::troubles::BACKUP_OLD;
+use events::span::in_words;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+pub(super) async fn run(
+    config: Arc<NodeConfig>,
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    measures: Arc<Measures>,
+) {
+    let mut last = None;
+    loop {
+        let (data, disk) = (config.data_directory.clone(), disk.clone());
+        // If the file cannot be read, the backup that is known grows older.
+        last = blocking(move || LastBackup::read(&*disk, &data)).await.unwrap_or(last);
+        let age = last.map(|last| clock.now().millis_since(last.taken_at) / 1_000);
+        *measures.backup_age_seconds.lock() = age;
+        let overdue = last.filter(|last| age > Some(last.max_age_seconds)).map(|last| {
+            let limit = in_words(last.max_age_seconds);
+            format!("its last good backup was taken at {}, more than {limit} ago", last.taken_at)
+        });
+        measures.troubles.set(&BACKUP_OLD, overdue);
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}

@@ -1,0 +1,120 @@
+//! The places from which a restore reads history: a backup, and whatever else has survived.
+
+use super::find::node_folders_in;
+use super::{ARCHIVE, Backup, BackupError, DATA, RestoreOutcome, files};
+use crate::config::NodeConfig;
+use crate::storage::disk::OsDisk;
+use crate::storage::gaps::BACKFILL_FOLDER;
+use crate::storage::log_reader::{History, LogReader};
+use crate::storage::node_history::NodeHistory;
+use crate::storage::retention::RetiredSegments;
+use crate::storage::segment_file::Owner;
+use crate::storage::view::LogEntry;
+use crate::storage::{LOG_FOLDER, segment_number_of};
+use events::ids::LogIndex;
+use events::log::keys::SegmentKeys;
+use events::log::record::LogPosition;
+use fileio::atomic_file::folder_of;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// One node's copy of the history. Damaged parts of it read as missing.
+#[derive(Clone)]
+pub(super) struct HistorySource {
+    pub path: PathBuf,
+    /// Its folders that hold segments.
+    dirs: Vec<PathBuf>,
+    keys: SegmentKeys,
+}
+
+impl HistorySource {
+    /// `path` is a backup, a data directory, or a folder of segments such as a node's archive.
+    pub fn at(path: &Path, keys: &SegmentKeys) -> Option<Self> {
+        let tops = [path.to_owned(), path.join(DATA), path.join(ARCHIVE)];
+        let dirs = tops.iter().flat_map(|top| [top.join(LOG_FOLDER), top.join(BACKFILL_FOLDER), top.clone()]);
+        let has_segments = |dir: &PathBuf| {
+            files::entries_of(dir).unwrap_or_default().iter().any(|file| segment_number_of(file).is_some())
+        };
+        let dirs: Vec<_> = dirs.filter(has_segments).collect();
+        (!dirs.is_empty()).then(|| HistorySource { path: path.to_owned(), dirs, keys: keys.clone() })
+    }
+
+    /// As [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
+    pub fn all_at(path: &Path, like: &Backup) -> Result<Vec<Self>, BackupError> {
+        let backups =
+            Backup::open_newest_of_each(path, like.summary.cluster, &like.keys).unwrap_or_default().0;
+        let places = [path.to_owned()].into_iter().chain(node_folders_in(path));
+        let places = places.chain(backups.into_iter().map(|backup| backup.dir).filter(|dir| dir != path));
+        let found: Vec<_> = places.filter_map(|place| HistorySource::at(&place, &like.keys)).collect();
+        if found.is_empty() { Err(BackupError::NoHistory { dir: path.to_owned() }) } else { Ok(found) }
+    }
+
+    /// The same source after the restore may have renamed it.
+    pub fn after(&self, config: &NodeConfig, outcome: &RestoreOutcome) -> HistorySource {
+        let own = config.retention.as_ref().map(|retention| retention.archive_of(config.node));
+        let moved = match outcome {
+            RestoreOutcome::MovedArchive(to) if own.is_some_and(|own| self.was_at(&own)) => {
+                HistorySource::at(to, &self.keys)
+            }
+            _ => None,
+        };
+        moved.unwrap_or_else(|| self.clone())
+    }
+
+    /// Compares folders by their real paths, also if the last part no longer exists.
+    fn was_at(&self, other: &Path) -> bool {
+        let real = |path: &Path| Some(folder_of(path).canonicalize().ok()?.join(path.file_name()?));
+        real(&self.path).is_some_and(|own| Some(own) == real(other))
+    }
+
+    pub fn history(&self) -> NodeHistory {
+        NodeHistory::new(Arc::new(OsDisk), self.dirs.clone(), self.keys.clone())
+    }
+
+    /// Whether this is the same history up to `last`. A log that was restored earlier has other entries at the same indices.
+    pub fn continues(&self, last: &LogEntry) -> bool {
+        match self.history().range(last.at.index, 0).unwrap_or_default().first() {
+            Some(own) => own == last,
+            None => self.removed_through() == Some(last.at),
+        }
+    }
+
+    /// The last entry that retention has removed from the log.
+    pub fn removed_through(&self) -> Option<LogPosition> {
+        let owner = Owner { cluster: None, node: None, keys: self.keys.clone() };
+        RetiredSegments::read(&OsDisk, self.log()?, &owner).ok()??.standing().last
+    }
+
+    /// The entry up to which a snapshot has replaced the log for raft.
+    pub fn purge_floor(&self) -> Option<LogPosition> {
+        let mut reader = self.reader(self.log()?, LogIndex::MAX)?;
+        reader.by_ref().for_each(drop);
+        reader.report().standing.floor
+    }
+
+    /// The index of the first entry from `from` on.
+    pub fn first_from(&self, from: LogIndex) -> Option<LogIndex> {
+        self.dirs.iter().filter_map(|dir| self.indices(dir, from).next()).min()
+    }
+
+    /// The index of the last entry, if that is `from` or higher.
+    pub fn last_from(&self, from: LogIndex) -> Option<LogIndex> {
+        self.dirs.iter().filter_map(|dir| self.indices(dir, from).last()).max()
+    }
+
+    fn log(&self) -> Option<&PathBuf> {
+        self.dirs.iter().find(|dir| dir.ends_with(LOG_FOLDER))
+    }
+
+    fn reader(&self, dir: &Path, near: LogIndex) -> Option<LogReader> {
+        let reader = LogReader::open_past_damage(Arc::new(OsDisk), dir.to_owned(), self.keys.clone());
+        reader.ok().map(|reader| reader.starting_near(near))
+    }
+
+    fn indices(&self, dir: &Path, from: LogIndex) -> impl Iterator<Item = LogIndex> {
+        self.reader(dir, from).into_iter().flatten().filter_map(move |history| match history {
+            Ok(History::Entry(held)) => Some(held.entry.at.index).filter(|index| *index >= from),
+            Ok(History::Gap { .. }) | Err(_) => None,
+        })
+    }
+}

@@ -1,0 +1,57 @@
+//! What restores from a backup have lost.
+
+use super::State;
+use super::row::Row;
+use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
+use events::ids::Slot;
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A terminal is expected back after a restore if it was heard within this time before the log ended.
+const EXPECTED_MILLIS: u64 = 86_400_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Restores {
+    /// The last time for which the log has no entries.
+    pub last_pause: LostPeriod,
+    /// Of the last restores, the oldest first.
+    pub periods: Vec<LostPeriod>,
+    /// Devices that were activated in one of those periods, and have not been licensed since.
+    pub lost_activations: BTreeSet<Slot>,
+}
+
+/// A time whose changes a restore has lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LostPeriod {
+    /// The recovery point: the time of the last entry that was kept.
+    pub after: Timestamp,
+    /// When the restored cluster began its new generation.
+    pub until: Timestamp,
+}
+
+impl State {
+    pub(crate) fn restored_at(&self) -> Option<Timestamp> {
+        self.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS).map(Timestamp::from_millis)
+    }
+
+    /// Of the last restore; none if that was before level 12.
+    pub(crate) fn recovery_point(&self) -> Option<Timestamp> {
+        let last = self.additions.restores.periods.last()?;
+        (Some(last.until) == self.restored_at()).then_some(last.after)
+    }
+
+    /// Whether a terminal that was in use before the last restore has been heard since; none for any other.
+    pub(crate) fn has_returned(&self, row: &Row) -> Option<bool> {
+        let restored_at = self.restored_at()?;
+        let log_ended = self.recovery_point().unwrap_or(restored_at);
+        let is_expected =
+            row.is_licensed() && row.epoch != 0 && log_ended.millis_since(row.last_heard) < EXPECTED_MILLIS;
+        is_expected.then_some(row.last_heard >= restored_at)
+    }
+
+    pub(crate) fn has_lost_activation(&self, slot: Slot) -> bool {
+        self.additions.restores.lost_activations.contains(&slot) && self.license_at(slot).is_none()
+    }
+}

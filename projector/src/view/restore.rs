@@ -1,0 +1,46 @@
+//! How far the fleet has returned after a restore from a backup.
+
+use crate::history::frozen::FrozenState;
+use events::ids::Generation;
+use events::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The progress is shown for this long, which is the default lease of a license token.
+pub(crate) const SHOWN_MILLIS: u64 = 72 * 3_600_000;
+
+/// The last restore, and who has returned since.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RestoreProgress {
+    pub restored_at: Timestamp,
+    pub generation: Generation,
+    /// Changes after this time were lost. Null if the backup was of a cluster before feature level 12.
+    pub recovery_point: Option<Timestamp>,
+    /// Licensed terminals that were heard since the restore.
+    pub returned: u64,
+    /// Licensed terminals that were heard in the last day before the recovery point, and not since.
+    pub not_returned: u64,
+    /// Terminals that were activated after the recovery point, have contacted the cluster, and need their code again.
+    pub awaiting_code: u64,
+}
+
+impl FrozenState {
+    /// None unless the cluster was restored in the last three days. Reads every device.
+    #[must_use]
+    pub fn restore_progress(&self) -> Option<RestoreProgress> {
+        let state = &self.state;
+        let restored_at = state.restored_at().filter(|at| state.stamp.millis_since(*at) < SHOWN_MILLIS)?;
+        let count =
+            |wanted| state.rows.iter().filter(|row| state.has_returned(row) == Some(wanted)).count() as u64;
+        let lost =
+            state.additions.restores.lost_activations.iter().filter(|slot| state.has_lost_activation(**slot));
+        Some(RestoreProgress {
+            restored_at,
+            generation: state.generation,
+            recovery_point: state.recovery_point(),
+            returned: count(true),
+            not_returned: count(false),
+            awaiting_code: lost.count() as u64,
+        })
+    }
+}

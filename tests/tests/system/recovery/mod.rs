@@ -1,0 +1,40 @@
+//! Disaster recovery with real processes: docs/backups.md and docs/recovery.md.
+
+mod drill;
+mod losses;
+mod point_in_time;
+mod upload;
+
+use crate::released::programs::Cluster;
+use crate::support::{CommandOutput, muster};
+use serde_json::Value;
+use std::path::Path;
+
+impl Cluster {
+    fn dir(&self) -> &Path {
+        self.staged.dir.path()
+    }
+
+    fn try_run(&self, line: &str) -> CommandOutput {
+        muster(self.dir(), &line.split(' ').chain(["--context", "context.json"]).collect::<Vec<_>>())
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.run(&tests::muster(), &format!("{line} --json"))).unwrap()
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, line: &str, code: i32, cause: &str) {
+        let ran = self.try_run(line);
+        assert!(ran.code == code && ran.stderr.contains(cause), "{line}: {} {}", ran.code, ran.stderr);
+    }
+}
+
+fn flip_bit(file: &Path, bit: usize) {
+    let (mut bytes, modified) = (std::fs::read(file).unwrap(), file.metadata().unwrap().modified().unwrap());
+    let at = bit / 8 % bytes.len();
+    bytes[at] ^= 1 << (bit % 8);
+    std::fs::write(file, bytes).unwrap();
+    std::fs::File::open(file).unwrap().set_modified(modified).unwrap();
+}
