@@ -11,11 +11,11 @@ http:
     # Traefik matches a path without decoding %2F, but many services decode it. Some also read a backslash as a slash,
     # or remove `;parameters` from each segment. Such paths get status 404.
     sports:
-      rule: PathPrefix(`/sports/`) && !PathRegexp(`(?i)%2f|%5c|;.*/|/\.\.;`)
+      rule: PathPrefix(`/sports/`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
       middlewares: [muster-sports]
       service: site
     site:
-      rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c|;.*/|/\.\.;`)
+      rule: PathPrefix(`/`) && !PathRegexp(`(?i)%2f|%5c|\x5c|;.*/|/\.\.;`)
       priority: 1
       middlewares: [muster]
       service: site
