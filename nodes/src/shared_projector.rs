@@ -12,7 +12,7 @@ pub use projector::StateDigest;
 use projector::{ApplyError, Effect, Outcomes, Projector};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{broadcast, watch};
 
 /// Digests kept for comparison with peers that lag or lead.
@@ -56,12 +56,24 @@ struct Inner {
     digests: Mutex<VecDeque<LevelDigest>>,
     /// Whether peers ask for digests: each one reads the whole state.
     has_peers: bool,
+    /// Why an entry could not be applied.
+    halt_cause: OnceLock<String>,
 }
 
 impl SharedProjector {
     #[must_use]
     pub fn new(fold: Projector) -> Self {
         SharedProjector::start(fold, Arc::default(), None, true)
+    }
+
+    /// Records why an entry could not be applied. Raft may notice only the consequences, such as a closed channel.
+    pub fn halt(&self, cause: &impl ToString) {
+        self.0.halt_cause.get_or_init(|| cause.to_string());
+    }
+
+    #[must_use]
+    pub fn halt_cause(&self) -> Option<String> {
+        self.0.halt_cause.get().cloned()
     }
 
     /// As [`SharedProjector::new`]; each entry that is written from now on is recorded in `measures`.
@@ -98,6 +110,7 @@ impl SharedProjector {
             tree: AppliedTree::default(),
             digests: Mutex::default(),
             has_peers,
+            halt_cause: OnceLock::new(),
         }))
     }
 

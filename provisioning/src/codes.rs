@@ -173,6 +173,8 @@ fn whole(number: &str) -> &str {
     number.strip_suffix(".0").unwrap_or(number)
 }
 
+const NO_BATCH: CodeBatchId = CodeBatchId::from_bytes([0; CodeBatchId::BYTES]);
+
 impl IssuedCodes {
     /// Makes `count` new codes. They are valid once the cluster has them.
     pub fn issue(sold: SaleTerms, count: usize, rng: &mut impl CryptoRng) -> Result<Self, CodesError> {
@@ -185,7 +187,13 @@ impl IssuedCodes {
 
     /// Makes another code for a license, with the same terms.
     pub fn reissue(sold: SaleTerms, rng: &mut impl CryptoRng) -> Self {
-        IssuedCodes::fresh(sold, 1, rng)
+        IssuedCodes { batch: NO_BATCH, ..IssuedCodes::fresh(sold, 1, rng) }
+    }
+
+    /// Whether it came from [`IssuedCodes::reissue`]. Issued as a batch, its code would create a second license.
+    #[must_use]
+    pub fn is_reissue(&self) -> bool {
+        self.batch == NO_BATCH
     }
 
     fn fresh(sold: SaleTerms, count: usize, rng: &mut impl CryptoRng) -> Self {

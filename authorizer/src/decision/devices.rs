@@ -217,8 +217,9 @@ impl DeviceTable {
     }
 
     fn is_lost(&self, token: Licensed, reason: ServiceReason, is_same_license: bool) -> bool {
-        let was_issued_in =
-            |lost: &LostPeriod| lost.after < token.as_of.plus_millis(999) && token.as_of < lost.until;
+        let was_issued_in = |lost: &LostPeriod| {
+            lost.recovery_point < token.as_of.plus_millis(999) && token.as_of < lost.until
+        };
         (!is_same_license || reason == ServiceReason::Expired)
             && self.lost_periods.read().iter().any(was_issued_in)
     }

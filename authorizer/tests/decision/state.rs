@@ -88,11 +88,11 @@ fn a_terminal_whose_activation_a_restore_has_lost_plays_until_its_token_expires_
     let world = World::new();
     let cancelled_before = world.terminal(1);
     world.wait(60_000);
-    let after = world.now();
+    let recovery_point = world.now();
     world.wait(60_000);
     let [lost, revoked] = [2, 3].map(|number| world.terminal(number));
     world.wait(60_000);
-    let lost_periods = vec![LostPeriod { after, until: world.now() }];
+    let lost_periods = vec![LostPeriod { recovery_point, until: world.now() }];
     let authorizer = world.authorizer(Config::default(), &[]);
     let revocation = DeviceAuthorization { refusal: Some(Revoked), license: None, ..revoked.row() };
     let follow_feed = |millis| {

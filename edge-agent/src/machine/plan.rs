@@ -5,7 +5,7 @@
 //! sealed activation on flash ───────▶ Activating (the same bytes)
 //! a session on flash ───────────────▶ Hello → Resuming; refused again and again → Hello → Activating (re-key)
 //! neither, first time in this boot ─▶ Hello → Activating (re-key): a lost state heals if the device is licensed
-//! neither, after a restore ─────────▶ the screen asks for the code; a re-key each hour
+//! neither, after a restore ─────────▶ the screen asks for the code; a re-key every few minutes
 //! neither ──────────────────────────▶ AwaitingCode
 //! ```
 
@@ -17,6 +17,9 @@ use super::hello::{Hello, Purpose};
 use super::phase::Phase;
 use super::reporting::Reporting;
 use super::saved::SavedState;
+
+/// Few terminals lose their activation, and the cluster does not count these refusals against them.
+const LOST_ACTIVATION_RETRY_MILLIS: u64 = 120_000;
 
 /// The next phase. Its first request leaves `delay` milliseconds from now.
 pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase {
@@ -40,7 +43,7 @@ pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase 
     }
     if core.saved.has_lost_activation() {
         // An operator may give the license back, or restore again from a later backup.
-        let wait = core.settings.rekey_interval + below(core.settings.rekey_jitter, world.rng);
+        let wait = LOST_ACTIVATION_RETRY_MILLIS + below(LOST_ACTIVATION_RETRY_MILLIS, world.rng);
         return Phase::Hello(Hello::start(Purpose::Rekey, core, wait, world));
     }
     core.events.push_back(AgentEvent::CodeNeeded);

@@ -50,7 +50,9 @@ pub(super) async fn devices(
     let name =
         format!("devices {legitimacy:?} {lot:?} {source:?} {flag:?} {license:?} {silent:?} {region:?}");
     let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
-    let ask = PageRequest::ordered(&state, name + &if_given(later), query.after.as_ref(), query.limit)?;
+    let name =
+        name + &if_given(later) + &query.activation_lost.map(|it| format!(" {it}")).unwrap_or_default();
+    let ask = PageRequest::ordered(&state, name, query.after.as_ref(), query.limit)?;
     let changed_at: Of<_> = |fold, slot| fold.device(slot)?.changed_at();
     let key: Option<Of<u64>> = match order {
         None | Some(DeviceOrder::Imported) => None,
@@ -123,6 +125,7 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
             .flag
             .is_none_or(|wanted| device.flags().any(|flag| flag.kind == wanted && flag.cleared.is_none()))
         && query.license.is_none_or(|wanted| license() == Some(wanted))
+        && query.activation_lost.is_none_or(|wanted| device.has_lost_activation() == wanted)
         && query.silent.is_none_or(|wanted| device.is_silent() == wanted)
         && query.region.as_ref().is_none_or(|wanted| device.region() == Some(wanted.as_str()))
         && query

@@ -20,8 +20,10 @@ use events::ids::NodeId;
 use events::vocabulary::MemberPlace;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use projector::view::RestoreProgress;
 use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 /// What this node says of itself and its cluster.
 #[utoipa::path(get, path = "/v1/status", tag = "cluster", responses((status = 200, body = Status)))]
@@ -43,6 +45,11 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
     stopped_parts.retain(|part| part.open);
     let digests: Vec<DigestAt> = deps.projector.digests().into_iter().map(DigestAt::from).collect();
     let reports = deps.reports.borrow().clone();
+    // The restored log may tell of an earlier restore.
+    let is_latest = |restore: &RestoreProgress| {
+        !deps.measures.restore_is_pending.load(Ordering::Relaxed)
+            && restore.generation == deps.projector.read(Projector::generation)
+    };
     let own = deps.config.own_member();
     let (count, within_millis) = deps.measures.heartbeat_rate.lock().recent();
     Status {
@@ -78,7 +85,7 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
         recent_heartbeats: Some(RecentHeartbeats { count, within_millis }),
         silent: Some(counted.silent),
         terminals: terminals(counted.terminals.clone()),
-        restore: counted.restore.clone(),
+        restore: counted.restore.clone().filter(is_latest),
         backup_age_seconds: *deps.measures.backup_age_seconds.lock(),
         lacking_keys: counted.lacking.clone(),
         counters: state.counters_by_name(),

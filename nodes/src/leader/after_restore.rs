@@ -62,9 +62,11 @@ pub struct AfterRestore {
 #[derive(Default)]
 struct PeerLogs {
     silent: Vec<NodeId>,
-    /// They were not rebuilt, or with other members.
+    /// They were not rebuilt, or with other members or another end.
     mismatched: Vec<NodeId>,
     is_any_longer: bool,
+    /// The voters that do not answer are too many to go on without.
+    lacks_majority: bool,
 }
 
 impl AfterRestore {
@@ -122,7 +124,8 @@ impl AfterRestore {
                 _ => peers.silent.push(peer.node),
             }
         }
-        peers
+        let absent = voters.iter().filter(|node| peers.silent.contains(node) || note.without.contains(node));
+        PeerLogs { lacks_majority: 2 * absent.count() >= voters.len(), ..peers }
     }
 
     fn allow_election(&self, is_allowed: bool) {
@@ -155,11 +158,14 @@ impl PeerLogs {
         let list = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",");
         let what = match (&self.mismatched[..], &self.silent[..]) {
             ([], []) => return None,
+            ([], silent) if self.lacks_majority => {
+                format!("waits for node {}, since it needs a majority", list(silent))
+            }
             ([], silent) => {
                 format!("waits for node {0}, which may have a longer log (`--without {0}`)", list(silent))
             }
             (mismatched, _) => format!(
-                "node {} was not restored with `--until` and the same `[[members]]`; restore it that way, and pass its old data \
+                "node {} was not restored with the same `--until` and `[[members]]`; restore it that way, and pass its old data \
                  directory as `--also`",
                 list(mismatched)
             ),

@@ -215,9 +215,10 @@ impl Core {
         let file = self.config.data_directory.join(RESTORED_FILE);
         self.disk.open_read(&file).ok()?;
         self.raft.runtime_config().elect(false);
+        self.measures.restore_is_pending.store(true, std::sync::atomic::Ordering::Relaxed);
         Some(AfterRestore {
             file,
-            is_pending: Arc::new(true.into()),
+            is_pending: self.measures.restore_is_pending.clone(),
             cluster: self.config.cluster,
             node: self.config.node,
             raft: self.raft.clone(),
@@ -298,6 +299,7 @@ impl Core {
     pub async fn failed(&self) -> NodeError {
         let (mut leadership, mut ended) = (self.leadership.clone(), self.ended.subscribe());
         // The cause comes first: a failed disk stops raft, and that ends the tasks.
+        let failed = |consequence| NodeError::Failed(self.projector.halt_cause().unwrap_or(consequence));
         tokio::select! {
             biased;
             poisoned = self.store.log().poison().failed() => match &poisoned {
@@ -306,10 +308,10 @@ impl Core {
             },
             () = leadership.ended() => {
                 let task_end = self.raft.metrics().borrow_watched().running_state.clone();
-                NodeError::Failed(task_end.map_or_else(|e| e.to_string(), |()| "raft stopped".to_owned()))
+                failed(task_end.map_or_else(|e| e.to_string(), |()| "raft stopped".to_owned()))
             }
             Ok(name) = ended.wait_for(Option::is_some) => {
-                NodeError::Failed(format!("{} ended, which it must not; see the log above", name.unwrap_or("a task")))
+                failed(format!("{} ended, which it must not; see the log above", name.unwrap_or("a task")))
             }
         }
     }

@@ -209,7 +209,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
-            let outcomes = self.apply_one(entry.log_id, entry.payload, responder.is_some())?;
+            let outcomes = self.apply_one(entry.log_id, entry.payload, responder.is_some());
+            let outcomes = outcomes.inspect_err(|error| self.projector.halt(error))?;
             // Published before the answer, so that the receiver of an outcome can read it from the fold.
             self.projector.publish_applied();
             if let Some(responder) = responder {
@@ -252,7 +253,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
             Ok((snapshot, fold))
         })
         .await
-        .map_err(|error| self.refused.end_log(error))?;
+        .map_err(|error| self.refused.end_log(error))
+        .inspect_err(|error| self.projector.halt(error))?;
         self.stand_at(&snapshot, fold, frontier);
         Ok(())
     }

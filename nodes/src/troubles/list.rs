@@ -165,7 +165,7 @@ troubles! {
     ARCHIVE_MISSING {
         severity: Failure, alert: critical("MusterArchiveMissing", "5m"),
         cause: "the archive is not mounted or was replaced, so nothing is archived, and backups fail",
-        next_step: "mount the archive's disk; if the archive is lost, run `muster cluster adopt-archive`",
+        next_step: "mount the archive's disk; if that folder is the right one, or the archive is lost, run `muster cluster adopt-archive`",
     }
     /// Retention finds a segment in the archive that does not continue the one before it.
     ARCHIVE_MIXED {
@@ -327,7 +327,7 @@ troubles! {
     FLEET_RETURNING {
         seen: ByAllNodes, alert: warning("MusterFleetReturning", "90m"),
         cause: "the cluster was restored from a backup, and some terminals have not returned",
-        next_step: "wait: terminals return by themselves, and those with an agent before 0.2.0 take up to 90 minutes; `muster device list --silent` names the rest",
+        next_step: "wait for those of `muster device list --silent`, up to 90 minutes for agents before 0.2.0; the customers of `muster device list --activation-lost` must enter their codes",
     }
     /// One of the next three, and nine in ten of the silent terminals are on banned sources.
     TERMINALS_BANNED {

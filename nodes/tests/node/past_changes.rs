@@ -2,7 +2,7 @@
 
 use crate::support::device::Device;
 use crate::support::members::{Members, lot_created};
-use crate::support::served::served;
+use crate::support::served::{served, served_by};
 use crate::support::{PATIENCE, in_time};
 use crate::whole::House;
 use nodes::api::shapes::{LiveEvent, PastEventPage, RefusalCode};
@@ -84,7 +84,13 @@ async fn history_that_a_node_folds_again_at_its_start_is_not_counted_as_traffic(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lacks_the_beginning_of_its_log_tests_no_rule() {
-    let served = served().await;
+    let mut members = Members::start(1).await;
+    members.leader().await;
+    // A start ends the first segment.
+    members.kill(1).await;
+    members.open(1).await;
+    members.leader().await;
+    let served = served_by(members, |_| ()).await;
     let raft = served.members.core(1).raft();
     raft.trigger().snapshot().await.unwrap();
     raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some(), "a purge").await.unwrap();

@@ -137,7 +137,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "ARCHIVE_MISSING at {{ $labels.instance }}: the archive is not mounted or was replaced, so nothing is archived, and backups fail"
-          next_step: "mount the archive's disk; if the archive is lost, run `muster cluster adopt-archive`"
+          next_step: "mount the archive's disk; if that folder is the right one, or the archive is lost, run `muster cluster adopt-archive`"
           runbook: docs/troubles.md#archive_missing
       - alert: MusterArchiveMixed
         expr: muster_trouble{code="ARCHIVE_MIXED"} == 1
@@ -329,7 +329,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "FLEET_RETURNING: the cluster was restored from a backup, and some terminals have not returned"
-          next_step: "wait: terminals return by themselves, and those with an agent before 0.2.0 take up to 90 minutes; `muster device list --silent` names the rest"
+          next_step: "wait for those of `muster device list --silent`, up to 90 minutes for agents before 0.2.0; the customers of `muster device list --activation-lost` must enter their codes"
           runbook: docs/troubles.md#fleet_returning
       - alert: MusterTerminalsBanned
         expr: max(muster_trouble{code="TERMINALS_BANNED"}) == 1

@@ -226,6 +226,13 @@ fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> Strin
 /// The codes of an interrupted issue. Their terms are in the file, so a flag with another value is a mistake.
 fn as_sold(file: &Path, arguments: &IssueArguments) -> Result<IssuedCodes> {
     let codes = IssuedCodes::read_csv(file)?;
+    if codes.is_reissue() {
+        return Err(usage(format!(
+            "{} is from `muster license reissue` or `muster code replace`, and would create a second license; repeat that command \
+             with the same --out",
+            file.display()
+        )));
+    }
     if arguments.sold(&codes.sold) == codes.sold {
         return Ok(codes);
     }

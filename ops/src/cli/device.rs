@@ -72,6 +72,9 @@ pub(crate) struct ListArguments {
     /// Only silent devices, which missed more than three heartbeats
     #[arg(long)]
     silent: bool,
+    /// Only devices whose activation a restore has lost, and that need their code again
+    #[arg(long)]
+    activation_lost: bool,
     /// Only devices whose last message came through this region
     #[arg(long, value_name = "NAME")]
     region: Option<RegionName>,
@@ -178,6 +181,7 @@ impl ListArguments {
             self.source.as_ref().map(|source| ("source", source.to_string())),
             self.flag.map(|kind| ("flag", kind.to_string())),
             self.license.as_ref().map(|state| ("license", state.clone())),
+            self.activation_lost.then(|| ("activation_lost", "true".to_owned())),
             self.silent.then(|| ("silent", "true".to_owned())),
             self.region.as_ref().map(|region| ("region", region.to_string())),
             self.label.clone().map(|label| ("label", label)),

@@ -4,7 +4,7 @@ use super::outcome::{Decline, Outcome};
 use super::projector::Projector;
 use super::step::Step;
 use super::working_state::WorkingState;
-use crate::state::restore::LostPeriod;
+use crate::vocabulary::LostPeriod;
 use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
 use events::vocabulary::ActivationLost;
@@ -14,12 +14,17 @@ const PAUSE_MILLIS: u64 = 3_000;
 /// A restore is logged within this time after the nodes are back, also by hand.
 const DECLARED_WITHIN_MILLIS: u64 = 60 * 60_000;
 const PERIODS_KEPT: usize = 4;
+/// More than a terminal gets in a month.
+const LEASES_SKIPPED: u32 = 100;
+/// Each token costs a resume and a signature, so a million terminals get theirs within 33 minutes.
+const RENEWALS_APART_MILLIS: u64 = 2;
 
 impl Step<'_> {
     /// `last_entry` is the time of the entry before this one.
     pub(crate) fn note_pause(&mut self, last_entry: Timestamp) {
         if self.now.millis_since(last_entry) >= PAUSE_MILLIS && self.state.has_level(12) {
-            self.state.additions.restores.last_pause = LostPeriod { after: last_entry, until: self.now };
+            self.state.additions.restores.last_pause =
+                LostPeriod { recovery_point: last_entry, until: self.now };
         }
     }
 
@@ -30,9 +35,29 @@ impl Step<'_> {
         }
         let (now, restores) = (self.now, &mut self.state.additions.restores);
         let pause = std::mem::take(&mut restores.last_pause);
-        let after = if now.millis_since(pause.until) <= DECLARED_WITHIN_MILLIS { pause.after } else { now };
-        restores.periods.push(LostPeriod { after, until: now });
-        restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));
+        // The pause is unknown if the log was below level 12 then.
+        if now.millis_since(pause.until) <= DECLARED_WITHIN_MILLIS {
+            restores.periods.push(LostPeriod { until: now, ..pause });
+            restores.periods.drain(..restores.periods.len().saturating_sub(PERIODS_KEPT));
+        }
+        self.renew_all_tokens();
+    }
+
+    /// A terminal may have deleted its license token in the lost period, or hold one with a lease counter that the log has
+    /// forgotten. So each gets a new one, whose counter it has not seen.
+    fn renew_all_tokens(&mut self) {
+        // Two restores from one backup skip different numbers.
+        let skipped = LEASES_SKIPPED + self.state.generation % LEASES_SKIPPED;
+        let mut due = self.now;
+        for at in 0..u32::try_from(self.state.licenses.len()).unwrap_or(u32::MAX) {
+            let Some(license) = self.state.licenses.get_mut(at) else { continue };
+            license.leases = license.leases.saturating_add(skipped);
+            let slot = license.slot;
+            if let Some(row) = self.state.rows.get_mut(slot).filter(|row| row.is_licensed()) {
+                row.lease_due = row.lease_due.min(due);
+                due = due.plus_millis(RENEWALS_APART_MILLIS);
+            }
+        }
     }
 
     pub(crate) fn activation_lost(&mut self, event: &ActivationLost) -> Outcome {

@@ -3,6 +3,7 @@
 use super::State;
 use super::row::Row;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
+use crate::vocabulary::LostPeriod;
 use events::ids::Slot;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -21,16 +22,6 @@ pub(crate) struct Restores {
     pub lost_activations: BTreeSet<Slot>,
 }
 
-/// A time whose changes a restore has lost.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct LostPeriod {
-    /// The recovery point: the time of the last entry that was kept.
-    pub after: Timestamp,
-    /// When the restored cluster began its new generation.
-    pub until: Timestamp,
-}
-
 impl State {
     pub(crate) fn restored_at(&self) -> Option<Timestamp> {
         self.quiet_until.as_millis().checked_sub(QUIET_AFTER_RESTORE_MILLIS).map(Timestamp::from_millis)
@@ -39,7 +30,7 @@ impl State {
     /// Of the last restore; none if that was before level 12.
     pub(crate) fn recovery_point(&self) -> Option<Timestamp> {
         let last = self.additions.restores.periods.last()?;
-        (Some(last.until) == self.restored_at()).then_some(last.after)
+        (Some(last.until) == self.restored_at()).then_some(last.recovery_point)
     }
 
     /// Whether a terminal that was in use before the last restore has been heard since; none for any other.

@@ -38,11 +38,10 @@ pub(crate) mod whole_story;
 pub use crate::apply::changes::LicenseMoveView;
 pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::checkpoints::CheckpointView;
-pub use crate::state::restore::LostPeriod;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
-    BreakerPeriod, LargeChangeStanding, LicenseMove, LicenseState, RolloutEnding, RolloutStanding,
-    SessionStart,
+    BreakerPeriod, LargeChangeStanding, LicenseMove, LicenseState, LostPeriod, RolloutEnding,
+    RolloutStanding, SessionStart,
 };
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};

@@ -8,6 +8,16 @@ use events::time::Timestamp;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use serde::{Deserialize, Serialize};
 
+/// A time whose changes a restore has lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct LostPeriod {
+    /// The time of the last entry that was kept.
+    pub recovery_point: Timestamp,
+    /// When the restored cluster began its new generation.
+    pub until: Timestamp,
+}
+
 /// The state of a license.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

@@ -2,7 +2,7 @@
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, INTERVAL, World};
-use events::ids::{ClusterId, Generation};
+use events::ids::{ClusterId, Generation, LicenseId};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ActivationLost, ClusterCreated};
@@ -133,4 +133,19 @@ fn a_restore_counts_who_has_returned_and_who_needs_the_code() {
     late.activate(&mut world, crate::world::code(3));
     assert_eq!(late.beat(&mut world), COMMITTED);
     assert_eq!((counts(&world), world.flags()), ([2, 1, 0], vec![]));
+}
+
+#[test]
+fn after_a_restore_a_terminal_is_offered_a_token_with_a_counter_that_it_cannot_have_seen() {
+    let mut world = World::new();
+    let mut terminal = Terminal::alive(&mut world, 1);
+    let leases = |world: &World| {
+        world.fold.license(&LicenseId::from_bytes(*crate::world::code(1).as_bytes())).unwrap().leases
+    };
+    let before = leases(&world);
+    world.accept(generation(2));
+    let skipped_to = leases(&world);
+    assert_eq!([(); 2].map(|()| terminal.beat(&mut world)), [COMMITTED; 2]);
+    assert!(skipped_to >= before + 100 && leases(&world) == skipped_to + 1);
+    assert_eq!(world.fold.freeze().restore_progress().unwrap().recovery_point, None, "the log had no pause");
 }

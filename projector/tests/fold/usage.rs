@@ -312,9 +312,9 @@ fn the_code_also_supersedes_a_token_whose_lease_a_restore_has_lost() {
     let mut world = with_shipped_rules();
     let mut owner = customer(&mut world, 1);
     world.accept(ClusterCreated { cluster: CLUSTER, generation: 2, heartbeat_millis: INTERVAL });
-    report(&mut world, &owner, UsageKind::TooManySessions, 9, 7);
+    report(&mut world, &owner, UsageKind::TooManySessions, 9, 700);
     owner.activate(&mut world, code(1));
-    assert_eq!(floor(&world, &owner), (8, 8));
+    assert_eq!(floor(&world, &owner), (701, 701));
 }
 
 #[test]

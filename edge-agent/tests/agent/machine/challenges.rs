@@ -4,7 +4,9 @@ use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, HardwareSource, SessionOrigin, Standing, StateSummary, TransmitKind};
 use events::envelope::Directive;
 use events::time::Timestamp;
-use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
+use events::vocabulary::challenge::abilities::{
+    ANSWERS_CHALLENGES, HAS_EXTENSIONS, SHOWS_WORDS, SPREADS_LOGINS,
+};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{ComponentKind, DirectiveId, Factor, Factors, Legitimacy, OperationKind};
 
@@ -51,13 +53,14 @@ fn an_agent_reports_at_every_new_session_that_it_answers_challenges() {
     let device = sim.terminals[terminal].device;
     assert_eq!(
         sim.cluster.device(device).abilities,
-        ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS,
+        ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS | HAS_EXTENSIONS,
         "in its activation"
     );
     sim.cluster.device_mut(device).abilities = 0;
     sim.power_cycle(terminal);
     sim.run_until(120_000, |sim| {
-        sim.cluster.device(device).abilities == ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS
+        sim.cluster.device(device).abilities
+            == ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS | HAS_EXTENSIONS
     });
 }
 

@@ -106,7 +106,7 @@ fn a_terminal_whose_activation_was_lost_keeps_its_token_and_asks_for_the_code_al
         } else {
             // A second restore, from a later backup, has the license.
             sim.cluster.device_mut(device).licensed = true;
-            assert_returns(&mut sim, 90 * MINUTE);
+            assert_returns(&mut sim, 5 * MINUTE);
         }
         assert!(!state(&sim).activation_lost && !state(&sim).code_asked);
     }

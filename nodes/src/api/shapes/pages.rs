@@ -57,6 +57,8 @@ page_query! {
         license: LicenseState,
         /// Devices that spoke before and missed more than three heartbeats; `false` for the others.
         silent: bool,
+        /// Devices whose activation a restore has lost, and that need their code again.
+        activation_lost: bool,
         /// The region that the device spoke in last.
         region: RegionName,
         /// Devices with this whole label, in any case.

@@ -31,7 +31,7 @@ pub enum BackupError {
          it and all older segments to cold storage"
     )]
     DamagedArchive { file: PathBuf },
-    #[error("the backup {dir} is of cluster {found}, and this node is of cluster {expected}")]
+    #[error("{dir} is of cluster {found}, and this node is of cluster {expected}")]
     OtherCluster { dir: PathBuf, found: ClusterId, expected: ClusterId },
     #[error(
         "the backup {dir} is of node {found}, and this is node {expected}. To use the backup of another node, restore every \
@@ -56,6 +56,10 @@ pub enum BackupError {
     KeepsChanging,
     #[error("no backup was made, because the copy does not pass its check: {0}")]
     FailedCheck(StorageError),
+    #[error(
+        "the keyring is older than the data, so the latest changes would be lost; use its newest copy ({0})"
+    )]
+    OldKeyring(StorageError),
     #[error("{dir} holds no log segments; expected a data directory, an archive or a backup")]
     NoHistory { dir: PathBuf },
     #[error("the log does not reach index {wanted}: its last available entry is {last}")]

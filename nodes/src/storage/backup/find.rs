@@ -5,8 +5,10 @@ use super::{
     Backup, BackupError, DATA, DIGESTS_FILE, SUMMARY_FILE, UNFINISHED_FOLDER, folder_of_node, numbered_in,
 };
 use crate::config::NodeConfig;
+use crate::storage::error::StorageError;
 use events::ids::{ClusterId, NodeId};
 use events::log::keys::SegmentKeys;
+use events::log::segment::HeaderKeyError;
 use std::path::{Path, PathBuf};
 
 /// The complete backups that were found, the newest first, and why others were skipped.
@@ -71,6 +73,11 @@ pub(super) fn node_folders_in(dir: &Path) -> Vec<PathBuf> {
     folders
 }
 
+/// Whether the error is about a key that was made after these. A lower number was retired.
+pub(super) fn is_keyring_older(error: &StorageError, keys: &SegmentKeys) -> bool {
+    matches!(error, StorageError::Key { source: HeaderKeyError::UnknownKey { id }, .. } if *id > keys.newest().id())
+}
+
 fn is_backup(dir: &Path) -> bool {
     [SUMMARY_FILE, DIGESTS_FILE, DATA].iter().any(|name| dir.join(name).exists())
 }
@@ -94,6 +101,9 @@ fn newest_in(
         match Backup::open_at(&dir, cluster, node, keys).and_then(|it| it.check_presence().map(|()| it)) {
             Ok(backup) if is_in_order => return Ok((vec![backup], skipped)),
             Ok(backup) => found.push(backup),
+            Err(BackupError::Storage(error)) if is_keyring_older(&error, keys) => {
+                return Err(BackupError::OldKeyring(error));
+            }
             Err(error) => skipped.push(error),
         }
     }

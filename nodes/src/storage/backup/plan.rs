@@ -43,6 +43,7 @@ pub struct LeftOut {
 
 pub struct RestorePlan<'a> {
     pub backup: &'a Backup,
+    pub(super) target: RestoreTarget,
     /// The entry that the log begins after; none if it has the whole history.
     pub(super) base: Option<LogPosition>,
     pub(super) last: LogPosition,
@@ -75,12 +76,17 @@ impl<'a> RestorePlan<'a> {
         for path in also {
             others.extend(HistorySource::all_at(path, backup)?);
         }
+        others.iter().try_for_each(|source| source.check_readable(Some(config.cluster)))?;
         let archives =
             config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
         let archives = archives_set_aside(config).into_iter().chain(archives);
         others.extend(archives.filter_map(|archive| HistorySource::at(&archive, &backup.keys)));
+        if target != RestoreTarget::BackupFiles {
+            others.iter().try_for_each(|source| source.check_readable(None))?;
+        }
         let mut plan = RestorePlan {
             backup,
+            target,
             base: None,
             last: LogPosition { term: 0, index: 0 },
             recovery_point: Timestamp::ZERO,

@@ -5,9 +5,9 @@
 //! lengths, the longest log wins the first election, and replaces that entry in the others.
 //!
 //! That entry has a term far above all earlier ones, so that no member of the old cluster can be elected. Its term also
-//! depends on the members, so that nodes which disagree about them notice it.
+//! depends on the members and on `--until`, so that nodes which disagree about either notice it.
 
-use super::plan::{READ_BYTES, RestorePlan};
+use super::plan::{READ_BYTES, RestorePlan, RestoreTarget};
 use super::restore::{RestoreNote, RestoreOutcome, Restoring};
 use super::{BackupError, ReportProgress};
 use crate::config::NodeConfig;
@@ -39,8 +39,14 @@ pub const REBUILD_TERMS: u64 = 1_000_000;
 pub struct NewMembership(pub Bytes);
 
 impl NewMembership {
-    fn term_after(&self, last: LogPosition) -> u64 {
-        let digest = Sha256::digest(&self.0);
+    fn term_after(&self, plan: &RestorePlan<'_>) -> u64 {
+        let (kind, value) = match plan.target {
+            RestoreTarget::BackupFiles | RestoreTarget::Latest => (0, 0),
+            RestoreTarget::Index(index) => (1, index),
+            RestoreTarget::Time(time) => (2, time.as_millis()),
+        };
+        let (digest, last) =
+            (Sha256::digest([&[kind][..], &value.to_le_bytes(), &self.0].concat()), plan.last);
         let digest = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
         (last.term / TERMS_APART + 1) * TERMS_APART + digest % REBUILD_TERMS
     }
@@ -74,7 +80,7 @@ pub fn rebuild(
     }
     copy_entries(plan, config, &log, &outcome, progress)?;
 
-    let at = LogPosition { term: membership.term_after(plan.last), index: plan.last.index + 1 };
+    let at = LogPosition { term: membership.term_after(plan), index: plan.last.index + 1 };
     // With the time in it, two rebuilds from one backup never elect leaders in the same term.
     let vote = VoteRecord {
         term: at.term + REBUILD_TERMS + u64::from(note.generation),
@@ -127,7 +133,9 @@ fn copy_entries(
             let mut entries = history.range(next, READ_BYTES)?;
             entries.retain(|entry| entry.at.index <= through);
             let end = entries.last().map(|entry| entry.at).ok_or(BackupError::Unreadable { index: next })?;
-            let floor = entries.iter().map(|entry| entry.at).rfind(|at| at.index <= purge_through);
+            // A floor of 0 counts as none.
+            let floor =
+                entries.iter().map(|entry| entry.at).rfind(|at| (1..=purge_through).contains(&at.index));
             unarchived += entries.iter().map(|entry| entry.body.bytes().len() as u64).sum::<u64>();
             durably(|done| log.append(entries, done))?;
             log.save_committed(end)?;

@@ -1,9 +1,10 @@
 //! The places from which a restore reads history: a backup, and whatever else has survived.
 
-use super::find::node_folders_in;
+use super::find::{is_keyring_older, node_folders_in};
 use super::{ARCHIVE, Backup, BackupError, DATA, RestoreOutcome, files};
 use crate::config::NodeConfig;
 use crate::storage::disk::OsDisk;
+use crate::storage::error::StorageError;
 use crate::storage::gaps::BACKFILL_FOLDER;
 use crate::storage::log_reader::{History, LogReader};
 use crate::storage::node_history::NodeHistory;
@@ -11,7 +12,7 @@ use crate::storage::retention::RetiredSegments;
 use crate::storage::segment_file::Owner;
 use crate::storage::view::LogEntry;
 use crate::storage::{LOG_FOLDER, segment_number_of};
-use events::ids::LogIndex;
+use events::ids::{ClusterId, LogIndex};
 use events::log::keys::SegmentKeys;
 use events::log::record::LogPosition;
 use fileio::atomic_file::folder_of;
@@ -41,8 +42,12 @@ impl HistorySource {
 
     /// As [`HistorySource::at`]; `path` may also hold the archives or the backups of several nodes.
     pub fn all_at(path: &Path, like: &Backup) -> Result<Vec<Self>, BackupError> {
-        let backups =
-            Backup::open_newest_of_each(path, like.summary.cluster, &like.keys).unwrap_or_default().0;
+        let backups = match Backup::open_newest_of_each(path, like.summary.cluster, &like.keys) {
+            Err(error @ (BackupError::OldKeyring(_) | BackupError::OtherCluster { .. })) => {
+                return Err(error);
+            }
+            opened => opened.unwrap_or_default().0,
+        };
         let places = [path.to_owned()].into_iter().chain(node_folders_in(path));
         let places = places.chain(backups.into_iter().map(|backup| backup.dir).filter(|dir| dir != path));
         let found: Vec<_> = places.filter_map(|place| HistorySource::at(&place, &like.keys)).collect();
@@ -65,6 +70,27 @@ impl HistorySource {
     fn was_at(&self, other: &Path) -> bool {
         let real = |path: &Path| Some(folder_of(path).canonicalize().ok()?.join(path.file_name()?));
         real(&self.path).is_some_and(|own| Some(own) == real(other))
+    }
+
+    /// Refuses a source whose newest entries need a newer keyring, or that is not of `cluster`. Both would read as damage.
+    pub fn check_readable(&self, cluster: Option<ClusterId>) -> Result<(), BackupError> {
+        for dir in &self.dirs {
+            let reader = LogReader::open(Arc::new(OsDisk), dir.clone(), self.keys.clone());
+            let reader = reader.map(|reader| cluster.into_iter().fold(reader, LogReader::of_cluster));
+            let read = reader.and_then(|reader| {
+                reader.starting_near(LogIndex::MAX).try_for_each(|history| history.map(drop))
+            });
+            match read {
+                Err(StorageError::OtherCluster { found, expected, .. }) => {
+                    return Err(BackupError::OtherCluster { dir: self.path.clone(), found, expected });
+                }
+                Err(error) if is_keyring_older(&error, &self.keys) => {
+                    return Err(BackupError::OldKeyring(error));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     pub fn history(&self) -> NodeHistory {

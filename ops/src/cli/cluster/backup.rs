@@ -207,6 +207,7 @@ pub(super) fn with_code(error: BackupError) -> anyhow::Error {
         | BackupError::NoLog { .. }
         | BackupError::InsideSource { .. }
         | BackupError::NoHistory { .. }
+        | BackupError::OldKeyring(_)
         | BackupError::BeyondEnd { .. }
         | BackupError::BeforeBeginning
         | BackupError::NoSnapshot { .. }

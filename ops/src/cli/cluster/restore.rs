@@ -199,7 +199,7 @@ async fn refuse_running_cluster(config: &NodeConfig, roster: &Roster) -> Result<
              node, use `muster cluster extend`, `muster member add` and `muster member remove`"
         ),
         false => {
-            format!("node {node} still leads, without a majority. Stop it, restore, and then start all nodes")
+            format!("node {node} still leads. Stop it, restore, and then start all nodes")
         }
     };
     Err(coded(REFUSED, why))

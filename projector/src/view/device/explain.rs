@@ -49,7 +49,11 @@ impl DeviceView<'_> {
             None => sentence,
         };
         let (sentence, next_step) = match self.missing_since_restore() {
-            Some((missing, wait)) => (format!("{sentence}; {missing}"), next_step.or(Some(wait))),
+            Some((missing, wait)) => {
+                let next_step =
+                    next_step.filter(|_| self.legitimacy() != Legitimacy::Legitimate || self.ban().is_some());
+                (format!("{sentence}; {missing}"), next_step.or(Some(wait)))
+            }
             None => (sentence, next_step),
         };
         let mut refusals: Vec<_> = self

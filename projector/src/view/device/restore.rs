@@ -5,12 +5,19 @@ use crate::view::restore::SHOWN_MILLIS;
 use events::vocabulary::challenge::abilities::HAS_EXTENSIONS;
 
 impl DeviceView<'_> {
+    /// Whether a restore has lost its activation, and it has no license since.
+    #[must_use]
+    pub fn has_lost_activation(&self) -> bool {
+        self.state.has_lost_activation(self.slot)
+    }
+
     /// The explanation of a device whose activation a restore has lost, and the next step.
     pub(super) fn lost_activation(&self) -> Option<(String, Option<String>)> {
         let at = self.state.restored_at().filter(|_| self.state.has_lost_activation(self.slot))?;
         Some((
-            format!("provisioned: it was activated after the backup from which the cluster was restored at {at}, so it has no license"),
-            Some("have the customer enter the same activation code again; if that code was also issued after the backup, issue a new one".to_owned()),
+            format!("provisioned: it got its license after the backup from which the cluster was restored at {at}, so it has no license"),
+            Some("repeat the transfer if its license came from another terminal; else have the customer enter the same activation code again. \
+                 If that is refused, `muster code find` shows whether the code is unknown or used; then issue a new one".to_owned()),
         ))
     }
 
@@ -21,7 +28,7 @@ impl DeviceView<'_> {
         let is_recent_agent =
             self.record.session.current.as_ref().is_some_and(|link| link.abilities & HAS_EXTENSIONS != 0);
         let wait = match is_recent_agent {
-            true => "if it is switched on, it returns by itself within minutes",
+            true => "if it is switched on, it returns by itself, usually within minutes",
             false => {
                 "its agent is older than 0.2.0: if it is switched on, it returns by itself within 90 minutes"
             }

@@ -5,7 +5,6 @@
 //! | `MUSTER_DRILL_SEED` | chooses the node that is backed up, the damage, and the time of the disaster |
 //! | `MUSTER_DRILL_TERMINALS` | the size of the fleet; each terminal sends a heartbeat a second |
 //! | `MUSTER_DRILL_HEARTBEATS` | so many heartbeats are in the log before the first backup |
-//! | `MUSTER_DRILL_PROGRAMS` | the folder of `muster` and `muster-agent`, for measurements with a release build |
 //! | `MUSTER_BACKUP_REMOTE` | the off-site store; a local folder without it |
 
 use super::flip_bit;
@@ -56,9 +55,7 @@ struct Drill {
 
 impl Drill {
     async fn start(mut shell: Shell) -> Self {
-        let programs = std::env::var_os("MUSTER_DRILL_PROGRAMS").map_or_else(tests::programs, |folder| {
-            Programs::of(PathBuf::from(folder).join("muster"), tests::nats_server()).unwrap()
-        });
+        let programs = tests::programs();
         let staged = tests::staged_with(&programs, number("TERMINALS", 12).try_into().unwrap()).await;
         let mut cluster = Cluster { staged, ordered: Vec::new() };
         cluster.shorten_history(&programs).await;
@@ -77,10 +74,9 @@ impl Drill {
         let authorizer =
             AuthorizerProcess::start(&programs.muster, &context, &dir.join("edge"), "").await.unwrap();
         shell.run(&format!(
-            "cd '{}'; PATH='{}':$PATH
+            "cd '{}'
             export MUSTER_BACKUP_REMOTE=${{MUSTER_BACKUP_REMOTE:-$PWD/off-site}} RCLONE_CONFIG=/dev/null",
-            dir.display(),
-            programs.muster.parent().unwrap().display()
+            dir.display()
         ));
         Drill {
             shell,
@@ -315,6 +311,7 @@ async fn the_runbook_brings_back_the_data_and_the_fleet_from_one_off_site_copy()
     assert_eq!(revoked_player[0].get_without_renewal("/check").await.unwrap().to_string(), "403 revoked");
 
     assert!(format!("{:#}", thief.home.activate(&used_code).await.unwrap_err()).contains("code"));
+    assert_eq!(drill.json("device list --activation-lost").as_array().unwrap().len(), 2);
     for Newcomer { home, code, .. } in &newcomers {
         let explained = drill.shell.run(&format!("muster device explain {}", home.device));
         let doctor =

@@ -84,6 +84,19 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
 
     cluster.json("cluster backup --config cluster/nodes/2/node.toml --to backups");
     cluster.lose_data_directories();
+    // The longer log of a node that got another `--until` must not win.
+    cluster.json(&restore(1, &format!(" --until {before_revocation}")));
+    cluster.json(&restore(2, " --until latest"));
+    cluster.start_as(1, &programs).await;
+    cluster.start_as(2, &programs).await;
+    let is_named = |status: &String| status.contains("was not restored with the same `--until`");
+    let status =
+        until("the mismatch", || Some(cluster.try_run("cluster status").stdout).filter(is_named)).await;
+    assert!(!status.contains("\nrestored"), "that was the restore before: {status}");
+    for node in [1, 2] {
+        cluster.staged.stage.cluster.kill(node).unwrap();
+        std::fs::remove_dir_all(cluster.data(node)).unwrap();
+    }
     for node in 1..=3 {
         let report = cluster.json(&restore(node, &format!(" --until {before_revocation}")));
         assert_eq!(report["left_out"]["changes"]["OperationOrdered (revoke)"], 1, "{report}");
@@ -91,6 +104,54 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
     cluster.start_restored().await;
     assert!(!cluster.is_revoked(&device));
     assert_eq!(cluster.json("flag list"), serde_json::json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undone_on_the_terminal() {
+    let staged = tests::staged_on(1, &tests::programs(), 3).await;
+    let mut cluster = Cluster { staged, ordered: Vec::new() };
+    let home = cluster.staged.stage.agents[0].0.clone();
+    let license = cluster.json(&format!("device show {}", home.device))["license"]["license"].clone();
+    let license = license.as_str().unwrap();
+    let has_token = || {
+        let mut status = Command::new(tests::programs().agent);
+        let status =
+            ran(status.args(["--json", "--config"]).arg(home.config()).arg("status").output().unwrap());
+        status.stdout.replace(' ', "").contains("\"licensed\":true")
+    };
+    until("a token", || has_token().then_some(())).await;
+    cluster.json("cluster backup --config cluster/nodes/1/node.toml --to backups");
+    cluster.json(&format!("license reissue {license} --out reissued.csv --reason test"));
+    cluster.json(&format!("license suspend {license} --reason test"));
+    until("the token to be deleted", || (!has_token()).then_some(())).await;
+
+    let (keyring, old_keyring) =
+        (cluster.dir().join("cluster/keyring.json"), cluster.dir().join("old-keyring"));
+    std::fs::copy(&keyring, &old_keyring).unwrap();
+    for verb in ["stage", "promote"] {
+        cluster.json(&format!("keys {verb} --purpose segment"));
+        cluster.staged.stage.cluster.stop(1).await.unwrap();
+        cluster.staged.stage.cluster.launch().await.unwrap();
+    }
+    cluster.json("cluster backup --config cluster/nodes/1/node.toml --to later");
+    cluster.staged.stage.cluster.kill(1).unwrap();
+    std::fs::rename(cluster.data(1), cluster.dir().join("survivor")).unwrap();
+    std::fs::rename(old_keyring, keyring).unwrap();
+    for also in ["survivor", "later"] {
+        cluster.assert_refused(
+            &restore(1, &format!(" --until latest --also {also}")),
+            2,
+            "the keyring is older",
+        );
+    }
+    cluster.json("cluster init --dir other --nodes 1 --nats nats://127.0.0.1:1");
+    let foreign = "cluster restore --config other/nodes/1/node.toml --from backups --until latest --dry-run";
+    cluster.assert_refused(foreign, 2, "is of cluster");
+
+    cluster.json(&restore(1, " --until latest"));
+    cluster.staged.stage.cluster.launch().await.unwrap();
+    until("a new token", || has_token().then_some(())).await;
+    cluster.assert_refused("code issue --resume reissued.csv", 2, "a second license");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -162,8 +162,8 @@ fn each_alert_fires_while_its_trouble_lasts_and_then_resolves() {
         Some(json!({
             "name": trouble.code,
             "interval": "20m",
-            "input_series": [{"series": format!("muster_trouble{{code=\"{}\"}}", trouble.code), "values": "0 1 1 1 1 1 0"}],
-            "promql_expr_test": ([("0m", 0), ("100m", 1), ("120m", 0)].map(at)),
+            "input_series": [{"series": format!("muster_trouble{{code=\"{}\"}}", trouble.code), "values": "0 1 1 1 1 1 1 0"}],
+            "promql_expr_test": ([("0m", 0), ("120m", 1), ("140m", 0)].map(at)),
         }))
     };
     let cases: Vec<_> = ALL.iter().filter_map(case).collect();
