@@ -61,6 +61,16 @@ pub fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// A path or another argument of a printed command, so that it can be pasted into a shell.
+pub fn shell_word(word: impl AsRef<std::ffi::OsStr>) -> String {
+    let word = word.as_ref().to_string_lossy();
+    let is_plain = |sign: char| sign.is_alphanumeric() || "-_./:=@".contains(sign);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.into_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
 /// Rising numbers of lines: `line 7`, `lines 2-501, 600`.
 #[must_use]
 pub fn lines_in_words(lines: &[usize]) -> String {

@@ -10,7 +10,7 @@
 mod boards;
 mod devices;
 
-pub use boards::{BoardListError, ListedBoard, read_boards};
+pub use boards::{BoardList, BoardListError, ListedBoard, read_boards};
 pub use devices::{Devices, read_devices};
 
 use events::ids::IdError;

@@ -5,9 +5,11 @@ use super::answer::Answer;
 use super::{Api, ApiRequest, ReadBody, RequestKind};
 use crate::exit::{FAILED, code_of, coded, in_words};
 use crate::output::say;
+use crate::random::random_text;
 use anyhow::Result;
 use bytes::Bytes;
-use nodes::api::shapes::{CONFIRMED_HEADER, DRY_RUN, Refusal};
+use nodes::api::shapes::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, Refusal};
+use nodes::entropy::OsEntropy;
 use projector::view::{Impact, LargeChangeView};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Map, Value};
@@ -37,6 +39,12 @@ pub enum Stop {
 
 tokio::task_local! {
     static SCOPE: (Confirmation, RefCell<Option<Stop>>);
+    static LIST: String;
+}
+
+/// Runs `work`, whose writes are the parts of one list. They become one large change.
+pub async fn as_one_list<T>(work: impl Future<Output = T>) -> T {
+    LIST.scope(random_text(&OsEntropy, 16).to_string(), work).await
 }
 
 impl Confirmation {
@@ -95,6 +103,10 @@ impl Api {
 }
 
 pub(super) fn add_header(request: RequestBuilder) -> RequestBuilder {
+    let request = LIST
+        .try_with(String::clone)
+        .into_iter()
+        .fold(request, |request, list| request.header(LIST_HEADER, list));
     match Confirmation::current() {
         Confirmation::Covers(number) => request.header(CONFIRMED_HEADER, number),
         Confirmation::Unasked | Confirmation::AtTerminal | Confirmation::DryRun => request,

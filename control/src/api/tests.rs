@@ -62,6 +62,20 @@ async fn another_node_answers_for_a_silent_one_which_is_then_asked_last() {
 }
 
 #[tokio::test]
+async fn a_request_that_an_older_node_does_not_know_goes_to_the_next_or_is_unavailable() {
+    let refusal =
+        serde_json::json!({ "code": "NOT_FOUND", "message": "there is no such path", "what_to_do": "look" });
+    let old = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
+    let (new, _asked) = node().await;
+    assert_eq!(api(&[old.clone(), new]).post::<_, u32>("/v1/new", &()).await.unwrap(), 7);
+    let error = api(&[old]).get::<u32>("/v1/new").await.unwrap_err();
+    assert!(
+        crate::exit::code_of(&error) == UNREACHABLE && format!("{error:#}").contains("UNAVAILABLE"),
+        "{error:#}"
+    );
+}
+
+#[tokio::test]
 async fn a_write_that_comes_to_two_nodes_has_one_key() {
     let (tell, mut told) = unbounded_channel();
     let (tell_too, first_was_asked) = (tell.clone(), Arc::new(Notify::new()));

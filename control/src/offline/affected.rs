@@ -87,6 +87,8 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         | Event::BreakerTripped(_)
         | Event::WriteKeyed(_)
         | Event::WriteAttributed(_)
+        | Event::WriteListed(_)
+        | Event::AccountNamed(_)
         | Event::AuthorizerKeysRotated(_)
         | Event::LoginRevoked(_)
         | Event::LoginRestored(_)

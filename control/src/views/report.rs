@@ -87,8 +87,10 @@ pub struct OrderSummary {
 
 /// Reads what happened from this moment on.
 pub async fn read(api: &Api, since: Moment) -> Result<Report> {
-    let (flags, cases, held, orders, bans) = tokio::try_join!(
+    let asks = [("asks", "true".to_owned())];
+    let (mut flags, waiting, mut cases, held, orders, bans) = tokio::try_join!(
         flags(api, since),
+        pages::all::<CasePage>(api, "/v1/cases", &asks),
         latest::<CasePage>(api, "/v1/cases", |case| since.is_after(case.opened, case.opened_at)),
         pages::all::<HeldPage>(api, "/v1/operations/held", &[]),
         latest::<OperationPage>(api, "/v1/operations", |order| {
@@ -96,6 +98,15 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
         }),
         pages::all::<BanPage>(api, "/v1/bans", &[])
     )?;
+    // A finding from before the period counts if something waits for people, or was done in the period.
+    cases.extend(waiting.into_iter().filter(|case| since.is_after(case.opened, case.opened_at)));
+    let mut older: BTreeSet<_> =
+        cases.iter().map(|case| case.flag).chain(held.iter().map(|step| step.flag)).collect();
+    flags.iter().for_each(|flag| _ = older.remove(&flag.id));
+    if !older.is_empty() {
+        let all = pages::all::<FlagPage>(api, "/v1/flags", &[("since_index", "0".to_owned())]).await?;
+        flags.extend(all.into_iter().filter(|flag| older.contains(&flag.id)));
+    }
     let kinds: BTreeSet<FlagKind> = flags.iter().map(|flag| flag.kind).collect();
     let mut found: Vec<_> = kinds.into_iter().filter_map(|kind| found(kind, &flags, &cases, &held)).collect();
     found.sort_by_key(|(found, _)| std::cmp::Reverse((found.devices, found.findings)));

@@ -15,13 +15,14 @@ set -eu
 slot=$1
 shift
 
-# The pipe ends early if the agent is killed, so count the bytes. If `tee` cannot write, its word spoils the count.
-count=$({ { tee "$slot" <"$MUSTER_UPDATE_FILE" || echo failed >&3; } | wc -c; } 3>&1)
+# The pipe ends early if the agent is killed, so count the bytes. Flash may report an error only when it is flushed, which
+# `sync` would not tell, so `dd` flushes. If it fails, its word spoils the count.
+write_slot() { dd of="$slot" bs=64k conv=fsync || echo failed >&3; }
+count=$({ { tee /proc/self/fd/4 <"$MUSTER_UPDATE_FILE" | write_slot; } 4>&1 | wc -c; } 3>&1)
 if [ "$count" != "$MUSTER_UPDATE_SIZE" ]; then
     echo "$slot did not get the whole image" >&2
     exit 1
 fi
-sync
 "$@"
 
 touch /run/muster/restart-wanted || echo "installed; restart the terminal by hand" >&2

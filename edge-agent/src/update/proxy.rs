@@ -81,9 +81,30 @@ impl TryFrom<Zeroizing<String>> for Proxy {
             host: host.to_owned(),
             port,
             login: login.map(basic),
-            url: format!("http://{rest}").into(),
+            url: login
+                .map_or_else(
+                    || format!("http://{address}"),
+                    |login| format!("http://{}@{address}", *escaped(login)),
+                )
+                .into(),
         })
     }
+}
+
+/// The login as a URL must have it. What is percent-encoded already stays.
+fn escaped(login: &str) -> Zeroizing<String> {
+    let (mut text, colon) = (Zeroizing::new(String::with_capacity(3 * login.len())), login.find(':'));
+    for (at, byte) in login.bytes().enumerate() {
+        let is_escape = byte == b'%'
+            && login.as_bytes().get(at + 1..at + 3).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || is_escape || Some(at) == colon {
+            text.push(byte.into());
+        } else {
+            text.push('%');
+            data_encoding::HEXUPPER.encode_append(&[byte], &mut text);
+        }
+    }
+    text
 }
 
 fn basic(login: &str) -> Zeroizing<String> {
@@ -165,5 +186,13 @@ mod tests {
         {
             assert_eq!(parse(wrong).unwrap_err(), EXPECTED, "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_hook_gets_the_login_percent_encoded() {
+        let proxy =
+            Proxy::try_from(Zeroizing::new("shop\\kim:pa#s:s@%40%/@10.0.0.1:8080".to_owned())).unwrap();
+        assert_eq!(*proxy.url, "http://shop%5Ckim:pa%23s%3As%40%40%25%2F@10.0.0.1:8080");
+        assert_eq!(Proxy::try_from(proxy.url.clone()).unwrap().login, proxy.login);
     }
 }

@@ -61,10 +61,12 @@ pub(super) fn place_beside(from: &Uri, to: &str) -> Option<String> {
     let to = to.split('#').next().unwrap_or(to);
     let (scheme, authority) = (from.scheme_str()?, from.authority()?.as_str());
     let folder = from.path().rsplit_once('/').map_or("", |(folder, _)| folder);
-    let url = if to.contains("://") {
+    let url = if to.split_once("://").is_some_and(|(scheme, _)| !scheme.contains(['/', '?'])) {
         to.to_owned()
     } else if to.starts_with("//") {
         format!("{scheme}:{to}")
+    } else if to.starts_with('?') {
+        format!("{scheme}://{authority}{}{to}", from.path())
     } else if to.starts_with('/') {
         format!("{scheme}://{authority}{to}")
     } else {
@@ -85,6 +87,8 @@ mod tests {
             ("https://cdn.example:8443/8#top", "https://cdn.example:8443/8"),
             ("//cdn.example/8", "https://cdn.example/8"),
             ("/8?y=2", "https://a.example/8?y=2"),
+            ("/cache?from=http://x/", "https://a.example/cache?from=http://x/"),
+            ("?from=http://x/", "https://a.example/updates/box/8?from=http://x/"),
             ("9", "https://a.example/updates/box/9"),
         ] {
             assert_eq!(place_beside(&from, to).as_deref(), Some(expected));

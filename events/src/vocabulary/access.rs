@@ -26,3 +26,11 @@ pub struct LoginRestored {
     pub by: String,
     pub reason: String,
 }
+
+/// An account of the login provider has logged in under this name. Its first name stays its name; later ones are aliases.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct AccountNamed {
+    /// A digest of the issuer and the subject.
+    pub account: String,
+    pub name: String,
+}

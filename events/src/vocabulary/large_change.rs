@@ -56,3 +56,10 @@ pub struct LargeChangeUndone {
     pub by: String,
     pub reason: String,
 }
+
+/// The guarded write of this entry is a part of a list. The parts of one list are one change, and no other write joins it.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct WriteListed {
+    /// Chosen by the client.
+    pub list: String,
+}

@@ -31,7 +31,7 @@ pub mod shared;
 pub mod signal;
 pub mod update;
 
-pub use access::{LoginRestored, LoginRevoked, WriteAttributed};
+pub use access::{AccountNamed, LoginRestored, LoginRevoked, WriteAttributed};
 pub use activation::{ActivationLost, DeviceActivated};
 pub use authorizer::{AuthorizerKeysRotated, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
@@ -41,7 +41,9 @@ pub use cluster::{
 };
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
-pub use large_change::{LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded};
+pub use large_change::{
+    LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded, WriteListed,
+};
 pub use license::{
     CodeReplaced, CodeVoided, CodesIssued, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseResumed,
     LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, SaleVoided,
@@ -229,6 +231,8 @@ vocabulary! {
     130 => UsageReported since 12,
     131 => AuthorizerKeysRotated since 12,
     132 => ActivationLost since 12,
+    133 => WriteListed since 12,
+    134 => AccountNamed since 12,
     old:
 }
 

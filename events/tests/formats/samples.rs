@@ -443,5 +443,7 @@ pub fn samples() -> Vec<Event> {
         }
         .into(),
         events::vocabulary::ActivationLost { device: events::ids::DeviceId::from_bytes([7; 16]) }.into(),
+        events::vocabulary::WriteListed { list: "7f3a".into() }.into(),
+        events::vocabulary::AccountNamed { account: "9c1e".into(), name: "kim".into() }.into(),
     ]
 }

@@ -85,11 +85,22 @@ impl Caller {
         Err(forbidden(state, why, format!("ask somebody with the {kind} {}", able.join(" or "))))
     }
 
-    /// What the log knows of its name, and of that of its console.
+    /// The name by which limits and approvals go: the first one of a person who has several.
+    pub(super) fn person(&self, state: &ApiState) -> String {
+        self.names(state).swap_remove(0)
+    }
+
+    fn names(&self, state: &ApiState) -> Vec<String> {
+        match self.is_person() {
+            true => state.read(|fold| fold.names_of_person(&self.name)),
+            false => vec![self.name.clone()],
+        }
+    }
+
+    /// What the log knows of its names, and of that of its console.
     fn logins(&self, state: &ApiState) -> Vec<LoginView> {
-        state.read(|fold| {
-            [&self.name].into_iter().chain(&self.console).filter_map(|name| fold.login(name)).collect()
-        })
+        let names = self.names(state);
+        state.read(|fold| names.iter().chain(&self.console).filter_map(|name| fold.login(name)).collect())
     }
 
     /// The log index at which it, or its console, was last revoked; 0 if never.
@@ -201,10 +212,16 @@ pub(super) fn limit_reach(state: &ApiState, caller: &Caller, events: &[Event]) -
     if caller.may(Right::Many) {
         return Ok(());
     }
+    let names = caller.names(state);
     let (now, before) = state.read(|fold| {
         let devices: BTreeSet<_> = events.iter().flat_map(|event| fold.devices_of(event)).collect();
         let hour_ago = Timestamp::from_millis(fold.stamp().as_millis().saturating_sub(HOUR_MILLIS));
-        (devices.len().max(1), fold.devices_changed_by(&caller.name, hour_ago))
+        let let_in = events.iter().map(|event| match event {
+            Event::SourceUnbanned(event) => fold.cut_off_by_ban(&event.source),
+            _ => 0,
+        });
+        let before: usize = names.iter().map(|name| fold.devices_changed_by(name, hour_ago)).sum();
+        (devices.len().max(let_in.sum()).max(1), before)
     });
     let why = if now > FEW_DEVICES_AT_ONCE {
         format!("this changes {now} devices, and {caller} may change {FEW_DEVICES_AT_ONCE} at once")

@@ -70,8 +70,10 @@ pub(super) async fn unban(
         names::unknown("banned source", source.as_str(), banned)
             .filter(|_| fold.unknown_source(&source).is_some())
     });
+    let count = state.read(|fold| fold.cut_off_by_ban(&source));
     let Json(done) = commit(&state, key, SourceUnbanned { source, by, reason }.into()).await?;
-    Ok(Json(Done { warning: warning.filter(|_| done.duplicate), ..done }))
+    let many = (count > 1).then(|| format!("this lets {count} terminals in again"));
+    Ok(Json(Done { warning: if done.duplicate { warning } else { many }, ..done }))
 }
 
 /// The sources that are banned.

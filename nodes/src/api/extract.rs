@@ -267,6 +267,9 @@ mod tests {
         };
         let refused = asked("limit=ten").await.err().unwrap().0.message;
         assert_eq!(refused, "query: `limit`: expected a whole number");
+        assert!(
+            asked("ends_before=1800000000").await.err().unwrap().0.message.contains("looks like seconds")
+        );
         let refused = asked("ends_before=soon").await.err().unwrap().0.message;
         assert!(refused.contains("`ends_before`") && refused.contains("got `soon`"), "{refused}");
         let QueryParams(query) = asked("ends_before=2027-01-15T08:00:00Z").await.unwrap();

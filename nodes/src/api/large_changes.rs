@@ -2,7 +2,7 @@
 //! that the change itself needed.
 
 use super::ApiState;
-use super::access::Caller;
+use super::access::{Caller, FEW_DEVICES_AT_ONCE};
 use super::cursor::PageRequest;
 use super::extract::{Id, QueryParams, Write};
 use super::refusal::{Answer, Refused};
@@ -14,7 +14,7 @@ use axum::Json;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
-use projector::view::{Impact, LargeChangeStanding, LargeChangeView};
+use projector::view::{Impact, ImpactEffect, LargeChangeStanding, LargeChangeView};
 use projector::{Decline, Outcome};
 
 /// A change that was made is current for this time.
@@ -43,7 +43,7 @@ pub(super) async fn list(
         let is_current = standing == LargeChangeStanding::Waiting || is_recent && view.can_be_undone;
         current.is_none_or(|current| current == is_current).then_some(view)
     });
-    let large_changes = views.by_ref().take(ask.limit).collect();
+    let large_changes = views.by_ref().take(ask.limit).map(|view| with_actions(&state, view)).collect();
     Ok(Json(LargeChangePage { large_changes, next: views.next().map(|view| ask.next(view.id)) }))
 }
 
@@ -51,7 +51,8 @@ pub(super) async fn list(
 #[utoipa::path(get, path = "/v1/large-changes/{id}", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "show_large_change", responses((status = 200, body = LargeChangeView)))]
 pub(super) async fn show(state: ApiState, Id(id): Id<LogIndex>) -> Answer<LargeChangeView> {
-    read(&state, id).await.map(Json)
+    let brief = read(&state, id).await?;
+    Ok(Json(with_actions(&state, state.read(|fold| fold.large_change_in_detail(id)).unwrap_or(brief))))
 }
 
 /// Makes a change that waits for a second person. It always needs the head `Muster-Confirmed`.
@@ -65,7 +66,7 @@ pub(super) async fn confirm(
 ) -> Answer<LargeChangeDone> {
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let (confirmer, is_person) = (caller.name.clone(), caller.is_person());
+    let (confirmer, is_person) = (caller.person(&state), caller.is_person());
     if !state.read(|fold| fold.is_second_person(id, &confirmer, is_person)) {
         return Err(Refused::declined(Decline::SamePerson));
     }
@@ -119,6 +120,8 @@ pub(super) async fn undo(
         return Err(Refused::declined(Decline::NothingToUndo));
     }
     stop_if_dry_run(&state, &Impact::none())?;
+    let is_undone = change.standing == LargeChangeStanding::Undone;
+    let left_alone = if is_undone { Vec::new() } else { state.read(|fold| fold.left_alone_by_undo(id)) };
     let mut all = Vec::new();
     loop {
         let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));
@@ -130,7 +133,8 @@ pub(super) async fn undo(
         let goes_on = !is_complete && outcomes.first() == Some(&Outcome::Accepted);
         all.splice(..0, outcomes);
         if !goes_on {
-            return answer(&state, id, index, &all).await;
+            let Json(done) = answer(&state, id, index, &all).await?;
+            return Ok(Json(LargeChangeDone { left_alone, ..done }));
         }
     }
 }
@@ -162,13 +166,46 @@ async fn answer(
         format!("{} of its parts were refused, the first because {}", 1 + refused.count(), first.message)
     });
     let large_change = read(state, id).await?;
-    Ok(Json(LargeChangeDone { index: decided.index, duplicate: decided.duplicate, large_change, warning }))
+    Ok(Json(LargeChangeDone {
+        index: decided.index,
+        duplicate: decided.duplicate,
+        large_change,
+        warning,
+        left_alone: Vec::new(),
+    }))
 }
 
 async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<LargeChangeView, Refused> {
     let change = read(state, id).await?;
-    caller.require(state, Right::named(&change.right).unwrap_or(Right::Administer))?;
+    // The answer shows the change, so whoever may not read it can decide only their own.
+    if change.author != caller.person(state).to_ascii_lowercase() {
+        caller.require(state, Right::Read)?;
+    }
+    caller.require(state, right_for(&change))?;
     Ok(change)
+}
+
+fn right_for(change: &LargeChangeView) -> Right {
+    Right::named(&change.right).unwrap_or(Right::Administer)
+}
+
+/// Adds what the caller may do with the change.
+fn with_actions(state: &ApiState, change: LargeChangeView) -> LargeChangeView {
+    let Some(caller) = state.caller() else { return change };
+    let (has_right, waits) = (caller.may(right_for(&change)), change.waits_until.is_some());
+    let is_void = |effect: &&ImpactEffect| effect.effect == "code_voided";
+    let devices =
+        change.impact.count - change.impact.effects.iter().find(is_void).map_or(0, |codes| codes.count);
+    let reaches = caller.may(Right::Many) || devices as usize <= FEW_DEVICES_AT_ONCE;
+    let person = caller.person(state);
+    let is_second = state.read(|fold| fold.is_second_person(change.id, &person, caller.is_person()));
+    let actions = [
+        ("confirm", waits && reaches && is_second),
+        ("reject", waits),
+        ("undo", change.can_be_undone && reaches),
+    ];
+    let allowed = actions.into_iter().filter(|(_, is_possible)| has_right && *is_possible);
+    LargeChangeView { actions: Some(allowed.map(|(action, _)| action.to_owned()).collect()), ..change }
 }
 
 /// The id is a log index, which this node may not have applied yet.

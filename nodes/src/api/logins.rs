@@ -4,12 +4,12 @@ use super::ApiState;
 use super::access::Caller;
 use super::extract::Write;
 use super::refusal::{Answer, Refused};
-use super::shapes::{Done, Identity, LoginList, RefusalCode, SwitchLogin};
+use super::shapes::{AccountLogin, AccountName, Done, Identity, LoginList, RefusalCode, SwitchLogin};
 use super::write::{author_and_reason, commit, words};
-use crate::config::Right;
+use crate::config::{AccessRole, CallerRole, Right};
 use axum::{Extension, Json};
 use events::text::bare;
-use events::vocabulary::{LoginRestored, LoginRevoked};
+use events::vocabulary::{AccountNamed, LoginRestored, LoginRevoked};
 use projector::{Projector, names};
 
 /// The caller's name and rights.
@@ -22,6 +22,27 @@ pub(super) async fn me(state: ApiState, Extension(caller): Extension<Caller>) ->
         revoked_index: caller.revoked_index(&state),
         name: caller.name,
     })
+}
+
+/// For the role `console`: records a login at the provider, and returns the name under which this account logged in first.
+#[utoipa::path(post, path = "/v1/accounts", tag = "access", operation_id = "name_account",
+    request_body = AccountLogin, responses((status = 200, body = AccountName)))]
+pub(super) async fn name_account(
+    state: ApiState,
+    Write { body: AccountLogin { account, name }, caller, .. }: Write<AccountLogin>,
+) -> Answer<AccountName> {
+    if caller.role != CallerRole::Role(AccessRole::Console) {
+        let why = format!("{} does not have the role console", caller.name);
+        return Err(Refused::new(RefusalCode::Forbidden, why, "log in at the console"));
+    }
+    let (account, name) = (words("account", account)?, words("name", name)?);
+    if state.read(|fold| fold.has_level(12) && fold.is_new_name(&account, &name)) {
+        let _recorded =
+            commit(&state, None, AccountNamed { account: account.clone(), name: name.clone() }.into())
+                .await?;
+    }
+    let first = state.read(|fold| fold.name_of_account(&account).map(ToOwned::to_owned));
+    Ok(Json(AccountName { name: first.unwrap_or(name) }))
 }
 
 /// Every name that made a change or was revoked.
@@ -39,13 +60,15 @@ pub(super) async fn revoke(
     Write { body, caller, key, .. }: Write<SwitchLogin>,
 ) -> Answer<Done> {
     let name = words("name", bare(&body.name).to_owned())?;
-    if name.eq_ignore_ascii_case(&caller.name) {
+    if state.read(|fold| fold.names_of_person(&name)).contains(&caller.name.to_ascii_lowercase()) {
         let why = "nobody may revoke the own login: there might be no admin left";
         return Err(Refused::new(RefusalCode::Declined, why, "ask another admin").because("own_login"));
     }
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let is_token = state.deps.config.api.tokens.iter().any(|token| token.name.eq_ignore_ascii_case(&name));
-    let is_known = is_token || state.usage_budgets.has_login(&name);
+    let is_known = is_token
+        || state.read(|fold| fold.names_of_person(&name).len() > 1)
+        || state.usage_budgets.has_login(&name);
     let warning = state.read(|fold| unknown_login(fold, &name)).filter(|_| !is_known);
     let Json(done) = commit(&state, key, LoginRevoked { name, by, reason }.into()).await?;
     Ok(Json(Done { warning, ..done }))

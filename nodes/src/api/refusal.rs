@@ -107,6 +107,9 @@ impl Refused {
             }
             Decline::ChangedMeanwhile => "nothing was changed; read it again, and decide by what it says now",
             Decline::SamePerson => "ask a colleague who has the same right",
+            Decline::ContradictsWaiting => {
+                "reject it (`muster large-change list --waiting`, `muster large-change reject`), then send this one again"
+            }
             Decline::TooManyWaiting => {
                 "confirm or reject what waits (`muster large-change list --waiting`), or send fewer"
             }

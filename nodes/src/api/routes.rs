@@ -124,7 +124,7 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Authorize, Bounds::Watching, group![feed::follow]),
         (Right::Authorize, Bounds::Small, group![keys::show]),
         (Right::Authorize, Bounds::UsageReports, group![usage::report]),
-        (Right::Identify, Bounds::Small, group![logins::me]),
+        (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
         (Right::Read, Bounds::Small, group![audit::list, logins::list]),
         // An order that takes something from a device also needs `Right::Operate`.
         (Right::Assist, Bounds::Small, group![orders::order, cases::decide, bans::unban]),

@@ -197,13 +197,21 @@ pub(super) async fn allow(
         let what_to_do = "write the name as flags and `muster device explain` show it";
         return Err(Refused::conflict("unknown_subject", why, what_to_do));
     }
+    let warning = allow.until.and_then(|_| {
+        let is_banned = |source: &events::ids::SourceId| {
+            let banned = FlagSubject::Source(source.clone());
+            banned == subject || banned.device().is_some_and(|device| subject == FlagSubject::Device(device))
+        };
+        let source = state.read(|fold| fold.bans().map(|ban| ban.source.clone()).find(is_banned))?;
+        Some(format!("{source} is still banned; lift the ban with `muster source unban {source} --reason …`"))
+    });
     let subject = subject.to_string();
     let (by, reason) = author_and_reason(&caller, Some(allow.by), allow.reason)?;
     let event: Event = match allow.until {
         Some(until) => SubjectAllowed { subject, until, by, reason }.into(),
         None => AllowanceEnded { subject, by, reason }.into(),
     };
-    commit(&state, key, event).await.map_err(|refused| {
+    commit(&state, key, event).await.map(|Json(done)| Json(Done { warning, ..done })).map_err(|refused| {
         let is_ahead = allow.until.is_some_and(|until| until > state.read(|fold| fold.stamp()));
         let most = events::limits::ALLOWANCES_MAX;
         match is_ahead && refused.is(projector::Decline::Malformed) {

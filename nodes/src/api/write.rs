@@ -10,7 +10,7 @@ use super::write_guard;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
-use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteSubject};
+use events::vocabulary::{Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteListed, WriteSubject};
 use projector::{Outcome, Outcomes};
 
 /// A name or a reason, in characters.
@@ -91,14 +91,16 @@ pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcome
     let (key, write) = events.split_at(keys.count());
     let guarded = write_guard::check(state, write)?;
     let head = guarded.clone().map(Event::from);
-    let batch = [key, head.as_slice(), write, attribution.as_slice()].concat();
+    let list = write_guard::list(state).filter(|_| head.is_some());
+    let list = list.map(|list| Event::from(WriteListed { list: list.to_owned() }));
+    let batch = [key, head.as_slice(), write, list.as_slice(), attribution.as_slice()].concat();
     if let Some((place, caller)) = state.place.as_ref().zip(state.caller()) {
         place.wait_for_the_log(&state.places, caller);
     }
     let mut outcomes = state.deps.proposer.propose_alongside(&batch).await?;
     if let Some(guarded) = guarded.filter(|_| outcomes.events.len() > key.len()) {
         let outcome = outcomes.events.remove(key.len());
-        write_guard::require_passed(state, &guarded, outcomes.index, &outcome).await?;
+        write_guard::require_passed(state, (&guarded, write), outcomes.index, &outcome).await?;
     }
     outcomes.events.truncate(events.len());
     Ok(outcomes)

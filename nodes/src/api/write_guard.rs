@@ -28,12 +28,15 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     }
     let now = super::freshness::now(state);
-    let Some(first) = events.iter().find(|event| in_words(event, now).is_some()) else {
+    let list = list(state);
+    // A part of a list that takes nothing away may have to wait with the other parts.
+    let first = events.iter().find(|event| in_words(event, now).is_some());
+    let Some(first) = first.or(events.first().filter(|_| list.is_some())) else {
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
     let what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
     let write = guarded(state, caller, events.len(), Vec::from_iter(what).join(", "), first);
-    let (impact, has_level) = state.read(|fold| (fold.impact_of(&write, events), fold.has_level(11)));
+    let (impact, has_level) = state.read(|fold| (fold.impact_of(&write, list, events), fold.has_level(11)));
     stop_if_dry_run(state, &impact)?;
     let is_large = impact.count > FEW;
     if is_large && (caller.is_person() || confirmed(state).is_some()) {
@@ -47,7 +50,13 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
         ));
     }
     // This node's state may be old, so under a limit the fold counts also what seems to hit nobody.
-    Ok((has_level && (is_large || write.alone_max.is_some())).then_some(write))
+    let is_part = || list.is_some() || state.read(|fold| fold.continues_large_change(&write));
+    Ok((has_level && (is_large || write.alone_max.is_some() || is_part())).then_some(write))
+}
+
+/// The id of the list that this request is a part of. Older members cannot record it.
+pub(super) fn list(state: &ApiState) -> Option<&str> {
+    state.write_request()?.list.as_deref().filter(|_| state.read(|fold| fold.has_level(12)))
 }
 
 pub(super) fn stop_if_dry_run(state: &ApiState, impact: &Impact) -> Result<(), Refused> {
@@ -76,14 +85,15 @@ pub(super) fn require_number(state: &ApiState, impact: &Impact, least: u32) -> R
 /// Refuses a write that the fold did not let pass. `outcome` is that of its `WriteGuarded`.
 pub(super) async fn require_passed(
     state: &ApiState,
-    write: &WriteGuarded,
+    (write, events): (&WriteGuarded, &[Event]),
     index: LogIndex,
     outcome: &Outcome,
 ) -> Result<(), Refused> {
     let Outcome::Declined(decline) = *outcome else { return Ok(()) };
     let Refused(refusal) = Refused::declined(decline);
     state.caught_up(index).await;
-    let change = state.read(|fold| fold.waiting_change_of(write));
+    let list = list(state);
+    let change = state.read(|fold| fold.waiting_change_of(write, list, events));
     let Some(change) = change.filter(|_| decline == Decline::NeedsSecondPerson) else {
         return Err(Refused(refusal));
     };
@@ -118,7 +128,7 @@ fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event:
         |paths: [&str; 2]| paths.iter().find_map(|path| Some(fields.pointer(path)?.as_str()?.to_owned()));
     WriteGuarded {
         guarded: u16::try_from(count).unwrap_or(u16::MAX),
-        author: caller.name.clone(),
+        author: caller.person(state),
         is_person: caller.is_person(),
         right: right.to_owned(),
         what,

@@ -1,7 +1,7 @@
 //! What a write says beside its body, whatever its route is: that it is a dry run, and which number its sender confirmed.
 
 use super::refusal::Refused;
-use super::shapes::{CONFIRMED_HEADER, DRY_RUN, RefusalCode};
+use super::shapes::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, RefusalCode};
 use crate::config::Right;
 use axum::Json;
 use axum::body::Body;
@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 /// Requests by POST that look at no `Idempotency-Key`, and have no dry run: they write nothing, or what they write twice does no
 /// harm.
-pub(super) const WITHOUT_KEY: [&str; 8] = [
+pub(super) const WITHOUT_KEY: [&str; 9] = [
+    "/v1/accounts",
     "/v1/checkpoints",
     "/v1/codes/find",
     "/v1/leader/transfer",
@@ -29,11 +30,13 @@ pub(super) const WITHOUT_KEY: [&str; 8] = [
 ];
 /// A longer body is not searched for `dry_run`. Its handler refuses that field as unknown.
 const SEARCHED_BYTES_MAX: usize = 1024 * 1024;
+const LIST_ID_BYTES_MAX: usize = 64;
 
 /// An extension of each POST request.
 pub(super) struct WriteRequest {
     pub(super) is_dry_run: bool,
     pub(super) confirmed: Option<u32>,
+    pub(super) list: Option<String>,
     pub(super) noted: Mutex<Noted>,
 }
 
@@ -62,6 +65,12 @@ pub(super) async fn read(
     });
     let (confirmed, in_query) =
         (confirmed.transpose()?, in_query(request.uri().query().unwrap_or_default())?);
+    let list = request.headers().get(LIST_HEADER).map(|value| {
+        let id = value.to_str().ok().filter(|id| (1..=LIST_ID_BYTES_MAX).contains(&id.len()));
+        id.map(ToOwned::to_owned)
+            .ok_or_else(|| Refused::malformed("header `Muster-List`: expected 1 to 64 ASCII characters"))
+    });
+    let list = list.transpose()?;
     let (mut request, in_body) = take_from_body(request).await?;
     let is_dry_run = in_query || in_body;
     if is_dry_run && WITHOUT_KEY.contains(&request.uri().path()) {
@@ -72,7 +81,7 @@ pub(super) async fn read(
         ));
     }
     let noted = Mutex::new(Noted { right, hit_by_rules: 0, impact: None });
-    let write = Arc::new(WriteRequest { is_dry_run, confirmed, noted });
+    let write = Arc::new(WriteRequest { is_dry_run, confirmed, list, noted });
     request.extensions_mut().insert(write.clone());
     let response = next.run(request).await;
     // A handler may find by itself that there is nothing to write.

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use nodes::config::{AccessRole, Job};
 use serde_json::{Value, json};
 
+const VOID_CODES: &str = "/v1/codes/void-many";
 const ORDERS: &str = "/v1/operations";
 
 async fn fleet(served: &Served, count: u32) -> Vec<DeviceId> {
@@ -17,7 +18,7 @@ async fn fleet(served: &Served, count: u32) -> Vec<DeviceId> {
     core.proposer().propose_events(&[vec![lot_created(1)], events].concat()).await.unwrap();
     let mut applied = core.projector().applied();
     let is_ready =
-        |_: &u64| core.projector().read(|fold| fold.has_level(11) && fold.counts().burned == count);
+        |_: &u64| core.projector().read(|fold| fold.has_level(12) && fold.counts().burned == count);
     in_time("the fleet", applied.wait_for(is_ready)).await.unwrap();
     devices
 }
@@ -126,4 +127,49 @@ async fn with_the_setting_a_token_needs_another_one() {
     assert_eq!(post(&served, TOKEN, &confirm, Some(51), &as_another).await.1["reason"], "same_person");
     assert_eq!(post(&served, &token_of(AccessRole::Operator), &confirm, Some(51), &as_another).await.0, 200);
     assert_eq!(revoked(&served, &devices), 51);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_last_part_is_undone_with_the_rest_also_without_a_list_id() {
+    let served = served().await;
+    let devices = fleet(&served, 253).await;
+    for part in devices.chunks(250) {
+        assert_eq!(post(&served, TOKEN, ORDERS, None, &revoke(part, "stolen")).await.0, 200);
+    }
+    let listed: Value = served.get("/v1/large-changes").await;
+    let undo = format!("/v1/large-changes/{}/undo", listed["large_changes"][0]["id"]);
+    assert_eq!(post(&served, TOKEN, &undo, None, &json!({ "reason": "wrong" })).await.0, 200);
+    assert_eq!(revoked(&served, &devices), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seller_cannot_reject_a_change_and_support_is_offered_only_what_it_may_do() {
+    let served = served_with(|api| api.limits.second_person_above = 5).await;
+    let devices = fleet(&served, 30).await;
+    let [operator, admin, support, billing] =
+        [Job::Operator, Job::Admin, Job::Support, Job::Billing].map(token_of_job);
+    let issue = json!({ "count": 6, "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 3600 }, "reseller": "direct" });
+    let (_, issued) = post(&served, TOKEN, "/v1/codes", None, &issue).await;
+    let codes = issued["codes"].as_array().unwrap_or_else(|| panic!("{issued}"));
+    let rows: Vec<_> =
+        codes.iter().map(|code| json!({ "code": code, "reason": "a secret reason" })).collect();
+    let (_, held) = post(&served, &billing, VOID_CODES, Some(6), &json!({ "codes": rows })).await;
+    let reject = format!("/v1/large-changes/{}/reject", held["large_change"]["id"]);
+    let (status, refused) =
+        post(&served, &token_of(AccessRole::Seller), &reject, None, &json!({ "reason": "no" })).await;
+    assert!(status == 403 && !refused.to_string().contains("secret"), "{held} {refused}");
+
+    assert_eq!(post(&served, TOKEN, ORDERS, None, &revoke(&devices, "stolen")).await.0, 200);
+    let reinstate =
+        json!({ "devices": devices, "order": { "kind": "reinstate", "by": "kim", "reason": "found" } });
+    let (_, held) = post(&served, &operator, ORDERS, Some(30), &reinstate).await;
+    let path = format!("/v1/large-changes/{}", held["large_change"]["id"]);
+    for (token, actions) in [
+        (&support, json!(["reject"])),
+        (&operator, json!(["reject"])),
+        (&admin, json!(["confirm", "reject"])),
+    ] {
+        let shown: Value = serde_json::from_str(&served.asked(token, &path).await.1).unwrap();
+        assert_eq!(shown["actions"], actions, "{shown}");
+    }
 }

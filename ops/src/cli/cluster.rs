@@ -17,7 +17,7 @@ use control::cluster::{
     init, node_configs,
 };
 use control::exit::usage;
-use control::output::joined;
+use control::output::{joined, shell_word};
 use control::times::this_year;
 use events::ids::RegionName;
 use nodes::api::shapes::{DeclareRestore, Done};
@@ -193,8 +193,8 @@ fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
         lines.push(format!("  cd {} && nats-server --config {}", folder.display(), name.display()));
     }
     lines.push("Start its nodes:".to_owned());
-    lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", config.display())));
-    lines.push(format!("Then look at it:\n  muster cluster status --context {}", context.display()));
+    lines.extend(nodes.iter().map(|config| format!("  muster node --config {}", shell_word(config))));
+    lines.push(format!("Then look at it:\n  muster cluster status --context {}", shell_word(&context)));
     let (nats_servers, warnings) = (if_any(&nats_configs), if_any(&warnings));
     global.answer(
         fields! { cluster, context, public, keyring, nodes, nats_servers, warnings },
@@ -266,7 +266,7 @@ fn run_extend(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         _ => format!("{what}:\n  {}\n", joined(files.iter().map(|file| file.display()), "\n  ")),
     };
     let assumed = |ms| format!("No --round-trip between some regions was given: the timers assume {ms} ms\n");
-    let (file, learner) = (config.display(), if arguments.learner { " --learner" } else { "" });
+    let (file, learner) = (shell_word(&config), if arguments.learner { " --learner" } else { "" });
     let text = [
         assumed_ms.map(assumed).unwrap_or_default(),
         step("First give these nodes their new configuration, and restart one after the other", &changed),
@@ -368,6 +368,8 @@ fn host_and_region(text: &str) -> Result<(String, Option<RegionName>)> {
     let (host, region) = text.split_once('@').map_or((text, None), |(host, region)| (host, Some(region)));
     let region = region.map(str::parse).transpose();
     let region = region.map_err(|e| usage(format!("--host {text}: {e}")))?;
+    // Certificates have no final dot.
+    let host = host.strip_suffix('.').unwrap_or(host);
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<Ipv6Addr>();
     Ok((address.map_or_else(|_| host.to_owned(), |address| format!("[{address}]")), region))
 }

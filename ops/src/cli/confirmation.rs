@@ -4,7 +4,7 @@ use super::Global;
 use super::lists::{Consent, send_in_parts};
 use anyhow::{Result, bail};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use control::api::confirmation::{Confirmation, Stop, ask_at_terminal, note, warnings};
+use control::api::confirmation::{Confirmation, Stop, as_one_list, ask_at_terminal, note, warnings};
 use control::exit::{REFUSED, refused};
 use control::output::{counted, joined, thousands};
 use nodes::api::shapes::RefusalCode;
@@ -96,7 +96,7 @@ impl Consent {
             }
             (sent, _) => sent,
         };
-        send_in_parts(global, (rows, noun), parts, send).await?;
+        as_one_list(send_in_parts(global, (rows, noun), parts, send)).await?;
         if waiting.is_empty() {
             return Ok(());
         }

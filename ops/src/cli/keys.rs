@@ -8,6 +8,7 @@ use super::now;
 use anyhow::Result;
 use clap::Subcommand;
 use control::offline::read_keyring;
+use control::output::shell_word;
 use data_encoding::HEXLOWER;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{
@@ -67,7 +68,7 @@ pub(crate) async fn run(global: &Global, command: KeysCommand) -> Result<()> {
                 "The factory's key is in {}: keep it there, and a copy in a safe; whoever has it can certify \
                  stations.\nNext: muster lot create --factory {} --sku …",
                 secret_file.display(),
-                public_file.parent().unwrap_or(&dir).display()
+                shell_word(public_file.parent().unwrap_or(&dir))
             );
             global.answer(fields! { public_key, public_file, secret_file }, &text)
         }

@@ -9,7 +9,7 @@ use control::listing::{Listing, pages};
 use control::output::{Column, joined, name_of};
 use events::ids::LogIndex;
 use nodes::api::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage};
-use projector::view::{LargeChangeStep, LargeChangeView};
+use projector::view::{LargeChangeStanding, LargeChangeStep, LargeChangeView};
 
 const PATH: &str = "/v1/large-changes";
 
@@ -65,7 +65,10 @@ pub(crate) async fn run(global: &Global, command: LargeChangeCommand) -> Result<
     let decision = LargeChangeDecision { by: Some(by), reason };
     let done: LargeChangeDone = api.post(&format!("{PATH}/{change}/{verb}"), &decision).await?;
     pages::warn(done.warning.as_deref());
-    global.print(&done, |done| in_lines(&done.large_change))
+    global.print(&done, |done| {
+        let left_alone = done.left_alone.iter().map(|what| format!("\nleft alone: {what}"));
+        in_lines(&done.large_change) + &left_alone.collect::<String>()
+    })
 }
 
 fn in_lines(change: &LargeChangeView) -> String {
@@ -74,7 +77,12 @@ fn in_lines(change: &LargeChangeView) -> String {
     let step = |name: &str, LargeChangeStep { by, reason, at }: &LargeChangeStep| {
         format!("{name} at {at} by {by}: {reason}")
     };
-    let mut lines = vec![format!("large change {id}, {standing}: {what}"), impact.says.clone()];
+    let until = if change.standing == LargeChangeStanding::Undone { ", until it was undone" } else { "" };
+    let mut lines = vec![format!("large change {id}, {standing}: {what}"), format!("{}{until}", impact.says)];
+    lines.extend(
+        change.impact_now.iter().map(|now| format!("this has changed since the request; now {}", now.says)),
+    );
+    lines.extend(change.steps.iter().map(|step| format!("  {step}")));
     lines.extend(warnings(impact).iter().map(|warning| format!("  {warning}")));
     if !impact.devices.is_empty() {
         lines.push(format!("  the first devices: {}", joined(impact.devices.iter().take(3), ", ")));

@@ -6,7 +6,7 @@ use super::{Global, factory_dir};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::output::{Table, joined};
+use control::output::{Table, joined, shell_word};
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;
@@ -112,7 +112,7 @@ async fn create(global: &Global, arguments: CreateArguments) -> Result<()> {
         Some(done) => registered(id, done),
         None => format!(
             "Next, for each station: muster station certify --lot {} --station station.pub --quota … --until …",
-            lot.folder().display()
+            shell_word(lot.folder())
         ),
     };
     let text = format!("lot {id}; secret firmware file {}\n{next}", firmware.display());

@@ -138,12 +138,16 @@ impl Global {
     fn command(&self, words: &[&str]) -> String {
         let context = self.context.as_ref().map(|file| file.to_string_lossy());
         let context = context.iter().flat_map(|file| ["--context", file.as_ref()]);
-        let is_plain = |sign: char| sign.is_alphanumeric() || "-_./:=@".contains(sign);
-        let quoted = |word: &str| match !word.is_empty() && word.chars().all(is_plain) {
-            true => word.to_owned(),
-            false => format!("'{}'", word.replace('\'', r"'\''")),
-        };
-        format!("muster {}", words.iter().copied().chain(context).map(quoted).collect::<Vec<_>>().join(" "))
+        format!(
+            "muster {}",
+            words
+                .iter()
+                .copied()
+                .chain(context)
+                .map(control::output::shell_word)
+                .collect::<Vec<_>>()
+                .join(" ")
+        )
     }
 }
 

@@ -66,6 +66,9 @@ struct NamingTotals {
     index: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     refused: Vec<RefusedLine>,
+    /// Lines whose name looks like a number that a spreadsheet has rounded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lines_rounded: Vec<usize>,
 }
 
 #[derive(Serialize)]
@@ -107,6 +110,7 @@ impl NamingTotals {
 
     /// Whether the cluster takes a name of this length. If not, its line is refused without a request.
     fn takes(&mut self, line: usize, name: &str) -> bool {
+        self.lines_rounded.extend(is_scientific(name).then_some(line));
         let fits = name.chars().count() <= NAMING_CHARS_MAX;
         if !fits {
             self.refused
@@ -118,6 +122,13 @@ impl NamingTotals {
     /// Says what was done, line by line where it was not.
     fn finish(mut self, global: &Global, unit: &str) -> Result<()> {
         self.refused.sort_by_key(|refused| refused.line);
+        self.lines_rounded.sort_unstable();
+        if !self.lines_rounded.is_empty() {
+            control::output::say(&format!(
+                "muster: warning: {}: a spreadsheet has probably rounded these numbers; export the column as text, and give the list again",
+                control::output::lines_in_words(&self.lines_rounded)
+            ));
+        }
         global.print(&self, |totals| {
             let done = format!("{} named, at log index {}", counted(totals.named, unit), totals.index);
             let refused =
@@ -154,6 +165,11 @@ pub(crate) async fn label(global: &Global, arguments: LabelArguments) -> Result<
     let send = async |some: &[(usize, DeviceLabel)]| totals.send((some, Decline::UnknownDevice), &send).await;
     send_in_parts(global, (rows, "unit"), labels.chunks(LABELS_PER_EVENT_MAX), send).await?;
     totals.finish(global, "unit")
+}
+
+/// Such as `1.23457E+12`.
+fn is_scientific(text: &str) -> bool {
+    text.to_ascii_uppercase().contains("E+") && text.replace(',', ".").parse::<f64>().is_ok()
 }
 
 /// Labels with their lines.

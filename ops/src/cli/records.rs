@@ -8,17 +8,19 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use control::exit::usage;
 use control::files::{read_list, write_secret};
-use control::output::{counted, lines_in_words, say};
+use control::output::{counted, lines_in_words, say, shell_word};
 use events::identity::otp::{OtpRecord, SLOT_BYTES};
 use events::vocabulary::shared::ComponentKind;
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::files::secret_folder;
 use provisioning::otp::{FileOtp, OtpMemory};
 use provisioning::station::{BurnConsent, Memory, Terminal};
-use provisioning::table::{self, ListedBoard, read_boards};
-use std::path::PathBuf;
+use provisioning::table::{self, BoardList, ListedBoard, read_boards};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 const INDEX: &str = "devices.csv";
+const INDEX_COLUMNS: [&str; 3] = ["device", "label", "file"];
 
 #[derive(Args)]
 pub(crate) struct RecordsArguments {
@@ -43,8 +45,9 @@ pub(crate) struct RecordsArguments {
 pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     let RecordsArguments { dir, list, out, columns, raw_components } = arguments;
     let (text, mut station) = (read_list(list)?, super::station::open(dir)?);
-    let boards = read_boards(&text, &station.firmware().policy, columns, *raw_components)
-        .map_err(|why| usage(format!("{}: {why}", list.display())))?;
+    let BoardList { boards, columns, skipped, repeated } =
+        read_boards(&text, &station.firmware().policy, columns, *raw_components)
+            .map_err(|why| usage(format!("{}: {why}", list.display())))?;
     let made = boards.iter().filter(|board| station.unit_of(&board.fingerprint).is_none()).count();
     let left = station.quota().saturating_sub(station.ledger().burned());
     if made > left as usize {
@@ -54,8 +57,8 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
         );
     }
     secret_folder(out)?;
-    let mut index = csv::Writer::from_writer(Vec::new());
-    index.write_record(["device", "label", "file"])?;
+    let index_file = out.join(INDEX);
+    let mut index = earlier_rows(&index_file)?;
     let (mut progress, mut elsewhere) = (Progress::counting(global, false, boards.len() as u64), Vec::new());
     for (done, ListedBoard { line, name, fingerprint }) in boards.iter().enumerate() {
         let mut file = file_name(name);
@@ -72,12 +75,11 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
             let burned = station.burn_unit(&mut terminal, BurnConsent::DevelopmentOnly, rng, now());
             burned.with_context(|| format!("{}, line {line}", list.display()))?.device
         };
-        index.write_record([&*device.to_string(), &table::shown(name), &table::shown(&file)])?;
+        index.push([device.to_string(), name.clone(), file]);
         progress.at(done as u64, String::new);
     }
     progress.end();
-    let index_file = out.join(INDEX);
-    write_secret(&index_file, &index.into_inner()?)?;
+    write_index(&index_file, index)?;
     if !elsewhere.is_empty() {
         say(&format!(
             "muster: warning: {}: this station made the record before, and it is not in {}. It cannot be made again",
@@ -88,14 +90,50 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     let before = boards.len() - made;
     let earlier =
         if before > 0 { format!(", {} had one already", counted(before, "board")) } else { String::new() };
+    let column = |(kind, name): &(ComponentKind, String)| format!("; {kind} is the column `{name}`");
+    let lines = |what: &str, lines: &[usize]| {
+        (!lines.is_empty()).then(|| format!("; {what}: {}", lines_in_words(lines)))
+    };
+    let notes = columns
+        .iter()
+        .map(column)
+        .chain(lines("skipped as titles", &skipped))
+        .chain(lines("repeated", &repeated));
+    let read = format!("read {}{}", counted(boards.len(), "board"), notes.collect::<String>());
     let text = format!(
-        "{} in {}{earlier}; {INDEX} names the devices. Send each board only its own record.\n\
+        "{read}\n{} in {}{earlier}; {INDEX} names the devices. Send each board only its own record.\n\
          Next: muster station export --dir {} --out …",
         counted(made, "new record"),
         out.display(),
-        dir.display()
+        shell_word(dir)
     );
-    global.answer(fields! { made, before, lines_elsewhere: elsewhere, index: index_file }, &text)
+    let columns: BTreeMap<_, _> = columns.into_iter().map(|(kind, name)| (kind.as_str(), name)).collect();
+    let answer = fields! {
+        made, before, lines_elsewhere: elsewhere, index: index_file, columns, lines_skipped: skipped, lines_repeated: repeated
+    };
+    global.answer(answer, &text)
+}
+
+/// The rows that earlier lists have left in the index.
+fn earlier_rows(file: &Path) -> Result<Vec<[String; 3]>> {
+    if !file.exists() {
+        return Ok(Vec::new());
+    }
+    let rows = table::read(&read_list(file)?, &INDEX_COLUMNS);
+    let rows =
+        rows.map_err(|why| usage(format!("{}: {why}; move it away, or name another --out", file.display())))?;
+    Ok(rows.iter().map(|row| [0, 1, 2].map(|column| row.cell(column).to_owned())).collect())
+}
+
+/// Of several rows of one device, the last one counts.
+fn write_index(file: &Path, rows: Vec<[String; 3]>) -> Result<()> {
+    let last: BTreeMap<_, _> = rows.iter().enumerate().map(|(at, [device, ..])| (device, at)).collect();
+    let mut index = csv::Writer::from_writer(Vec::new());
+    index.write_record(INDEX_COLUMNS)?;
+    for (_, row) in rows.iter().enumerate().filter(|(at, [device, ..])| last[device] == *at) {
+        index.write_record(row.iter().map(|cell| table::shown(cell).into_owned()))?;
+    }
+    write_secret(file, &index.into_inner()?)
 }
 
 /// `4f3c2b1a.record`. Signs that a file's name should not have are written as in a URL.
@@ -110,6 +148,18 @@ fn file_name(board: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_list_keeps_the_rows_of_the_first_in_the_index() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, row) = (dir.path().join(INDEX), |cells: [&str; 3]| cells.map(ToOwned::to_owned));
+        write_index(&file, vec![row(["a", "=1", "a.record"]), row(["b", "2", ""])]).unwrap();
+        let rows =
+            [earlier_rows(&file).unwrap(), vec![row(["b", "2", "b.record"]), row(["c", "3", "c.record"])]];
+        write_index(&file, rows.concat()).unwrap();
+        let expected = "device,label,file\na,'=1,a.record\nb,2,b.record\nc,3,c.record\n";
+        assert_eq!(std::fs::read_to_string(file).unwrap(), expected);
+    }
 
     #[test]
     fn no_serial_number_names_a_file_outside_of_the_folder() {

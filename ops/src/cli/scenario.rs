@@ -265,6 +265,7 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
     let until = millis.map(|millis| super::now().plus_millis(millis));
     let asked = AllowSubject { subject: subject.to_string(), until, by, reason };
     let done: Done = global.api()?.post("/v1/allowances", &asked).await?;
+    control::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match until {
         Some(until) => {
             format!("{subject} is exempt from all scenarios until {until} (log index {})", done.index)

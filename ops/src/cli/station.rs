@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
 use control::exit::{CHECK_FAILED, answered, usage};
-use control::output::{counted, joined};
+use control::output::{counted, joined, shell_word};
 use events::identity::certificate::CertifiedStation;
 use events::identity::key::PublicKey;
 use events::identity::otp::SealError;
@@ -166,7 +166,7 @@ fn create(global: &Global, dir: &Path) -> Result<()> {
     let station = setup::create(dir, &mut EntropyRng(&OsEntropy))?.station_id();
     let public_file = dir.join(setup::PUBLIC_FILE);
     let next =
-        format!("muster station certify --station {} --lot … --quota … --until …", public_file.display());
+        format!("muster station certify --station {} --lot … --quota … --until …", shell_word(&public_file));
     global.answer(fields! { station, public_file }, &format!("{station}\nNext, at the factory: {next}"))
 }
 
@@ -195,7 +195,7 @@ async fn certify(global: &Global, arguments: CertifyArguments) -> Result<()> {
         "{station} may burn {} of {lot} until {until}; {known}\n\
          Next, at the station: muster station equip --dir … --firmware {} --cluster cluster.public.json",
         counted(quota, "unit"),
-        arguments.lot.join(FIRMWARE_FILE).display()
+        shell_word(arguments.lot.join(FIRMWARE_FILE))
     );
     global.answer(fields! { station, lot, quota, until, registered }, &text)
 }
@@ -279,7 +279,8 @@ fn export(global: &Global, dir: &Path, out: &Path, again: Option<u32>) -> Result
     let is_last = again.is_none() && was_exported;
     let same =
         if is_last { "no unit was burned since the last export, so this is the same again: " } else { "" };
-    let next = format!("Next: muster manifest import {file} --factory-key factory.pub");
+    let next =
+        format!("Next: muster manifest import {} --factory-key factory.pub", shell_word(file.to_string()));
     let text = format!("{same}manifest {manifest} with {} in {file}{more}\n{next}", counted(units, "unit"));
     global.answer(fields! { manifest, units, left, again: was_exported, file: out }, &text)
 }

@@ -6,11 +6,11 @@ use super::now;
 use super::{Global, Signature};
 use crate::rollouts::phases::percent;
 use crate::rollouts::windows::windows_text;
-use crate::rollouts::{failures, pending, standing, windows};
+use crate::rollouts::{failures, pending, progress, standing, windows};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::exit::usage;
-use control::output::{Column, counted, joined, table};
+use control::output::{Column, counted, joined, shell_word, table};
 use control::times::{self, Unit, in_words};
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
@@ -173,7 +173,7 @@ fn sign(global: &Global, arguments: SignArguments) -> Result<()> {
         "{rollout} offers firmware {firmware} ({size} bytes, SHA-384 {sha384:.16}…) for {}, until {not_after}\n\
          Next: muster update create {} --public-key update.pub --reason …",
         in_words(arguments.days),
-        arguments.out.display()
+        shell_word(&arguments.out)
     );
     global.answer(fields! { rollout, firmware, size, sha384, file: arguments.out }, &text)
 }
@@ -225,7 +225,7 @@ fn human_list(list: &UpdateList) -> String {
         ("rollout", |view| view.rollout.to_string()),
         ("firmware", |view| view.firmware.to_string()),
         ("for", |view| view.scope.to_string()),
-        ("standing", |view| standing(view.standing).to_owned()),
+        ("standing", |view| progress(view).to_owned()),
         ("phase", |view| {
             let stalled = if view.stalled.is_some() { " stalled" } else { "" };
             format!("{}/{}{stalled}", view.phase, view.rules.phases.len())
@@ -252,7 +252,7 @@ fn human_list(list: &UpdateList) -> String {
 fn human(view: &RolloutView) -> String {
     let mut lines = vec![
         format!("{}  firmware {} for {}", view.rollout, view.firmware, view.scope),
-        format!("standing   {}{}", standing(view.standing), waiting(view)),
+        format!("standing   {}{}", progress(view), waiting(view)),
         format!(
             "offer      {} of {} bytes, floor {}, void after {}",
             view.kind,

@@ -276,7 +276,7 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
         body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("how long the ban lasts")?);
     }
     let done: Done = console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
-    Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" But {warning}.")))
+    Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" Note that {warning}.")))
 }
 
 /// Returns none if somebody adopted other scenarios after the page was made.

@@ -106,9 +106,13 @@ pub(super) fn foreign_origin(method: &Method, headers: &HeaderMap, own: &str) ->
 
 /// The values of the cookies with this name.
 pub(super) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'a str> {
-    let lists = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let pairs = lists.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    pairs.filter(move |(cookie, _)| *cookie == name).map(|(_, value)| value)
+    all_cookies(headers).filter(move |(cookie, _)| *cookie == name).map(|(_, value)| value)
+}
+
+/// Names and values. Other sites of the domain may set cookies with any bytes, which must not hide the others.
+pub(super) fn all_cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = headers.get_all(COOKIE).iter().flat_map(|list| list.as_bytes().split(|byte| *byte == b';'));
+    pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='))
 }
 
 /// The port in the browser's address, if that names the loopback.

@@ -81,7 +81,11 @@ pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, bod
             LargeChangeDecision { by: Some(console.by.clone()), reason: form.get("reason").to_owned() };
         let done: LargeChangeDone =
             console.api.post(&format!("/v1/large-changes/{id}/{verb}"), &decision).await?;
-        Ok(said.to_owned() + &done.warning.map_or_else(String::new, |warning| format!(" But {warning}.")))
+        let left_alone: String =
+            done.left_alone.iter().take(20).map(|what| format!(" Left alone: {what}.")).collect();
+        let more = done.left_alone.len().checked_sub(21).map(|more| format!(" And {} more.", more + 1));
+        let warning = done.warning.map(|warning| format!(" But {warning}."));
+        Ok(format!("{said}{}{left_alone}{}", warning.unwrap_or_default(), more.unwrap_or_default()))
     }
     .await;
     console.answer(decided.map(Into::into), Some(form));

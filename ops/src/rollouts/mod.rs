@@ -104,6 +104,16 @@ pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     if is_past { Err(format!("{time} has passed; `in 3h` is three hours from now")) } else { Ok(time) }
 }
 
+/// As [`standing`], but `complete` once every terminal has installed it.
+pub(crate) const fn progress(view: &projector::view::RolloutView) -> &'static str {
+    match view.standing {
+        RolloutStanding::Running | RolloutStanding::Ended(RolloutEnding::Expired) if view.complete => {
+            "complete"
+        }
+        other => standing(other),
+    }
+}
+
 pub(crate) const fn standing(standing: RolloutStanding) -> &'static str {
     match standing {
         RolloutStanding::Running => "running",

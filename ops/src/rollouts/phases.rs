@@ -23,7 +23,7 @@ pub(crate) fn parse_phases(text: &str) -> Result<Phases, String> {
 fn parse_phase(text: &str) -> Result<RolloutPhase, String> {
     const EXPECTED: &str = "expected PERMILLE:DURATION, for example 10:24h, or 1%:24h";
     let (part, lasts) = text.split_once(':').ok_or(EXPECTED)?;
-    let permille = part.strip_suffix('%').map_or_else(|| part.parse().ok(), permille_of_percent);
+    let permille = parse_permille(part).ok();
     let permille = permille.filter(|permille| (1..=1000).contains(permille)).ok_or(EXPECTED)?;
     let lasts = lasts.trim();
     // A number without a unit would be ambiguous: hours or seconds.
@@ -31,6 +31,14 @@ fn parse_phase(text: &str) -> Result<RolloutPhase, String> {
     let lasts = times::span(lasts, Unit::Seconds).map_err(|error| format!("{EXPECTED}: {error}"))?;
     let seconds = u32::try_from(lasts).ok().filter(|_| has_unit).ok_or(EXPECTED)?;
     Ok(RolloutPhase { permille, seconds })
+}
+
+/// `950` or `95%`.
+pub(crate) fn parse_permille(text: &str) -> Result<u16, &'static str> {
+    let permille = text
+        .strip_suffix('%')
+        .map_or_else(|| text.parse().ok(), |percent| permille_of_percent(percent.trim_end()));
+    permille.ok_or("expected permille, such as 950, or a percentage, such as 95%")
 }
 
 /// `2.5` percent is 25 permille.
@@ -48,6 +56,11 @@ pub(crate) fn percent(permille: u16) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_share_is_read_in_permille_or_percent() {
+        assert_eq!(["950", "95%", "95 %", "9.5%"].map(parse_permille), [Ok(950), Ok(950), Ok(950), Ok(95)]);
+    }
 
     #[test]
     fn a_phase_is_read_as_it_is_written_in_the_help() {

@@ -7,7 +7,7 @@ use crate::state::audit::AuditRecord;
 use events::case_number::CaseNumber;
 use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
-use events::vocabulary::{Event, LoginRestored, LoginRevoked, WriteAttributed};
+use events::vocabulary::{AccountNamed, Event, LoginRestored, LoginRevoked, WriteAttributed};
 use std::collections::BTreeSet;
 
 /// A write before it is applied: its caller, and what each event would change.
@@ -79,6 +79,13 @@ impl Step<'_> {
         self.set_revoked(&event.name, false)
     }
 
+    pub(super) fn account_named(&mut self, AccountNamed { account, name }: &AccountNamed) -> Outcome {
+        match self.state.has_level(12) && self.state.additions.accounts.add(account, name) {
+            true => Outcome::Accepted,
+            false => Outcome::Duplicate,
+        }
+    }
+
     fn set_revoked(&mut self, name: &str, is_revoked: bool) -> Outcome {
         let was_revoked = self.state.additions.audit.login(name).is_some_and(|login| login.is_revoked);
         if was_revoked == is_revoked || !self.state.has_level(11) {
@@ -97,7 +104,11 @@ impl Step<'_> {
 fn about_and_reason(event: &Event) -> Option<(String, &str)> {
     let none = String::new;
     Some(match event {
-        Event::RequestKeyed(_) | Event::WriteKeyed(_) | Event::WriteConditioned(_) => return None,
+        Event::RequestKeyed(_)
+        | Event::WriteKeyed(_)
+        | Event::WriteConditioned(_)
+        | Event::WriteListed(_)
+        | Event::AccountNamed(_) => return None,
         // Routine reports of programs would push people's changes out of the audit log.
         Event::UsageReported(_) => return None,
         Event::AuthorizerKeysRotated(event) => (none(), &event.reason),

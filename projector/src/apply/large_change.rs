@@ -7,22 +7,24 @@
 //!                            └─▶ rejected, or expired after an hour
 //! ```
 //!
-//! Writes of one author with the same words and the same reason are parts of one change.
+//! Writes of one author are parts of one change if they have the same list id, or else the same words and the same reason.
 
+use super::held_terms::{Overlap, overlap};
 use super::outcome::{Decline, Outcome};
 use super::request::RequestStatus;
 use super::step::Step;
 use super::working_state::WorkingState;
 use crate::state::large_change::{
-    HELD_BYTES_MAX, HELD_EVENTS_MAX, Harm, Hits, LargeChange, Signature, WAITING_MAX, WAITING_OF_AUTHOR_MAX,
+    HELD_BYTES_MAX, HELD_EVENTS_MAX, Harm, Hits, LargeChange, PARTS_WITHIN_MILLIS, Signature, WAITING_MAX,
+    WAITING_OF_AUTHOR_MAX,
 };
 use crate::state::pages::Pages;
 use crate::text::clip;
 use crate::vocabulary::LargeChangeStanding::{Done, Failed, Rejected, Undone, Waiting};
+use events::ids::LogIndex;
+use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded};
-
-/// A write is a further part of a change that was made this long before.
-const PARTS_WITHIN_MILLIS: u64 = 600_000;
+use std::collections::BTreeSet;
 
 /// The guarded write of the entry that is being applied.
 #[derive(Default)]
@@ -30,6 +32,7 @@ pub(crate) struct GuardedWrite {
     /// The place of its first event in the batch.
     first: usize,
     events: Vec<Event>,
+    list: Option<String>,
     /// What is recorded if any of its events is applied.
     admitted: Option<Admitted>,
 }
@@ -48,11 +51,42 @@ impl GuardedWrite {
         });
         let Some((first, count)) = head else { return GuardedWrite::default() };
         let events = batch.iter().skip(first).take(count.into()).cloned().collect();
-        GuardedWrite { first, events, admitted: None }
+        let list = batch.iter().find_map(|event| match event {
+            Event::WriteListed(listed) => Some(clip(&listed.list)),
+            _ => None,
+        });
+        GuardedWrite { first, events, list, admitted: None }
     }
 }
 
 impl LargeChange {
+    /// The change that consists of one write, which is applied at this index and time.
+    pub(crate) fn of(
+        write: &WriteGuarded,
+        hits: Hits,
+        list: Option<String>,
+        (index, now): (LogIndex, Timestamp),
+    ) -> Self {
+        LargeChange {
+            id: index,
+            standing: Done,
+            author: name_key(&write.author),
+            is_person: write.is_person,
+            is_counted: write.alone_max.is_some(),
+            right: clip(&write.right),
+            what: clip(&write.what),
+            asked: Signature { by: clip(&write.by), reason: clip(&write.reason), at: now },
+            changed_at: now,
+            hits,
+            held: Pages::default(),
+            entries: vec![index],
+            confirmed: None,
+            ended: None,
+            may_grow: list.is_some(),
+            list,
+        }
+    }
+
     pub(crate) fn held_events(&self) -> Vec<Event> {
         self.held.iter().filter_map(|(kind, bytes)| Event::decode(*kind, bytes).ok()).collect()
     }
@@ -61,9 +95,43 @@ impl LargeChange {
         self.hits.harms.get(&Harm::HitByRules).copied().unwrap_or(0)
     }
 
-    pub(crate) fn has_part(&self, write: &WriteGuarded) -> bool {
-        (self.author == name_key(&write.author) && self.is_person == write.is_person)
-            && (self.what == clip(&write.what) && self.asked.reason == clip(&write.reason))
+    pub(crate) fn is_by(&self, write: &WriteGuarded) -> bool {
+        self.author == name_key(&write.author) && self.is_person == write.is_person
+    }
+
+    pub(crate) fn has_words_of(&self, write: &WriteGuarded) -> bool {
+        self.is_by(write) && self.what == clip(&write.what) && self.asked.reason == clip(&write.reason)
+    }
+
+    /// Whoever confirms or undoes a change needs one right, so parts that needed different ones stay apart.
+    pub(crate) fn has_part(&self, write: &WriteGuarded, list: Option<&str>) -> bool {
+        self.list.as_deref() == list
+            && match list {
+                Some(_) => self.is_by(write) && self.right == clip(&write.right),
+                None => self.has_words_of(write),
+            }
+    }
+
+    /// Whether a part that is applied now belongs to this change, which was made already.
+    pub(crate) fn is_continued_by(&self, part: &LargeChange) -> bool {
+        let is_same = match part.list {
+            Some(_) => self.right == part.right,
+            None => {
+                (self.what == part.what && self.asked.reason == part.asked.reason)
+                    && part.changed_at.millis_since(self.asked.at) <= PARTS_WITHIN_MILLIS
+            }
+        };
+        (self.standing == Done && self.confirmed.is_none() && self.is_counted == part.is_counted)
+            && (self.author == part.author && self.list == part.list && is_same)
+    }
+
+    /// The parts of a list may do different things.
+    fn add_words(&mut self, what: &str) {
+        if self.list.is_some() {
+            let all: BTreeSet<_> =
+                self.what.split(", ").chain(what.split(", ")).filter(|words| !words.is_empty()).collect();
+            self.what = clip(&Vec::from_iter(all).join(", "));
+        }
     }
 
     /// A program's token cannot confirm for a person, who may well know that token.
@@ -74,11 +142,13 @@ impl LargeChange {
 
 impl WorkingState {
     /// A further part of a change that waits must wait too, however small it is.
-    pub(crate) fn needs_second_person(&self, write: &WriteGuarded, count: u32) -> bool {
+    pub(crate) fn needs_second_person(&self, write: &WriteGuarded, list: Option<&str>, count: u32) -> bool {
         let changes = &self.additions.large_changes;
         let is_too_much = |max| changes.hit_alone(&name_key(&write.author)).saturating_add(count) > max;
-        let rest_waits = || changes.all.iter().any(|change| change.waits() && change.has_part(write));
-        count > 0 && write.alone_max.is_some_and(|max| is_too_much(max) || rest_waits())
+        let rest_waits = || changes.all.iter().any(|change| change.waits() && change.has_part(write, list));
+        // A part of a list that takes nothing away waits with the others.
+        let is_held = |max| count > 0 && is_too_much(max) || (count > 0 || list.is_some()) && rest_waits();
+        write.alone_max.is_some_and(is_held)
     }
 }
 
@@ -88,19 +158,34 @@ impl Step<'_> {
             return self.decline_rest(Decline::Unsupported);
         }
         let hits = self.state.hits_of(&self.guarded.events, write.hit_by_rules);
-        if self.state.needs_second_person(write, hits.count()) {
-            let is_held = self.hold(write, hits).is_some();
+        if self.state.needs_second_person(write, self.guarded.list.as_deref(), hits.count()) {
+            let decline = match self.overlap_with_waiting(write) {
+                Overlap::Contradicts => Decline::ContradictsWaiting,
+                Overlap::Repeats => Decline::NeedsSecondPerson,
+                Overlap::Adds => {
+                    self.hold(write, hits).map_or(Decline::TooManyWaiting, |()| Decline::NeedsSecondPerson)
+                }
+            };
             self.state.additions.large_changes.tidy(self.now);
-            return self.decline_rest(if is_held {
-                Decline::NeedsSecondPerson
-            } else {
-                Decline::TooManyWaiting
-            });
+            return self.decline_rest(decline);
         }
         if hits.count() > 0 {
             self.guarded.admitted = Some(Admitted::Alone(Box::new(self.new_change(write, hits))));
         }
         Outcome::Accepted
+    }
+
+    /// Compares the write with what its author has asked for already. Before level 12, [`Step::hold`] goes by the counts.
+    fn overlap_with_waiting(&self, write: &WriteGuarded) -> Overlap {
+        let all = self.state.additions.large_changes.all.iter().filter(|_| self.state.has_level(12));
+        let compare = |change: &LargeChange| {
+            let is_same_request = change.asked.reason == clip(&write.reason);
+            match overlap((&change.held_events(), change.asked.at), (&self.guarded.events, self.now)) {
+                Overlap::Repeats if !is_same_request => Overlap::Adds,
+                found => found,
+            }
+        };
+        all.filter(|change| change.waits() && change.is_by(write)).map(compare).max().unwrap_or(Overlap::Adds)
     }
 
     /// Adds the write to the change that it is a part of, or to a new one. None if there is no room.
@@ -113,7 +198,7 @@ impl Step<'_> {
         };
         let waiting = || self.state.additions.large_changes.all.iter().filter(|change| change.waits());
         let mut joined = None;
-        for change in waiting().filter(|change| change.has_part(write)) {
+        for change in waiting().filter(|change| change.has_part(write, self.guarded.list.as_deref())) {
             let mut events = change.held_events();
             // Rules replace each other, so another text is another change.
             if write.hit_by_rules > 0 && events != self.guarded.events {
@@ -122,7 +207,7 @@ impl Step<'_> {
             let before = self.state.hits_of(&events, write.hit_by_rules).count();
             events.extend(self.guarded.events.iter().cloned());
             let together = self.state.hits_of(&events, write.hit_by_rules);
-            if together.count() == before {
+            if together.count() == before && !self.state.has_level(12) {
                 // A repetition.
                 return Some(());
             }
@@ -147,6 +232,7 @@ impl Step<'_> {
         };
         let change = self.state.additions.large_changes.get_mut(id)?;
         (change.hits, change.changed_at) = (hits, self.now);
+        change.add_words(&write.what);
         for event in encoded {
             change.held.push(event);
         }
@@ -154,22 +240,7 @@ impl Step<'_> {
     }
 
     fn new_change(&self, write: &WriteGuarded, hits: Hits) -> LargeChange {
-        LargeChange {
-            id: self.index,
-            standing: Done,
-            author: name_key(&write.author),
-            is_person: write.is_person,
-            is_counted: write.alone_max.is_some(),
-            right: clip(&write.right),
-            what: clip(&write.what),
-            asked: self.signature(&write.by, &write.reason),
-            changed_at: self.now,
-            hits,
-            held: Pages::default(),
-            entries: vec![self.index],
-            confirmed: None,
-            ended: None,
-        }
+        LargeChange::of(write, hits, self.guarded.list.clone(), (self.index, self.now))
     }
 
     pub(crate) fn large_change_confirmed(&mut self, event: &LargeChangeConfirmed) -> Outcome {
@@ -227,7 +298,7 @@ impl Step<'_> {
 
     /// Records the guarded write, now that the outcomes of its events are known.
     pub(crate) fn close_guarded_write(&mut self, outcomes: &[Outcome]) {
-        let GuardedWrite { first, events, admitted } = std::mem::take(&mut self.guarded);
+        let GuardedWrite { first, events, admitted, .. } = std::mem::take(&mut self.guarded);
         let Some(admitted) = admitted else { return };
         let is_applied = events.iter().zip(outcomes.iter().skip(first)).any(|(event, outcome)| {
             !matches!(event, Event::WriteConditioned(_))
@@ -236,17 +307,10 @@ impl Step<'_> {
         let changes = &mut self.state.stored.additions.large_changes;
         match admitted {
             Admitted::Alone(part) if is_applied => {
-                let is_whole = |change: &&mut LargeChange| {
-                    (change.standing == Done
-                        && change.confirmed.is_none()
-                        && change.is_counted == part.is_counted)
-                        && (change.author == part.author && change.what == part.what)
-                        && change.asked.reason == part.asked.reason
-                        && self.now.millis_since(change.asked.at) <= PARTS_WITHIN_MILLIS
-                };
-                match changes.all.iter_mut().rev().find(is_whole) {
+                match changes.all.iter_mut().rev().find(|change| change.is_continued_by(&part)) {
                     Some(change) => {
-                        change.changed_at = self.now;
+                        (change.changed_at, change.may_grow) = (self.now, part.may_grow);
+                        change.add_words(&part.what);
                         change.entries.push(self.index);
                         change.hits.extend(part.hits);
                     }

@@ -28,6 +28,7 @@ mod factory;
 mod flag;
 mod grant;
 mod heartbeat;
+pub(crate) mod held_terms;
 mod holder;
 mod impact;
 pub(crate) mod judgement;
@@ -241,7 +242,8 @@ impl Step<'_> {
             Event::DeviceGroupChanged(event) => self.device_group_changed(event),
             Event::LoginRevoked(event) => self.login_revoked(&event),
             Event::LoginRestored(event) => self.login_restored(&event),
-            Event::WriteAttributed(_) => Outcome::Accepted,
+            Event::AccountNamed(event) => self.account_named(&event),
+            Event::WriteAttributed(_) | Event::WriteListed(_) => Outcome::Accepted,
             Event::RequestKeyed(event) => self.request_keyed(event),
             Event::WriteKeyed(event) => self.write_keyed(event),
             Event::WriteConditioned(event) => self.write_conditioned(&event),

@@ -167,6 +167,10 @@ pub enum Decline {
     EndsEarlier,
     #[error("the code is void")]
     CodeVoid,
+    #[error(
+        "your earlier request for the same terminals still waits for a second person, and has other terms"
+    )]
+    ContradictsWaiting,
 }
 
 /// A granted session, with everything that the answer needs.

@@ -57,6 +57,7 @@ pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
     let doubts = [
         names_a_pattern,
         shifts_no_time,
+        names_no_hour,
         counts_nothing,
         leaves_out_no_number,
         never_flows_over,
@@ -81,6 +82,14 @@ fn shifts_no_time(scenario: &Scenario) -> Option<Doubt> {
     let names_time = scenario.fields_named().any(|field| matches!(field, Field::Hour | Field::Weekday));
     let what = "`utc_offset` shifts `hour` and `weekday`, and this scenario names neither; name one, or leave it out";
     (scenario.utc_offset_minutes.is_some() && !names_time).then(|| ("utc_offset", what.to_owned()))
+}
+
+fn names_no_hour(scenario: &Scenario) -> Option<Doubt> {
+    scenario.all_conditions().find_map(|(place, conditions)| {
+        let hour =
+            named(conditions, Field::Hour)?.iter().find(|value| matches!(value, Value::Number(24..)))?;
+        Some((place, format!("`hour` is 0 to 23, and the hour after midnight is 0; got {hour}")))
+    })
 }
 
 fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {

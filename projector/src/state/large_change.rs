@@ -4,6 +4,7 @@
 //! - Only a change that waits holds events.
 //! - A change that counts toward its author's limit stays for as long as it counts, however small it is.
 
+use super::level::Since;
 use super::pages::Pages;
 use crate::vocabulary::LargeChangeStanding;
 use events::ids::{LogIndex, Slot};
@@ -14,7 +15,9 @@ use std::collections::BTreeMap;
 /// A write is large if it hits more terminals, codes or units than this.
 pub const FEW: u32 = 5;
 /// A change waits this long for a second person, and counts this long toward its author's limit.
-const HOUR_MILLIS: u64 = 3_600_000;
+pub(crate) const HOUR_MILLIS: u64 = 3_600_000;
+/// A write without a list id is a further part of a change that was made this long before. A list may pause this long.
+pub(crate) const PARTS_WITHIN_MILLIS: u64 = 600_000;
 /// Large changes that are kept when they neither wait nor count.
 pub const KEPT: usize = 256;
 /// Changes that wait at one time, and those of one author.
@@ -101,6 +104,12 @@ pub(crate) struct LargeChange {
     pub confirmed: Option<Signature>,
     /// Who rejected or undid it.
     pub ended: Option<Signature>,
+    /// The id of the list whose parts it consists of.
+    #[serde(with = "Since::<12>")]
+    pub list: Option<String>,
+    /// Its list may get further parts, so it stays however small it is.
+    #[serde(with = "Since::<12>")]
+    pub may_grow: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,7 +141,8 @@ impl LargeChange {
     fn due(&self) -> Option<Timestamp> {
         match self.waits() {
             true => Some(self.waits_until()),
-            false => self.is_counted.then(|| self.changed_at.plus_millis(HOUR_MILLIS)),
+            false if self.is_counted => Some(self.changed_at.plus_millis(HOUR_MILLIS)),
+            false => self.may_grow.then(|| self.changed_at.plus_millis(PARTS_WITHIN_MILLIS)),
         }
     }
 }
@@ -174,7 +184,7 @@ impl LargeChanges {
     /// Ends what is due, and forgets what is no longer needed. To be called after each change.
     pub(crate) fn tidy(&mut self, now: Timestamp) {
         for change in self.all.iter_mut().filter(|change| change.due().is_some_and(|due| due <= now)) {
-            change.is_counted = false;
+            (change.is_counted, change.may_grow) = (false, false);
             if change.waits() {
                 change.stop_waiting(LargeChangeStanding::Expired);
             }

@@ -7,6 +7,7 @@
 //!   Lot ── Station             └── directives ── operations ── flags
 //! ```
 
+mod accounts;
 pub(crate) mod audit;
 pub(crate) mod awaited;
 pub(crate) mod bans;
@@ -61,6 +62,7 @@ pub(crate) mod usage;
 pub(crate) mod window;
 
 use crate::vocabulary::subject::FlagSubject;
+use accounts::Accounts;
 use audit::AuditTrail;
 use bans::Bans;
 use batches::Batches;
@@ -177,6 +179,8 @@ pub(crate) struct Additions {
     pub authorizer_keys: AuthorizerKeyNumbers,
     #[serde(with = "Since::<12>")]
     pub restores: Restores,
+    #[serde(with = "Since::<12>")]
+    pub accounts: Accounts,
 }
 
 impl State {

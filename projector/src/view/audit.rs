@@ -138,6 +138,24 @@ impl Projector {
         self.state.additions.audit.login(name).map(|login| LoginView::of(name, login))
     }
 
+    /// The name under which an account of the login provider logged in first.
+    #[must_use]
+    pub fn name_of_account(&self, account: &str) -> Option<&str> {
+        self.state.additions.accounts.names.get(account).map(String::as_str)
+    }
+
+    /// Whether a login of this account under this name must be logged.
+    #[must_use]
+    pub fn is_new_name(&self, account: &str, name: &str) -> bool {
+        self.state.additions.accounts.is_new(account, name)
+    }
+
+    /// All names of the person with this name, in lower case. Limits and approvals go by the first.
+    #[must_use]
+    pub fn names_of_person(&self, name: &str) -> Vec<String> {
+        self.state.additions.accounts.names_of(name)
+    }
+
     /// How many devices this name changed since then. A change without a device counts as one.
     #[must_use]
     pub fn devices_changed_by(&self, name: &str, since: Timestamp) -> usize {

@@ -173,9 +173,9 @@ impl WorkingState {
 impl Projector {
     /// Whom the events of this write would hit now. For a ban or a rollout it reads every device.
     #[must_use]
-    pub fn impact_of(&self, write: &WriteGuarded, events: &[Event]) -> Impact {
+    pub fn impact_of(&self, write: &WriteGuarded, list: Option<&str>, events: &[Event]) -> Impact {
         let hits = self.state.hits_of(events, write.hit_by_rules);
-        let needs_second_person = self.state.needs_second_person(write, hits.count());
+        let needs_second_person = self.state.needs_second_person(write, list, hits.count());
         Impact { needs_second_person, ..self.state.impact(&hits, false) }
     }
 }

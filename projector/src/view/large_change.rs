@@ -1,10 +1,11 @@
 //! Large changes, as people see them.
 
 use super::impact::Impact;
+use crate::apply::held_terms::{Overlap, overlap};
 use crate::apply::projector::Projector;
-use crate::state::large_change::{LargeChange, Signature};
+use crate::state::large_change::{Hits, LargeChange, Signature};
 use crate::vocabulary::LargeChangeStanding;
-use events::ids::LogIndex;
+use events::ids::{LogIndex, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::{Event, WriteGuarded};
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,15 @@ pub struct LargeChangeView {
     pub right: String,
     /// While an adoption waits: the text of the rules.
     pub rules: Option<String>,
+    /// While it waits: everything that a confirmation will do, in words. Only in the answer about one change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<String>,
+    /// While it waits: whom it would hit now, if that differs from `impact`. Only in the answer about one change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact_now: Option<Impact>,
+    /// What the caller may do with it: `confirm`, `reject`, `undo`. Nodes before 0.2.0 leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actions: Option<Vec<String>>,
 }
 
 /// Who did something with a large change, why and when.
@@ -88,7 +98,37 @@ impl Projector {
                 .then(|| change.held_events().into_iter().find_map(rules))
                 .flatten(),
             impact: Impact { needs_second_person: change.waits(), ..impact },
+            steps: Vec::new(),
+            impact_now: None,
+            actions: None,
         })
+    }
+
+    /// As [`Projector::large_change`], with what a second person must know. For a ban or a rollout it reads every device.
+    #[must_use]
+    pub fn large_change_in_detail(&self, id: LogIndex) -> Option<LargeChangeView> {
+        let view = self.large_change(id)?;
+        let Some((events, now)) = self.held_events(id) else { return Some(view) };
+        let has_changed = (&now.effects, &now.devices) != (&view.impact.effects, &view.impact.devices);
+        Some(LargeChangeView {
+            steps: self.steps_of(&events),
+            impact_now: has_changed.then_some(now),
+            ..view
+        })
+    }
+
+    /// Whether this write would be recorded as a further part of a change that was just made.
+    #[must_use]
+    pub fn continues_large_change(&self, write: &WriteGuarded) -> bool {
+        let part = LargeChange::of(write, Hits::default(), None, (0, self.state.stamp));
+        self.state.additions.large_changes.all.iter().any(|change| change.is_continued_by(&part))
+    }
+
+    /// The terminals that spoke last at this source, if it is banned.
+    #[must_use]
+    pub fn cut_off_by_ban(&self, source: &SourceId) -> usize {
+        let banned = self.state.bans.get(source).map(|_| source);
+        self.state.on_sources(banned.into_iter()).values().map(Vec::len).sum()
     }
 
     /// A ban is one event, however many it hits.
@@ -96,11 +136,23 @@ impl Projector {
         change.hits.findings.is_empty() && self.orders_of_change(change).next().is_none()
     }
 
-    /// The latest change that waits, of which this write is a part.
+    /// The latest change that waits, of which this write is a part or a repetition.
     #[must_use]
-    pub fn waiting_change_of(&self, write: &WriteGuarded) -> Option<LargeChangeView> {
-        let mut all = self.state.additions.large_changes.all.iter().rev();
-        self.large_change(all.find(|change| change.waits() && change.has_part(write))?.id)
+    pub fn waiting_change_of(
+        &self,
+        write: &WriteGuarded,
+        list: Option<&str>,
+        events: &[Event],
+    ) -> Option<LargeChangeView> {
+        let own =
+            || self.state.additions.large_changes.all.iter().rev().filter(|it| it.waits() && it.is_by(write));
+        let is_repeated = |change: &&LargeChange| {
+            let found = overlap((&change.held_events(), change.asked.at), (events, self.state.stamp));
+            found == Overlap::Repeats
+        };
+        self.large_change(
+            own().find(is_repeated).or_else(|| own().find(|change| change.has_part(write, list)))?.id,
+        )
     }
 
     /// The events of a change that waits, and whom they hit now.

@@ -14,6 +14,7 @@ mod findings;
 mod from_stored;
 mod harmful_rules;
 pub(crate) mod held;
+mod held_steps;
 pub(crate) mod hits;
 mod impact;
 pub(crate) mod ladder;

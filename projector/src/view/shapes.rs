@@ -221,6 +221,9 @@ pub struct RolloutView {
     /// Why pending devices do not get the artifact: the ten most frequent reasons, the most frequent first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cannot_download: Vec<DownloadFault>,
+    /// Every terminal in use that it is for runs its version or a later one. It still offers the update to new ones while it runs.
+    #[serde(default)]
+    pub complete: bool,
 }
 
 /// A reason why devices cannot download an artifact now. They keep trying.

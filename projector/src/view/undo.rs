@@ -41,6 +41,44 @@ impl Projector {
         })
     }
 
+    /// What an undo would not give back because it was changed again or has ended, a sentence for each device or license.
+    #[must_use]
+    pub fn left_alone_by_undo(&self, id: LogIndex) -> Vec<String> {
+        let undo = Undo { fold: self, by: "", reason: "" };
+        let Some(change) = self.state.additions.large_changes.get(id) else { return Vec::new() };
+        let orders = self.orders_of_change(change).filter(|(at, order)| {
+            let is_bound = |slot| {
+                matches!(self.state.legitimacy_at(slot), Some(Legitimacy::Restricted | Legitimacy::Revoked))
+            };
+            matches!(order.directive.kind, OperationKind::Restrict | OperationKind::Revoke)
+                && self.state.slot_of(&order.device).is_some_and(is_bound)
+                && undo.order(*at, order).is_none()
+                && !undo.has_later_order_in(change, order)
+        });
+        let orders = orders.map(|(_, order)| format!("{} got another order since", order.device));
+        let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
+        let moves = moves.filter(|done| undo.license_move(done).is_none()).filter_map(|done| {
+            let (license, now) = (done.license, self.license(&done.license)?);
+            let end =
+                |end| if end == Timestamp::ZERO { "no end".to_owned() } else { format!("the end {end}") };
+            match (&done.what, done.cancelled_from) {
+                (LicenseMove::Renewed { .. }, Some(before)) if before != now.expires => Some(format!(
+                    "{license} was changed again, or is over: it has {}, and had {} before the change",
+                    end(now.expires),
+                    end(before)
+                )),
+                (LicenseMove::Suspended, _) if now.state != LicenseState::Active => {
+                    Some(format!("{license} was suspended again, or has ended"))
+                }
+                (LicenseMove::Transferred { from, .. }, _) if now.device != *from => {
+                    Some(format!("{license} was transferred again, or has ended"))
+                }
+                _ => None,
+            }
+        });
+        orders.chain(moves).collect()
+    }
+
     pub(crate) fn orders_of_change<'a>(
         &'a self,
         change: &'a LargeChange,
@@ -84,6 +122,14 @@ impl<'a> Undo<'a> {
             UpdateAborted { rollout: rollout.id(), by, reason }.into()
         });
         bans.chain(rollouts)
+    }
+
+    /// A list may name a device twice.
+    fn has_later_order_in(self, change: &LargeChange, order: &Order) -> bool {
+        let last = self.orders(&order.device, &[OperationKind::Restrict, OperationKind::Revoke]).next();
+        last.is_some_and(|last| {
+            last.directive.id != order.directive.id && change.entries.contains(&last.directive.id.index)
+        })
     }
 
     /// A step that the change let automation take.

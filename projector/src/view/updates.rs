@@ -11,6 +11,7 @@ use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::RolloutPlan;
+use events::vocabulary::shared::Legitimacy;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -55,7 +56,26 @@ impl Projector {
             reason: printable(words.trim_start_matches(CANNOT_DOWNLOAD).trim_start_matches([':', ' '])),
             devices,
         });
-        Some(RolloutView { cannot_download: faults.collect(), ..rollout.view()? })
+        let view = rollout.view()?;
+        let complete = view.installed > 0 && !self.is_any_behind(&view);
+        Some(RolloutView { cannot_download: faults.collect(), complete, ..view })
+    }
+
+    /// If none is, this reads every device.
+    fn is_any_behind(&self, rollout: &RolloutView) -> bool {
+        let lots = self
+            .state
+            .lots
+            .iter()
+            .filter(|(id, lot)| rollout.scope.covers(id, &lot.sku) && !rollout.without.contains(id));
+        let lots: Vec<_> = lots.map(|(id, _)| id).collect();
+        let is_covered =
+            |slot| self.state.records.get(slot).is_some_and(|record| lots.contains(&&record.factory.lot));
+        self.state.rows.numbered().any(|(slot, row)| {
+            let is_in_use =
+                row.epoch != 0 && !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
+            is_in_use && row.firmware < rollout.firmware && is_covered(slot)
+        })
     }
 
     /// The signed offer for a terminal of this lot that runs `firmware`, if one is out for it now. `subject` is its device id,
@@ -207,6 +227,7 @@ impl Rollout {
             attempt: steering.map_or(1, |steering| steering.attempt),
             stalled: self.stalled(),
             cannot_download: Vec::new(),
+            complete: false,
         })
     }
 }

@@ -155,7 +155,7 @@ fn a_voided_sale_counts_as_a_large_change_whose_undo_leaves_each_license_as_it_w
         reason: reason.clone(),
     };
     let void = Event::from(SaleVoided { codes: [1, 2, 3, 4, 5, 6, 7].map(code).into(), by, reason });
-    let says = world.fold.impact_of(&guard, std::slice::from_ref(&void)).says;
+    let says = world.fold.impact_of(&guard, None, std::slice::from_ref(&void)).says;
     assert!(says.starts_with("6 of 6 terminals lose their service now, and 1 code"), "{says}");
     world.commit(&[guard.into(), void]);
     let undo: Vec<_> = world.fold.undo_of(world.applied(), "ada", "the wrong order").flatten().collect();

@@ -13,10 +13,10 @@ use projector::large_change::{KEPT, WAITING_OF_AUTHOR_MAX};
 use projector::view::{LargeChangeStanding as Standing, LargeChangeView, LicenseState};
 use projector::{Decline, Outcome};
 
-const WAITS: Outcome = Outcome::Declined(Decline::NeedsSecondPerson);
+pub(crate) const WAITS: Outcome = Outcome::Declined(Decline::NeedsSecondPerson);
 
 /// Of a person who may hit ten alone.
-fn guard(author: &str, reason: &str, events: &[Event]) -> WriteGuarded {
+pub(crate) fn guard(author: &str, reason: &str, events: &[Event]) -> WriteGuarded {
     WriteGuarded {
         guarded: events.len().try_into().unwrap(),
         author: author.into(),
@@ -30,16 +30,16 @@ fn guard(author: &str, reason: &str, events: &[Event]) -> WriteGuarded {
     }
 }
 
-fn write(world: &mut World, head: WriteGuarded, events: &[Event]) -> Outcome {
+pub(crate) fn write(world: &mut World, head: WriteGuarded, events: &[Event]) -> Outcome {
     world.commit(&[&[head.into()], events].concat()).remove(0)
 }
 
-fn ask(world: &mut World, author: &str, reason: &str, events: &[Event]) -> Outcome {
+pub(crate) fn ask(world: &mut World, author: &str, reason: &str, events: &[Event]) -> Outcome {
     write(world, guard(author, reason, events), events)
 }
 
 /// By a program without a limit.
-fn make(world: &mut World, events: &[Event]) -> LargeChangeView {
+pub(crate) fn make(world: &mut World, events: &[Event]) -> LargeChangeView {
     let head = WriteGuarded { alone_max: None, is_person: false, ..guard("shop", "a test", events) };
     assert_eq!(write(world, head, events), Outcome::Accepted);
     latest(world)
@@ -57,12 +57,12 @@ fn confirm_these(
     world.commit(&[&[head.into()], events].concat()).remove(0)
 }
 
-fn confirm(world: &mut World, id: LogIndex, name: &str) -> Outcome {
+pub(crate) fn confirm(world: &mut World, id: LogIndex, name: &str) -> Outcome {
     let events = world.fold.held_events(id).unwrap().0;
     confirm_these(world, id, (name, true), &events)
 }
 
-fn undo(world: &mut World, id: LogIndex) {
+pub(crate) fn undo(world: &mut World, id: LogIndex) {
     let head =
         LargeChangeUndone { large_change: id, is_complete: true, by: "ali".into(), reason: "wrong".into() };
     let events: Vec<Event> =
@@ -72,11 +72,11 @@ fn undo(world: &mut World, id: LogIndex) {
     assert_eq!(world.fold.large_change(id).unwrap().standing, Standing::Undone);
 }
 
-fn latest(world: &World) -> LargeChangeView {
+pub(crate) fn latest(world: &World) -> LargeChangeView {
     world.fold.large_change(world.fold.large_changes().next().unwrap().0).unwrap()
 }
 
-fn by_kim() -> Cause {
+pub(crate) fn by_kim() -> Cause {
     Cause::Operator { name: "kim".into(), reason: "a test".into() }
 }
 
@@ -84,21 +84,21 @@ fn ban() -> Event {
     SourceBanned { source: source("home-1"), until: Timestamp::ZERO, cause: by_kim() }.into()
 }
 
-fn orders(kind: OperationKind, terminals: &[Terminal]) -> Vec<Event> {
+pub(crate) fn orders(kind: OperationKind, terminals: &[Terminal]) -> Vec<Event> {
     let order =
         |it: &Terminal| OperationOrdered { kind, device: it.id, cause: by_kim(), expires: Timestamp::ZERO };
     terminals.iter().map(|terminal| order(terminal).into()).collect()
 }
 
-fn count(world: &World, terminals: &[Terminal], legitimacy: Legitimacy) -> usize {
+pub(crate) fn count(world: &World, terminals: &[Terminal], legitimacy: Legitimacy) -> usize {
     terminals.iter().filter(|terminal| world.legitimacy(terminal.id) == legitimacy).count()
 }
 
-fn license(unit: u32) -> LicenseId {
+pub(crate) fn license(unit: u32) -> LicenseId {
     LicenseId::from_bytes(*code(unit).as_bytes())
 }
 
-fn suspension(unit: u32) -> Event {
+pub(crate) fn suspension(unit: u32) -> Event {
     LicenseSuspended { license: license(unit), by: "kim".into(), reason: "unpaid".into() }.into()
 }
 
@@ -111,7 +111,7 @@ fn a_ban_of_297_terminals_says_so_waits_for_another_person_and_can_be_undone() {
     let mut world = World::new();
     let terminals = fleet(&mut world, 297);
     (298..=304).for_each(|unit| _ = world.import(unit));
-    let impact = world.fold.impact_of(&guard("kim", "a flood", &[ban()]), &[ban()]);
+    let impact = world.fold.impact_of(&guard("kim", "a flood", &[ban()]), None, &[ban()]);
     assert_eq!(impact.says, "297 of 304 terminals lose their service now");
     assert_eq!((impact.count, impact.licensed, impact.needs_second_person), (297, 297, true));
 
@@ -240,7 +240,7 @@ fn suspended_and_cancelled_licenses_come_back_and_void_codes_say_that_they_do_no
 
     let end = world.fold.license(&license(1)).unwrap().expires;
     let sale = SaleVoided { codes: (1..=10).map(code).collect(), by: "kim".into(), reason: "refund".into() };
-    let impact = world.fold.impact_of(&guard("kim", "", &[]), &[sale.clone().into()]);
+    let impact = world.fold.impact_of(&guard("kim", "", &[]), None, &[sale.clone().into()]);
     assert_eq!(impact.says, "7 of 7 terminals lose their service now, and 3 codes become void");
     assert!(impact.irreversible().any(|says| says.contains("cannot be undone")));
     world.wait(HOUR);
@@ -265,7 +265,7 @@ fn released_steps_count_as_the_orders_that_they_become_and_a_reset_as_what_the_b
     world.obey_wants();
     let (by, reason) = (|| "kim".to_owned(), || "looked".to_owned());
     let reset = [BreakerReset { by: by(), reason: reason() }.into()];
-    assert_eq!(world.fold.impact_of(&guard("kim", "", &reset), &reset).count, 10);
+    assert_eq!(world.fold.impact_of(&guard("kim", "", &reset), None, &reset).count, 10);
     let release = |(_, held): (u32, projector::HeldStep)| {
         HeldStepAllowed { flag: held.flag, policy: None, by: by(), reason: reason() }.into()
     };

@@ -28,6 +28,7 @@ mod honest;
 mod large_changes;
 mod last_changes;
 mod licenses;
+mod listed_changes;
 mod month_report;
 mod naming;
 mod nonsense;

@@ -352,3 +352,10 @@ fn a_scenario_that_can_find_nothing_is_refused() {
     refused(&disobeyed(10), 4, &["only 10 different values of `operation`"]);
     assert!(ScenarioSet::read(&disobeyed(9)).is_ok());
 }
+
+#[test]
+fn the_hour_24_is_refused_in_a_new_rule_and_still_read_in_an_adopted_one() {
+    let text = with("replayed", "code_refused") + "where = { hour = [22, 23, 24, 1] }\n";
+    ScenarioSet::read_adopted(&text).unwrap();
+    refused(&text, 7, &["the hour after midnight is 0"]);
+}

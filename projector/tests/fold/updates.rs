@@ -347,3 +347,18 @@ fn what_makes_no_sense_is_declined_and_changes_nothing() {
     assert_eq!(world.tell(nobody), Outcome::Declined(Decline::UnknownUpdate));
     assert_eq!(world.fold.rollouts().count(), 0);
 }
+
+#[test]
+fn a_rollout_is_complete_once_every_terminal_in_use_runs_it_also_after_it_expired() {
+    let mut world = World::new();
+    let mut terminals = fleet(&mut world, 2);
+    Terminal::burned(&mut world, 3);
+    world.accept(created(&world, 1, 2, rules(&[(1000, 0)])));
+    for terminal in &mut terminals {
+        assert!(!view(&world, 1).complete);
+        assert!(is_offered(&beat(&mut world, terminal, 0)));
+        boots(&mut world, terminal, 2);
+    }
+    world.wait(view(&world, 1).not_after.millis_since(world.now()) + 1_000);
+    assert!(view(&world, 1).complete && view(&world, 1).end.is_some());
+}

@@ -146,6 +146,15 @@ impl Host for Board {
         self.run_on(attribute, &format!("printf '{}' >\"$1\"", *octal(value))).map(drop)
     }
 
+    fn set_writable(&self, file: &Path, is_writable: bool) -> io::Result<bool> {
+        let was_writable =
+            self.run_on(file, "ls -lL \"$1\"")?.first().is_some_and(|line| line.get(2..3) == Some("w"));
+        if was_writable != is_writable {
+            self.run_on(file, if is_writable { "chmod u+w \"$1\"" } else { "chmod u-w \"$1\"" })?;
+        }
+        Ok(was_writable)
+    }
+
     /// One command burns all words, so a link that fails meanwhile leaves no half record.
     fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError> {
         let seek = offset / FUSE_WORD_BYTES;

@@ -5,7 +5,7 @@ use crate::files::{FileError, read_public, replace_secret};
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -22,6 +22,9 @@ pub trait Host: Debug {
 
     /// Writes a sysfs attribute in place. It cannot be created or renamed.
     fn set(&self, attribute: &Path, value: &[u8]) -> io::Result<()>;
+
+    /// Gives the owner of a file the right to write it, or takes it away. Returns whether the owner had it before.
+    fn set_writable(&self, file: &Path, is_writable: bool) -> io::Result<bool>;
 
     /// Writes each word once, in order, with one call, and none after one that failed.
     fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError>;
@@ -65,6 +68,15 @@ impl Host for ThisMachine {
 
     fn set(&self, attribute: &Path, value: &[u8]) -> io::Result<()> {
         OpenOptions::new().write(true).open(attribute)?.write_all(value)
+    }
+
+    fn set_writable(&self, file: &Path, is_writable: bool) -> io::Result<bool> {
+        let before = fs::metadata(file)?.mode();
+        let mode = if is_writable { before | 0o200 } else { before & !0o200 };
+        if mode != before {
+            fs::set_permissions(file, fs::Permissions::from_mode(mode))?;
+        }
+        Ok(before & 0o200 != 0)
     }
 
     fn burn(&self, file: &Path, offset: usize, bytes: &[u8]) -> Result<(), OtpMemoryError> {

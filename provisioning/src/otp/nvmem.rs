@@ -124,7 +124,7 @@ impl OtpMemory for NvmemOtp {
         if !is_blank(&self.read()?, self.blank) {
             return Err(OtpMemoryError::NotBlank { place: self.place() });
         }
-        let lock = WriteLock::open(&*self.host, &self.folder)
+        let mut lock = WriteLock::open(&*self.host, &self.folder)
             .map_err(self.failed("unlock", &self.folder.join("force_ro")))?;
         let written = self.host.burn(&self.contents(), self.offset, bytes);
         let locked = lock.close().map_err(self.failed("lock again", &self.folder.join("force_ro")));
@@ -153,26 +153,32 @@ struct WriteLock<'a> {
     host: &'a dyn Host,
     /// None if the memory was not locked before.
     locked: Option<PathBuf>,
+    /// The contents, if their mode forbade writing. Sysfs enforces that also for root, and `force_ro` does not change it.
+    read_only: Option<PathBuf>,
 }
 
 impl<'a> WriteLock<'a> {
     fn open(host: &'a dyn Host, folder: &Path) -> io::Result<Self> {
-        let path = folder.join("force_ro");
-        let locked = (attribute(host, &path)?.as_deref() == Some("1")).then_some(path);
-        locked.iter().try_for_each(|path| host.set(path, b"0"))?;
-        Ok(WriteLock { host, locked })
+        let (path, contents) = (folder.join("force_ro"), folder.join("nvmem"));
+        let mut lock = WriteLock { host, locked: None, read_only: None };
+        if attribute(host, &path)?.as_deref() == Some("1") {
+            host.set(&path, b"0")?;
+            lock.locked = Some(path);
+            lock.read_only = (!host.set_writable(&contents, true)?).then_some(contents);
+        }
+        Ok(lock)
     }
 
-    fn close(mut self) -> io::Result<()> {
-        self.locked.take().map_or(Ok(()), |path| self.host.set(&path, b"1"))
+    fn close(&mut self) -> io::Result<()> {
+        let mode =
+            self.read_only.take().map_or(Ok(()), |path| self.host.set_writable(&path, false).map(drop));
+        self.locked.take().map_or(Ok(()), |path| self.host.set(&path, b"1")).and(mode)
     }
 }
 
 impl Drop for WriteLock<'_> {
     fn drop(&mut self) {
-        if let Some(path) = self.locked.take() {
-            let _ = self.host.set(&path, b"1");
-        }
+        let _ = self.close();
     }
 }
 
@@ -190,6 +196,7 @@ mod tests {
     use super::super::Board;
     use super::*;
     use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
     use tempfile::TempDir;
 
     /// A sysfs folder as the kernel shows it.
@@ -204,7 +211,13 @@ mod tests {
             if let Some(value) = force_ro {
                 fs::write(fake.device().join("force_ro"), format!("{value}\n")).unwrap();
             }
+            let mode = if force_ro == Some("1") { 0o444 } else { 0o644 };
+            fs::set_permissions(fake.device().join("nvmem"), fs::Permissions::from_mode(mode)).unwrap();
             fake
+        }
+
+        fn mode(&self) -> u32 {
+            fs::metadata(self.device().join("nvmem")).unwrap().permissions().mode() & 0o777
         }
 
         fn device(&self) -> PathBuf {
@@ -293,6 +306,18 @@ mod tests {
         otp.burn(&[9; 240]).unwrap();
         assert_eq!(fake.force_ro(), "1");
         assert_eq!(otp.read().unwrap()[0], 9);
+    }
+
+    /// Root may write any ordinary file, so this looks at the mode itself.
+    #[test]
+    fn the_mode_of_locked_memory_allows_writing_during_the_burn_only() {
+        for host in hosts() {
+            let fake = FakeSysfs::new("OTP", Some("1"), 256);
+            let mut lock = WriteLock::open(&*host, &fake.device()).unwrap();
+            assert_eq!(fake.mode(), 0o644);
+            lock.close().unwrap();
+            assert_eq!((fake.mode(), fake.force_ro().as_str()), (0o444, "1"));
+        }
     }
 
     #[test]

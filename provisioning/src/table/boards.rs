@@ -11,8 +11,35 @@ use events::vocabulary::shared::ComponentKind;
 use std::collections::BTreeMap;
 
 /// What people call the column of a serial number, after [`name_of`].
-const SERIAL_NAMES: [&str; 8] =
-    ["serial", "serial_number", "serialnumber", "serial_no", "serial_no.", "serial_numbers", "sn", "s/n"];
+const SERIAL_NAMES: [&str; 10] = [
+    "serial_#",
+    "serial#",
+    "serial",
+    "serial_number",
+    "serialnumber",
+    "serial_no",
+    "serial_no.",
+    "serial_numbers",
+    "sn",
+    "s/n",
+];
+
+/// A spreadsheet keeps this many digits of a number, and writes zeros for the rest.
+const SPREADSHEET_DIGITS: usize = 15;
+/// Shorter numbers may be counters, which have no fixed length.
+const FIXED_DIGITS_MIN: usize = 6;
+
+/// The boards of a list, and how it was read.
+#[derive(Debug, Default)]
+pub struct BoardList {
+    pub boards: Vec<ListedBoard>,
+    /// The column of each component; empty if the list has no header.
+    pub columns: Vec<(ComponentKind, String)>,
+    /// The lines that were taken for titles.
+    pub skipped: Vec<usize>,
+    /// The lines that repeat an earlier board.
+    pub repeated: Vec<usize>,
+}
 
 /// One board of a list.
 #[derive(Debug)]
@@ -32,6 +59,13 @@ pub enum BoardListError {
         "the lot asks for `{0}`, and no column has that name: say which one it is with --column {0}=NAME"
     )]
     NoColumn(ComponentKind),
+    #[error("the columns `{1}` and `{2}` could both be `{0}`: say which one it is with --column {0}=NAME")]
+    SeveralColumns(ComponentKind, String, String),
+    #[error(
+        "lines {first} and {line} have the same {kind}, which ends in zeros after 15 digits, so a spreadsheet probably rounded \
+         them. Export the column as text, or say --raw-components if these are the real values"
+    )]
+    Rounded { first: usize, line: usize, kind: ComponentKind },
     #[error("the lot does not ask for `{0}`")]
     NotOfLot(ComponentKind),
     #[error("there is no board in it")]
@@ -70,12 +104,13 @@ pub fn read_boards(
     policy: &ComponentPolicy,
     columns: &[(ComponentKind, String)],
     raw: bool,
-) -> Result<Vec<ListedBoard>, BoardListError> {
+) -> Result<BoardList, BoardListError> {
     let kinds: Vec<_> = policy.slots().collect();
     if let Some((other, _)) = columns.iter().find(|(kind, _)| !kinds.contains(kind)) {
         return Err(BoardListError::NotOfLot(*other));
     }
-    let rows = rows(text, &kinds, columns)?;
+    let mut list = BoardList::default();
+    let rows = rows(text, &kinds, columns, &mut list)?;
     let mut values = Vec::new();
     for (place, &kind) in kinds.iter().enumerate() {
         let cells = rows.iter().map(|row| row.cell(place));
@@ -94,11 +129,18 @@ pub fn read_boards(
         let fingerprint = fingerprint.map_err(|why| BoardListError::Value { line, why })?;
         match boards.get(*seen.entry(name).or_insert(boards.len())) {
             None => boards.push(ListedBoard { line, name: name.clone(), fingerprint }),
-            Some(first) if first.fingerprint == fingerprint => {}
+            Some(first) if !raw && may_be_rounded(name) => {
+                return Err(BoardListError::Rounded { first: first.line, line, kind: kinds[0] });
+            }
+            Some(first) if first.fingerprint == fingerprint => list.repeated.push(line),
             Some(first) => return Err(BoardListError::Twice { first: first.line, line, kind: kinds[0] }),
         }
     }
-    if boards.is_empty() { Err(BoardListError::Empty) } else { Ok(boards) }
+    // By chance, four such numbers come in one list of ten thousand.
+    if !raw && boards.len() >= 4 && boards.iter().all(|board| may_be_rounded(&board.name)) {
+        return Err(BoardListError::Doubtful { line: boards[0].line, kind: kinds[0], why: Doubt::Formatted });
+    }
+    if boards.is_empty() { Err(BoardListError::Empty) } else { Ok(BoardList { boards, ..list }) }
 }
 
 /// A row for each board, with a cell for each of `kinds`.
@@ -106,21 +148,29 @@ fn rows(
     text: &str,
     kinds: &[ComponentKind],
     columns: &[(ComponentKind, String)],
+    list: &mut BoardList,
 ) -> Result<Vec<Row>, BoardListError> {
     let column = |kind: &ComponentKind| {
         if let Some((_, given)) = columns.iter().find(|(named, _)| named == kind) {
             return Ok(name_of(given));
         }
         let is_there = |name: &String| !matches!(find_head(text, &[name]), Err(TableError::NoHead { .. }));
-        names_of(*kind, kinds).find(is_there).ok_or(BoardListError::NoColumn(*kind))
+        let mut found = names_of(*kind, kinds).filter(is_there);
+        match (found.next(), found.next()) {
+            (Some(one), Some(other)) if one != name_of(kind.as_str()) => {
+                Err(BoardListError::SeveralColumns(*kind, one, other))
+            }
+            (first, _) => first.ok_or(BoardListError::NoColumn(*kind)),
+        }
     };
     match kinds.iter().map(column).collect::<Result<Vec<_>, _>>() {
         Ok(names) => {
             let mut rows = read(text, &Vec::from_iter(names.iter().map(String::as_str)))?;
             rows.retain(|row| !is_comment(row.cell(0)));
+            list.columns = kinds.iter().copied().zip(names).collect();
             Ok(rows)
         }
-        Err(unnamed) if kinds.len() == 1 => one_a_line(text).ok_or(unnamed),
+        Err(unnamed) if kinds.len() == 1 => one_a_line(text, &mut list.skipped).ok_or(unnamed),
         Err(unnamed) => Err(unnamed),
     }
 }
@@ -138,21 +188,42 @@ fn names_of(kind: ComponentKind, kinds: &[ComponentKind]) -> impl Iterator<Item 
 }
 
 /// The lines from the first value on; none if a line has several cells.
-fn one_a_line(text: &str) -> Option<Vec<Row>> {
+fn one_a_line(text: &str, skipped: &mut Vec<usize>) -> Option<Vec<Row>> {
     let lines = || text.lines().filter(|line| !is_comment(line));
     let is_used = |separator: &u8| lines().any(|line| line.as_bytes().contains(separator));
-    let mut rows = Vec::new();
+    let (mut rows, mut titles) = (Vec::new(), Vec::new());
     for record in Records::new(text, SEPARATORS.into_iter().find(is_used).unwrap_or(SEPARATORS[0])) {
         let mut record = record.ok()?;
         record.cells.retain(|cell| !cell.is_empty());
         match &record.cells[..] {
             _ if is_comment(record.text) => {}
-            [title] if rows.is_empty() && is_title(title) => {}
+            [title] if rows.is_empty() && is_title(title) => {
+                titles.push(Row { line: record.line, cells: record.cells })
+            }
             [_] => rows.push(Row { line: record.line, cells: record.cells }),
             _ => return None,
         }
     }
+    // A serial number without a digit looks like a word, but also like the next one.
+    let shape = |row: &Row| {
+        (
+            row.cell(0).len(),
+            row.cell(0).bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit()),
+        )
+    };
+    while let Some(value) =
+        titles.pop_if(|title| rows.first().is_some_and(|next| shape(title) == shape(next) && shape(next).1))
+    {
+        rows.insert(0, value);
+    }
+    skipped.extend(titles.iter().map(|title| title.line));
     Some(rows)
+}
+
+fn may_be_rounded(value: &str) -> bool {
+    let rest = value.get(SPREADSHEET_DIGITS..).filter(|rest| !rest.is_empty() && !value.starts_with('0'));
+    value.bytes().all(|byte| byte.is_ascii_digit())
+        && rest.is_some_and(|rest| rest.bytes().all(|byte| byte == b'0'))
 }
 
 /// Whether it has only words, short numbers and dates, as `STB-7 sold until 2024-03-01`.
@@ -182,6 +253,12 @@ fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)>
     let mut kept =
         column.iter().filter(|value| !is_decimal(value) || value.starts_with('0')).map(String::len);
     let length = kept.next().filter(|first| kept.all(|other| other == *first));
+    // If there are none, the longest numbers do, provided that most are that long.
+    let longest = column.iter().map(String::len).max().filter(|longest| {
+        *longest >= FIXED_DIGITS_MIN
+            && 2 * column.iter().filter(|value| value.len() == *longest).count() > column.len()
+    });
+    let length = length.or(longest.filter(|_| column.iter().all(|value| is_decimal(value))));
     let is_hexadecimal = column.iter().flat_map(|value| value.bytes()).all(|byte| byte.is_ascii_hexdigit());
     let has_small = is_hexadecimal && column.iter().any(|value| value.contains(char::is_lowercase));
     let doubt = |value: &String| match saved_value::check(kind, value.as_bytes()) {
@@ -217,7 +294,7 @@ mod tests {
     }
 
     fn names(text: &str, policy: &ComponentPolicy) -> Result<Vec<String>, BoardListError> {
-        Ok(read_boards(text, policy, &[], false)?.into_iter().map(|board| board.name).collect())
+        Ok(read_boards(text, policy, &[], false)?.boards.into_iter().map(|board| board.name).collect())
     }
 
     #[test]
@@ -237,7 +314,7 @@ mod tests {
     fn a_mac_address_gets_the_notation_of_the_kernel_unless_it_is_raw() {
         let mac = |raw| {
             let boards = read_boards("MAC,SN\n02-00-5E-10-00-01,4f3c\n", &with_mac(), &[], raw).unwrap();
-            boards[0].fingerprint.find(MacAddress).unwrap().clone()
+            boards.boards[0].fingerprint.find(MacAddress).unwrap().clone()
         };
         assert_eq!(mac(false), Component::new(MacAddress, b"02:00:5e:10:00:01").unwrap());
         assert_eq!(mac(true), Component::new(MacAddress, b"02-00-5E-10-00-01").unwrap());
@@ -256,18 +333,45 @@ mod tests {
             let text = format!("00aa11bb\n{value}\n");
             let refused = BoardListError::Doubtful { line: 2, kind: SocSerial, why };
             assert_eq!(names(&text, &serial_only()), Err(refused));
-            assert_eq!(read_boards(&text, &serial_only(), &[], true).unwrap()[1].name, value);
+            assert_eq!(read_boards(&text, &serial_only(), &[], true).unwrap().boards[1].name, value);
         }
         assert!(names("SN: 00ab12cd\n00aa11bb\n", &serial_only()).is_err(), "that is no title");
         assert_eq!(names("9\n10\n", &serial_only()).unwrap(), ["9", "10"], "a counter has no fixed length");
     }
 
     #[test]
+    fn numbers_that_a_spreadsheet_rounded_or_shortened_are_refused() {
+        let rounded: String = (0..30).map(|at| format!("89012601234567{}0\n", 1 + at / 10)).collect();
+        assert_eq!(
+            names(&rounded, &serial_only()),
+            Err(BoardListError::Rounded { first: 1, line: 2, kind: SocSerial })
+        );
+        let all_end_in_zero: String = (1..=4).map(|at| format!("89012601234567{at}0\n")).collect();
+        assert!(names(&all_end_in_zero, &serial_only()).is_err());
+        assert_eq!(names("8901260123456710\n8901260123456711\n", &serial_only()).unwrap().len(), 2);
+        let shortened = BoardListError::Doubtful { line: 2, kind: SocSerial, why: Doubt::Shortened };
+        assert_eq!(names("1234567020\n34567021\n1234567022\n", &serial_only()), Err(shortened));
+    }
+
+    #[test]
+    fn the_reader_says_what_it_skipped_and_merged_and_takes_no_serial_number_for_a_title() {
+        let list = read_boards("Sold boxes\nJKXWQRS\n7XK2M93\nHKXWQRT\n7XK2M93\n", &serial_only(), &[], true)
+            .unwrap();
+        assert_eq!((list.boards.len(), list.skipped, list.repeated), (3, vec![1], vec![5]));
+        let refused = names("JKXWQRS\n7XK2M93\n", &serial_only());
+        assert!(matches!(refused, Err(BoardListError::Doubtful { line: 1, .. })), "{refused:?}");
+        let columns = read_boards("Customer,S/N\nKim,4f3c\n", &serial_only(), &[], false).unwrap().columns;
+        assert_eq!(columns, [(SocSerial, "s/n".to_owned())]);
+    }
+
+    #[test]
     fn a_column_is_never_guessed() {
+        let two = names("S/N,Serial #\n1,4f3c\n", &serial_only());
+        assert!(matches!(two, Err(BoardListError::SeveralColumns(..))), "{two:?}");
         let text = "Box,Chip\n17,4f3c\n";
         assert_eq!(names(text, &serial_only()), Err(BoardListError::NoColumn(SocSerial)));
         let named = read_boards(text, &serial_only(), &[(SocSerial, "chip".to_owned())], false);
-        assert_eq!(named.unwrap()[0].name, "4f3c");
+        assert_eq!(named.unwrap().boards[0].name, "4f3c");
         assert_eq!(names("serial\n4f3c\n", &with_mac()), Err(BoardListError::NoColumn(MacAddress)));
     }
 

@@ -294,3 +294,22 @@ fn the_list_of_attacks_has_only_those_that_redteam_run_accepts() {
     assert_eq!(names(&["redteam", "list", "--json"]), runnable);
     assert!(names(&["redteam", "service", "--list", "--json"]).contains(&"service-flood".to_owned()));
 }
+
+#[test]
+fn a_host_may_end_with_a_dot_and_a_printed_command_can_be_pasted() {
+    let dir = tempfile::tempdir().unwrap();
+    let init = [
+        "cluster",
+        "init",
+        "--dir",
+        "my cluster",
+        "--nats",
+        "nats://127.0.0.1:1",
+        "--host",
+        "node-1.example.",
+    ];
+    let printed = muster(dir.path(), &init).stdout;
+    assert!(printed.contains("muster node --config 'my cluster/nodes/1/node.toml'"), "{printed}");
+    let context = std::fs::read_to_string(dir.path().join("my cluster/context.json")).unwrap();
+    assert!(context.contains("https://node-1.example:"), "{context}");
+}

@@ -20,6 +20,10 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let taken = restricted();
     assert!(taken > 0);
 
+    // The findings are older than this moment, and the breaker holds steps for them.
+    let report = run(&["flag", "report", "--since", "999999999"]).stdout;
+    assert!(report.contains("found         clone") && report.contains("by the breaker"), "{report}");
+
     let of_clones = ["--kind", "clone", "--since", "1h"];
     assert_eq!(count(&[&["case", "list"], &of_clones[..]].concat()), taken);
     assert_eq!(count(&["case", "list", "--policy", "another"]), 0);
@@ -67,6 +71,21 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     ] {
         assert!(report.contains(&line), "{line}\n{report}");
     }
+
+    // Two lists with one reason, from cron, where USER is empty.
+    let ids: Vec<_> = devices.split_whitespace().filter(|word| word.starts_with("dev_")).collect();
+    for list in ids.chunks(6).take(2) {
+        std::fs::write(dir.path().join("list.txt"), list.join("\n")).unwrap();
+        let mut revoke = std::process::Command::new(tests::muster());
+        revoke
+            .args(["--context", &context])
+            .args("device revoke --list list.txt --reason twice --yes".split(' '));
+        assert!(revoke.env("USER", "").current_dir(dir.path()).status().unwrap().success());
+    }
+    assert_eq!(run(&["large-change", "list"]).stdout.matches("twice").count(), 2);
+    std::fs::write(dir.path().join("labels.csv"), format!("device,label\n{},1.23457E+12\n", ids[0])).unwrap();
+    let labelled = run(&["device", "label", "--list", "labels.csv"]);
+    assert!(labelled.code == 0 && labelled.stderr.contains("line 2: a spreadsheet"), "{}", labelled.stderr);
 
     // A month may end while the test runs.
     let month: serde_json::Value =

@@ -12,8 +12,9 @@ MUSTER_AGENT_LICENSE_FILES = share/doc/muster-agent/copyright
 # The program is static and ready.
 MUSTER_AGENT_ADD_TOOLCHAIN_DEPENDENCY = NO
 
+# A fixed id, because the state outlives the image, and an automatic id changes with the other packages.
 define MUSTER_AGENT_USERS
-	muster -1 muster -1 * - - - muster agent
+	muster 873 muster 873 * - - - muster agent
 endef
 
 define MUSTER_AGENT_PERMISSIONS
@@ -28,6 +29,11 @@ endef
 
 define MUSTER_AGENT_INSTALL_INIT_SYSV
 	$(INSTALL) -D -m 0755 $(@D)/share/muster-agent/S80muster-agent $(TARGET_DIR)/etc/init.d/S80muster-agent
+endef
+
+define MUSTER_AGENT_INSTALL_INIT_SYSTEMD
+	$(INSTALL) -D -m 0644 -t $(TARGET_DIR)/usr/lib/systemd/system $(@D)/lib/systemd/system/muster-*
+	$(INSTALL) -D -m 0644 -t $(TARGET_DIR)/usr/lib/tmpfiles.d $(@D)/lib/tmpfiles.d/muster-agent.conf
 endef
 
 $(eval $(generic-package))

@@ -89,6 +89,17 @@ fn the_example_boots_no_slot_that_got_only_a_part() {
     }
 }
 
+#[test]
+fn the_example_boots_no_slot_whose_flash_fails_when_it_is_flushed() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("image"), "12345").unwrap();
+    // All writes to /dev/null succeed, and fsync fails.
+    let mut hook = std::process::Command::new(EXAMPLE);
+    hook.args(["/dev/null", "sh", "-c", "touch ran; false"]).current_dir(dir.path());
+    let output = hook.env("MUSTER_UPDATE_FILE", "image").env("MUSTER_UPDATE_SIZE", "5").output().unwrap();
+    assert!(!output.status.success() && !dir.path().join("ran").exists(), "{output:?}");
+}
+
 #[tokio::test]
 async fn an_altered_image_starts_no_hook() {
     let mut altered = image();

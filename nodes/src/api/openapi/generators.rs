@@ -118,10 +118,17 @@ fn add_dry_run(operation: &mut Value) {
         "description": "Refuse it if it hits more terminals and codes than this, and more than a few. People must send it",
         "schema": { "type": "integer", "format": "int32", "minimum": 0 },
     });
+    let list = json!({
+        "name": "Muster-List",
+        "in": "header",
+        "required": false,
+        "description": "Any id that all parts of one list share, of up to 64 characters. They are one large change, and no other write joins it",
+        "schema": { "type": "string" },
+    });
     operation["parameters"]
         .as_array_mut()
         .into_iter()
-        .for_each(|all| all.extend([dry_run.clone(), confirmed.clone()]));
+        .for_each(|all| all.extend([dry_run.clone(), confirmed.clone(), list.clone()]));
     let impact = json!({ "application/json": { "schema": { "$ref": format!("{SCHEMAS}Impact") } } });
     operation["responses"]["202"] =
         json!({ "description": "A dry run: nothing was written", "content": impact });

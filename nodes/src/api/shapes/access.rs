@@ -105,7 +105,7 @@ page_query! {
         #[serde(deserialize_with = "super::moment::given")]
         since: Timestamp,
         /// Those before this time.
-        #[serde(deserialize_with = "super::moment::given")]
+        #[serde(deserialize_with = "super::moment::upper_bound")]
         before: Timestamp,
     }
 }
@@ -118,4 +118,20 @@ pub struct AuditPage {
     /// On an empty first page: a name in the conditions that the cluster does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+}
+
+/// A login at the provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AccountLogin {
+    /// The SHA-256 of the issuer, a zero byte and the subject, in hexadecimal.
+    pub account: String,
+    /// The name that the provider gives now.
+    pub name: String,
+}
+
+/// The name under which an account acts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AccountName {
+    pub name: String,
 }

@@ -44,4 +44,7 @@ pub struct LargeChangeDone {
     pub large_change: LargeChangeView,
     /// How many of its parts the state no longer allowed, and why the first one was refused.
     pub warning: Option<String>,
+    /// Of an undo: the devices and licenses that it did not change back, each with the reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_alone: Vec<String>,
 }

@@ -15,6 +15,16 @@ pub(super) fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timesta
     from.deserialize_any(TimeVisitor)
 }
 
+/// As [`given`], for the end of a period. A time in seconds would be in 1970, and select nothing.
+pub(super) fn upper_bound<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
+    match given(from)?.map(Timestamp::as_millis) {
+        Some(seconds @ 1_000_000_000..100_000_000_000) => {
+            Err(D::Error::custom(format_args!("expected {EXPECTED}; {seconds} looks like seconds")))
+        }
+        millis => Ok(millis.map(Timestamp::from_millis)),
+    }
+}
+
 const EXPECTED: &str = "milliseconds since 1970, or a time such as 2028-12-31T00:00:00Z";
 
 struct TimeVisitor;

@@ -152,7 +152,7 @@ page_query! {
         /// Licenses with this whole reference of a customer or an order, in any case.
         reference: String,
         /// Licenses that end before this time, in milliseconds since 1970 or RFC 3339; none that are without end.
-        #[serde(deserialize_with = "moment::given")]
+        #[serde(deserialize_with = "moment::upper_bound")]
         ends_before: Timestamp,
         /// Licenses that were cancelled and not renewed since, ended or not; `false` for the others.
         cancelled: bool,

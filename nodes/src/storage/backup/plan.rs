@@ -238,6 +238,7 @@ fn name_of_change(event: &Event) -> Option<String> {
         | Event::WriteKeyed(_)
         | Event::WriteConditioned(_)
         | Event::WriteAttributed(_)
+        | Event::WriteListed(_)
         | Event::WriteGuarded(_) => None,
         other => Some(other.name().to_owned()),
     }

@@ -6,6 +6,7 @@ use crate::cli::answer::fields;
 use anyhow::Result;
 use clap::Args;
 use control::cluster::{Replacement, replace};
+use control::output::shell_word;
 use control::times::this_year;
 use nodes::entropy::OsEntropy;
 use std::path::PathBuf;
@@ -49,12 +50,12 @@ pub(super) fn run(global: &Global, arguments: &ReplaceArguments) -> Result<()> {
     let mut lines = Vec::from_iter(even(nodes.len()));
     lines.push("Copy each node's folder with the shared files to its host, and restore it there:".to_owned());
     let restore = |config: &PathBuf| {
-        format!("  muster cluster restore --config {} --from BACKUPS --until latest", config.display())
+        format!("  muster cluster restore --config {} --from BACKUPS --until latest", shell_word(config))
     };
     lines.extend(nodes.iter().map(restore));
     lines.push(format!(
         "Then start all nodes, and look at them:\n  muster cluster status --context {}",
-        context.display()
+        shell_word(&context)
     ));
     global.answer(fields! { nodes, context }, &lines.join("\n"))
 }

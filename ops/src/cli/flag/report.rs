@@ -18,7 +18,7 @@ use projector::view::MonthReport;
 /// Sum up what was found, what followed, and what people ordered
 ///
 /// For whoever takes over, or was not there: each kind of attack with its devices, what most of them have in common, what
-/// muster did, and what still waits for people.
+/// muster did, and what still waits for people. Older findings are included if something waits, or was done in the period.
 ///
 /// With --month, the numbers of a month against the month before: confirmed and wrong findings, honest terminals that were
 /// hit, and the time to a decision, by rule, reseller, lot and region.

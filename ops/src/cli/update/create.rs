@@ -4,7 +4,7 @@ use super::plan::PlanArguments;
 use super::{phase_lines, time_lines};
 use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::{Global, Signature};
-use crate::rollouts::phases::{Phases, parse_phases};
+use crate::rollouts::phases::{Phases, parse_permille, parse_phases, percent};
 use crate::rollouts::{FAILURE_PERMILLE, PER_MINUTE_MAX, SAMPLE_MIN, SUCCESS_PERMILLE, SignedFiles, start};
 use anyhow::Result;
 use clap::Args;
@@ -36,11 +36,11 @@ pub(crate) struct CreateArguments {
     /// Further phases after the first one without their own flag, as in the printed default
     #[arg(hide = true, requires = "phases", value_parser = parse_phases)]
     more_phases: Vec<Phases>,
-    /// How many terminals, in permille of those with the offer, must run the new version before the next phase
-    #[arg(long, value_name = "PERMILLE", default_value_t = SUCCESS_PERMILLE)]
+    /// How many terminals, in permille of those with the offer or as 95%, must run the new version before the next phase
+    #[arg(long, value_name = "PERMILLE", value_parser = parse_permille, default_value_t = SUCCESS_PERMILLE)]
     success: u16,
-    /// The rollout is aborted after more failures than this, in permille of all results
-    #[arg(long, value_name = "PERMILLE", default_value_t = FAILURE_PERMILLE)]
+    /// The rollout is aborted after more failures than this, in permille of all results or as 5%
+    #[arg(long, value_name = "PERMILLE", value_parser = parse_permille, default_value_t = FAILURE_PERMILLE)]
     failure: u16,
     /// ... when there are at least this many results
     #[arg(long, value_name = "N", default_value_t = SAMPLE_MIN)]
@@ -105,5 +105,9 @@ fn understood(body: &CreateUpdate) -> Vec<String> {
     let first = format!("first      chosen devices for {}", times::in_words(plan.first_seconds.into()));
     let first = (plan.first_group.is_some() || !plan.first_devices.is_empty()).then_some(first);
     let times = time_lines(plan.not_before.unwrap_or_default(), &plan.windows, plan.utc_offset_minutes);
-    first.into_iter().chain(phase_lines(&body.rules.phases, 0)).chain(times).collect()
+    let (success, failure) = (percent(body.rules.success_permille), percent(body.rules.failure_permille));
+    let rules = format!(
+        "rules      the next phase needs {success} % installed; more than {failure} % failures abort it"
+    );
+    first.into_iter().chain(phase_lines(&body.rules.phases, 0)).chain([rules]).chain(times).collect()
 }

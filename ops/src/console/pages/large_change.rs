@@ -78,6 +78,8 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
             div.title { h1 { "Large change " (change.id) ": " (change.what) } (standing(change)) }
             section.panel {
                 h2 { (says(change)) }
+                @if let Some(now) = &change.impact_now { p { strong { "This has changed since the request. Now " (now.says) "." } } }
+                @if !change.steps.is_empty() { ul { @for step in &change.steps { li { (step) } } } }
                 (warning_list(impact))
                 dl {
                     (step("Asked", &change.asked))
@@ -160,18 +162,22 @@ pub(super) fn says(change: &LargeChangeView) -> String {
 
 fn buttons(change: &LargeChangeView, reader: &Reader) -> Markup {
     let waits = change.waits_until.is_some();
-    let may = Right::named(&change.right).is_some_and(|right| reader.forms.may(right));
+    let has_right = Right::named(&change.right).is_some_and(|right| reader.forms.may(right));
+    // Nodes of earlier versions do not list the actions.
+    let may = |action: &str, guess: bool| {
+        change.actions.as_ref().map_or(has_right && guess, |all| all.iter().any(|it| it == action))
+    };
+    let is_own = reader.name.eq_ignore_ascii_case(&change.author);
+    let [reject, confirm, undo] =
+        [may("reject", waits), may("confirm", waits && !is_own), may("undo", change.can_be_undone)];
     let id = format!("large-change-{}", change.id);
     html! {
-        @if may && (waits || change.can_be_undone) {
+        @if reject || undo {
             form method="post" action={ "/large-change/" (change.id) } {
                 (reader.forms.fields(&id).reason())
-                @if waits {
-                    button.plain name="do" value="reject" { "Reject" }
-                    @if !reader.name.eq_ignore_ascii_case(&change.author) { button.plain.danger name="do" value="confirm" { "Confirm" } }
-                } @else {
-                    button name="do" value="undo" { "Undo" }
-                }
+                @if reject { button.plain name="do" value="reject" { "Reject" } }
+                @if confirm { button.plain.danger name="do" value="confirm" { "Confirm" } }
+                @if undo { button name="do" value="undo" { "Undo" } }
             }
         }
     }

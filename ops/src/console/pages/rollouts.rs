@@ -65,6 +65,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
 pub(super) fn standing(update: &RolloutView) -> Markup {
     html! {
         @match update.standing {
+            RolloutStanding::Running | RolloutStanding::Ended(RolloutEnding::Expired) if update.complete => span.state.legitimate { "complete" },
             RolloutStanding::Running if update.stalled.is_some() => span.state.suspect { "needs attention" },
             RolloutStanding::Running => span.state.legitimate { "running" },
             RolloutStanding::Paused => span.state.suspect { "paused" },

@@ -3,7 +3,7 @@
 use super::oidc::Provider;
 use super::{CALLBACK, Team};
 use crate::console::form::Form;
-use crate::console::guard::cookies;
+use crate::console::guard::{all_cookies, cookies, same};
 use crate::console::pages::login::{self, LoginWays};
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::Router;
@@ -14,11 +14,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use control::api::Api;
-use control::exit::{UNREACHABLE, code_of};
+use control::exit::{UNREACHABLE, code_of, refusal_of};
 use control::output::say;
 use control::random::random_text;
 use data_encoding::BASE64URL_NOPAD;
 use events::text::bare;
+use nodes::api::shapes::{AccountLogin, AccountName, Person, RefusalCode};
 use nodes::config::Right;
 use nodes::entropy::OsEntropy;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ const LOGIN_SECONDS: u64 = 600;
 const FORM_BYTES_MAX: usize = 8 * 1024;
 /// A longer address is not remembered during the login: it would not fit into the cookie.
 const NEXT_BYTES_MAX: usize = 2_000;
+/// Each tab of a browser has a cookie for its login. Older ones are removed, since they make every request longer.
+const LOGINS_AT_ONCE: usize = 8;
 
 type Shared = State<Arc<Team>>;
 
@@ -58,15 +61,20 @@ async fn with_token(State(team): Shared, headers: HeaderMap, body: Bytes) -> Res
     team.log_in(api, &headers, form.get("next")).await
 }
 
-async fn to_provider(State(team): Shared, query: RawQuery) -> Response {
+async fn to_provider(State(team): Shared, headers: HeaderMap, query: RawQuery) -> Response {
     let (query, secret) = (fields(query), random_text(&OsEntropy, 32));
     let next = own_path(query.get("next"));
     let Some((provider, _)) = &team.provider else { return Redirect::to("/login").into_response() };
     match provider.begin(&secret).await {
         Ok(address) => {
             let value = format!("{}.{}", secret.as_str(), BASE64URL_NOPAD.encode(next.as_bytes()));
-            ([(SET_COOKIE, cookie(&team.login_cookie, &value, Some(LOGIN_SECONDS)))], Redirect::to(&address))
-                .into_response()
+            let begun: Vec<_> =
+                all_cookies(&headers).filter(|(name, _)| name.starts_with(&team.login_cookie)).collect();
+            let ended =
+                begun.iter().rev().skip(LOGINS_AT_ONCE - 1).map(|(name, _)| cookie(name, "", Some(0)));
+            let new = cookie(&team.cookie_of_login(&Provider::state(&secret)), &value, Some(LOGIN_SECONDS));
+            let cookies: Vec<_> = ended.chain([new]).map(|cookie| (SET_COOKIE, cookie)).collect();
+            (AppendHeaders(cookies), Redirect::to(&address)).into_response()
         }
         Err(error) => team.login_page(StatusCode::BAD_GATEWAY, next, Some(&format!("{error:#}"))),
     }
@@ -74,8 +82,9 @@ async fn to_provider(State(team): Shared, query: RawQuery) -> Response {
 
 async fn from_provider(State(team): Shared, headers: HeaderMap, query: RawQuery) -> Response {
     let query = fields(query);
-    let mut begun = cookies(&headers, &team.login_cookie).filter_map(|value| value.split_once('.'));
-    let begun = begun.find(|(secret, _)| Provider::is_own(secret, query.get("state")));
+    let name = team.cookie_of_login(query.get("state"));
+    let mut begun = cookies(&headers, &name).filter_map(|value| value.split_once('.'));
+    let begun = begun.find(|(secret, _)| same(&Provider::state(secret), query.get("state")));
     let (Some((provider, service)), Some((secret, next))) = (&team.provider, begun) else {
         let why = "this login was not begun in this browser, or more than 10 minutes ago; log in again";
         return team.login_page(StatusCode::UNAUTHORIZED, "/", Some(why));
@@ -88,11 +97,21 @@ async fn from_provider(State(team): Shared, headers: HeaderMap, query: RawQuery)
                 query.get("error_description")
             );
         }
-        Ok(service.for_person(provider.finish(secret, query.get("code")).await?))
+        let (person, account) = provider.finish(secret, query.get("code")).await?;
+        Ok(service.for_person(Person { name: first_name(service, account, person.name).await?, ..person }))
     };
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
     let answer = team.log_in(api.await, &headers, &String::from_utf8_lossy(&next)).await;
-    (AppendHeaders([(SET_COOKIE, cookie(&team.login_cookie, "", Some(0)))]), answer).into_response()
+    (AppendHeaders([(SET_COOKIE, cookie(&name, "", Some(0)))]), answer).into_response()
+}
+
+/// The name under which this account logged in first. Before feature level 12, the cluster records none.
+async fn first_name(service: &Api, account: String, name: String) -> Result<String> {
+    match service.post("/v1/accounts", &AccountLogin { account, name: name.clone() }).await {
+        Ok(AccountName { name }) => Ok(name),
+        Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => Ok(name),
+        Err(error) => Err(error),
+    }
 }
 
 async fn log_out(State(team): Shared, headers: HeaderMap) -> Response {
@@ -104,6 +123,10 @@ async fn log_out(State(team): Shared, headers: HeaderMap) -> Response {
 }
 
 impl Team {
+    fn cookie_of_login(&self, state: &str) -> String {
+        format!("{}-{}", self.login_cookie, state.chars().take(8).collect::<String>())
+    }
+
     /// Opens a session if the nodes accept the caller of `api`. It takes the place of the browser's earlier one.
     async fn log_in(&self, api: Result<Api>, headers: &HeaderMap, next: &str) -> Response {
         let opened = async {

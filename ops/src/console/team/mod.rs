@@ -7,6 +7,7 @@
 //!
 //! The console decides no right. It sends a person's own token, or names the person that the provider proved.
 
+mod claims;
 mod config;
 mod login;
 mod oidc;

@@ -3,26 +3,27 @@
 //! The browser keeps one random secret in a cookie, and state, nonce and verifier are derived from it. So a code works only in
 //! the browser that asked for it, and a stranger who begins many logins takes no memory.
 
+use super::claims::Claims;
 use super::config::OidcConfig;
-use crate::console::guard::same;
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use control::exit::usage;
 use control::files::{read_one_secret, read_pem};
-use data_encoding::BASE64URL_NOPAD;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use nodes::api::shapes::Person;
 use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreJwsSigningAlgorithm, CoreProviderMetadata,
+    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreIdToken, CoreJwsSigningAlgorithm,
+    CoreProviderMetadata,
 };
 use openidconnect::{
-    AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet,
-    EndpointSet, HttpRequest, HttpResponse, Nonce, OAuth2TokenResponse as _, PkceCodeChallenge,
-    PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
+    AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
+    EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, Nonce,
+    OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
 };
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use std::io;
 use std::time::Duration;
-use tokio::sync::Mutex;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -30,6 +31,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// The provider's addresses and keys are read again after this time.
 const METADATA_KEPT_FOR: Duration = Duration::from_secs(60);
+/// A signature by an unknown key makes the console read the keys again, at most this often.
+const KEYS_READ_EVERY: Duration = Duration::from_secs(5);
 /// Only signatures that need the provider's private key.
 const SIGNATURES: [CoreJwsSigningAlgorithm; 7] = [
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha256,
@@ -49,7 +52,6 @@ type Client = CoreClient<
     EndpointMaybeSet,
     EndpointMaybeSet,
 >;
-type Claims = Map<String, Value>;
 
 pub(super) struct Provider {
     config: OidcConfig,
@@ -57,6 +59,8 @@ pub(super) struct Provider {
     redirect: RedirectUrl,
     http: reqwest::Client,
     metadata: Mutex<Option<(Instant, CoreProviderMetadata)>>,
+    /// When a signature last made it read the keys again.
+    keys_read: Mutex<Option<Instant>>,
 }
 
 impl Provider {
@@ -81,6 +85,7 @@ impl Provider {
             redirect: RedirectUrl::new(redirect)?,
             http: http.build().context("preparing the HTTPS client for the provider")?,
             metadata: Mutex::default(),
+            keys_read: Mutex::default(),
             config,
         })
     }
@@ -97,34 +102,77 @@ impl Provider {
         Ok(request.url().0.into())
     }
 
-    /// Whether the browser with this secret began the login that came back with `state`.
-    pub(super) fn is_own(secret: &str, state: &str) -> bool {
-        same(state, &derived("state", secret))
+    /// The parameter `state` of the login with this secret.
+    pub(super) fn state(secret: &str) -> String {
+        derived("state", secret)
     }
 
-    /// Redeems a code, and checks the signature, issuer, audience, end and nonce of the ID token.
-    pub(super) async fn finish(&self, secret: &str, code: &str) -> Result<Person> {
+    /// Redeems a code, and returns the person and the id of their account.
+    pub(super) async fn finish(&self, secret: &str, code: &str) -> Result<(Person, String)> {
         let (client, send) = (self.client().await?, |request| send(self.http.clone(), request));
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()))?;
         let tokens = request.set_pkce_verifier(verifier(secret)).request_async(&send).await;
         let tokens = tokens.context("the provider did not accept the code of this login")?;
         let id_token = tokens.id_token().context("the provider sent no ID token")?;
-        let checks = client.id_token_verifier().set_allowed_algs(SIGNATURES);
-        id_token
-            .claims(&checks, &Nonce::new(derived("nonce", secret)))
-            .context("the provider's ID token is not valid")?;
+        let mut subject = self.verify(&client, id_token, secret);
+        if matches!(subject, Err(ClaimsVerificationError::SignatureVerification(_))) {
+            self.forget_keys();
+            subject = self.verify(&self.client().await?, id_token, secret);
+        }
+        let subject = subject.context("the provider's ID token is not valid")?;
         let payload =
             BASE64URL_NOPAD.decode(id_token.to_string().split('.').nth(1).unwrap_or_default().as_bytes())?;
-        let mut claims: Claims = serde_json::from_slice(&payload)?;
-        if let Some(url) = client.user_info_url().filter(|_| self.config.lacks_claims(&claims)) {
-            let request = self.http.get(url.as_str()).bearer_auth(tokens.access_token().secret());
-            let body = body_of(request.send().await?.error_for_status()?).await?;
-            let more: Claims =
-                serde_json::from_slice(&body).context("the provider's user info is not JSON")?;
-            ensure!(more.get("sub") == claims.get("sub"), "the provider's user info is about somebody else");
-            claims.extend(more);
+        let mut claims = Claims { signed: serde_json::from_slice(&payload)?, user_info: Map::new() };
+        let mut failure = None;
+        if let Some(url) = client.user_info_url().filter(|_| claims.are_incomplete(&self.config)) {
+            match self.user_info(url.as_str(), tokens.access_token().secret()).await {
+                Ok(more) => {
+                    ensure!(
+                        more.get("sub") == claims.signed.get("sub"),
+                        "the provider's user info is about somebody else"
+                    );
+                    claims.user_info = more;
+                }
+                // The ID token may be enough.
+                Err(error) => failure = Some(error.context("the provider's user info cannot be read")),
+            }
         }
-        self.config.person(&claims)
+        let person = claims.person(&self.config).map_err(|why| match failure {
+            Some(failure) => failure.context(why.to_string()),
+            None => why,
+        })?;
+        let account = Sha256::digest(format!("{}\0{subject}", self.config.issuer.as_str()));
+        Ok((person, HEXLOWER.encode(&account)))
+    }
+
+    /// Checks the signature, issuer, audiences, end and nonce of the ID token, and returns its subject.
+    fn verify(
+        &self,
+        client: &Client,
+        id_token: &CoreIdToken,
+        secret: &str,
+    ) -> Result<String, ClaimsVerificationError> {
+        let checks =
+            client.id_token_verifier().set_allowed_algs(SIGNATURES).set_other_audience_verifier_fn(|_| true);
+        let claims = id_token.claims(&checks, &Nonce::new(derived("nonce", secret)))?;
+        let is_for_us = claims.authorized_party().is_some_and(|party| **party == self.config.client_id);
+        if claims.audiences().len() > 1 && !is_for_us {
+            let why = "it has further audiences, and `azp` is not this client";
+            return Err(ClaimsVerificationError::InvalidAudience(why.to_owned()));
+        }
+        Ok(claims.subject().to_string())
+    }
+
+    fn forget_keys(&self) {
+        let mut last = self.keys_read.lock();
+        if last.is_none_or(|last| last.elapsed() >= KEYS_READ_EVERY) {
+            (*last, *self.metadata.lock()) = (Some(Instant::now()), None);
+        }
+    }
+
+    async fn user_info(&self, url: &str, access_token: &str) -> Result<Map<String, Value>> {
+        let answer = self.http.get(url).bearer_auth(access_token).send().await?.error_for_status()?;
+        serde_json::from_slice(&body_of(answer).await?).context("it is not JSON")
     }
 
     pub(super) async fn check(&self) -> Result<()> {
@@ -132,15 +180,16 @@ impl Provider {
     }
 
     async fn client(&self) -> Result<Client> {
-        let mut kept = self.metadata.lock().await;
-        let metadata = match kept.as_ref().filter(|(read, _)| read.elapsed() < METADATA_KEPT_FOR) {
-            Some((_, metadata)) => metadata.clone(),
+        // No lock is held while the provider is asked, so that no login waits for another.
+        let kept = self.metadata.lock().clone();
+        let metadata = match kept.filter(|(read, _)| read.elapsed() < METADATA_KEPT_FOR) {
+            Some((_, metadata)) => metadata,
             None => {
                 let (issuer, send) = (&self.config.issuer, |request| send(self.http.clone(), request));
                 let read = CoreProviderMetadata::discover_async(issuer.clone(), &send).await;
                 let read =
                     read.with_context(|| format!("the provider {} cannot be used", issuer.as_str()))?;
-                kept.insert((Instant::now(), read)).1.clone()
+                self.metadata.lock().insert((Instant::now(), read)).1.clone()
             }
         };
         let methods = metadata.token_endpoint_auth_methods_supported();
@@ -151,51 +200,6 @@ impl Provider {
             .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody })
             .set_redirect_uri(self.redirect.clone()))
     }
-}
-
-impl OidcConfig {
-    fn name_claim(&self) -> &str {
-        self.name_claim.as_deref().unwrap_or("email")
-    }
-
-    fn groups_claim(&self) -> &str {
-        self.groups_claim.as_deref().unwrap_or("groups")
-    }
-
-    /// Some providers put these claims only into the user info.
-    fn lacks_claims(&self, claims: &Claims) -> bool {
-        claim(claims, self.name_claim()).is_none()
-            || !self.groups.is_empty() && claim(claims, self.groups_claim()).is_none()
-    }
-
-    fn person(&self, claims: &Claims) -> Result<Person> {
-        let Some(name) = claim(claims, self.name_claim()).and_then(Value::as_str) else {
-            bail!("the provider sent no claim `{}`; check `scopes` and `name_claim`", self.name_claim());
-        };
-        // At many providers people can type any address into their profile.
-        let is_verified = claims.get("email_verified").is_some_and(|verified| verified == true);
-        ensure!(
-            self.name_claim() != "email" || is_verified || self.trust_unverified_email,
-            "the provider does not say that your e-mail address is verified"
-        );
-        let groups = match claim(claims, self.groups_claim()) {
-            Some(Value::Array(groups)) => groups.iter().collect(),
-            one => Vec::from_iter(one),
-        };
-        let of_groups = groups.into_iter().filter_map(|group| self.groups.get(group.as_str()?));
-        let listed =
-            self.people.iter().filter(|(listed, _)| listed.eq_ignore_ascii_case(name)).map(|(_, jobs)| jobs);
-        let jobs = of_groups.chain(listed).flatten().copied().collect();
-        Person::new(name, jobs).map_err(|why| anyhow!("your account cannot use this console: {why}"))
-    }
-}
-
-/// A claim by its name, or by a path such as `realm_access.roles`.
-fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
-    claims.get(name).or_else(|| {
-        let (first, rest) = name.split_once('.')?;
-        claim(claims.get(first)?.as_object()?, rest)
-    })
 }
 
 fn derived(purpose: &str, secret: &str) -> String {

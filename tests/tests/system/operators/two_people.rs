@@ -118,3 +118,32 @@ async fn a_ban_of_the_fleet_needs_its_number_and_a_second_person_and_is_undone_f
     assert!(code == Some(0) && shown.contains("restrict ordered for 12 devices"), "{shown}");
     assert_eq!((program.run(&ban).code, bans()), (0, 1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn support_cannot_lift_a_ban_of_many_and_an_allowance_says_that_it_stays() {
+    let mut staged = tests::staged(30).await;
+    let [sam] = people(&mut staged, [("sam", "support")]).await;
+    let program = Operator { context: staged.stage.context_file.display().to_string(), ..sam.clone() };
+    let ban = format!("source ban {SOURCE} --reason flood");
+    wait_until("all terminals to be heard", || program.json(&format!("{ban} --dry-run"))["count"] == 27);
+    program.json(&ban);
+    let allowed = crate::support::muster(
+        &program.dir,
+        &[
+            "--context",
+            &program.context,
+            "scenario",
+            "allow",
+            &format!("source {SOURCE}"),
+            "--for",
+            "1h",
+            "--reason",
+            "shop",
+        ],
+    );
+    assert!(allowed.stderr.contains(&format!("muster source unban {SOURCE}")), "{}", allowed.stderr);
+    let unban = format!("source unban {SOURCE} --reason fine");
+    let (refused, done) = (sam.run(&unban), program.run(&unban));
+    assert!(refused.code == 4 && refused.stderr.contains("27 devices"), "{}", refused.stderr);
+    assert!(done.code == 0 && done.stderr.contains("27 terminals"), "{}", done.stderr);
+}

@@ -1,21 +1,24 @@
 //! Login by OpenID Connect, against a provider of this test that sends whatever ID token the test wants. A real provider is in
 //! the outside suite.
 
-use super::{authors, team};
+use super::{access, authors, team};
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use axum_server::tls_rustls::RustlsConfig;
+use control::api::confirmation::{Confirmation, Stop};
 use data_encoding::BASE64URL_NOPAD;
 use hmac::{Hmac, KeyInit, Mac};
+use nodes::api::shapes::Person;
+use nodes::config::Job;
 use parking_lot::Mutex;
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
-use reqwest::{StatusCode, Url};
+use reqwest::{Method, StatusCode, Url};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tests::team::{Answer, TeamConsole, Visitor, token_of};
+use tests::team::{Answer, SERVICE, TeamConsole, Visitor, token_of};
 
 const CLIENT_SECRET: &str = "a secret of the client, 32 bytes";
 
@@ -24,7 +27,10 @@ const CLIENT_SECRET: &str = "a secret of the client, 32 bytes";
 struct Prepared {
     challenge: String,
     id_token: String,
+    /// Null makes the request fail.
     user_info: Value,
+    keys: Value,
+    key_requests: usize,
 }
 
 struct Provider {
@@ -54,16 +60,23 @@ impl Provider {
             "response_types_supported": ["code"], "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": ["EdDSA", "HS256", "none"],
         });
-        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": BASE64URL_NOPAD.encode(key.public_key_raw()) }] });
-        let prepared = Arc::<Mutex<Prepared>>::default();
+        let prepared = Arc::new(Mutex::new(Prepared { keys: jwks(&key), ..Prepared::default() }));
+        let keys = async |State(next): State<Arc<Mutex<Prepared>>>| {
+            let mut next = next.lock();
+            next.key_requests += 1;
+            Json(next.keys.clone())
+        };
+        let user_info = async |State(next): State<Arc<Mutex<Prepared>>>| {
+            Some(next.lock().user_info.clone())
+                .filter(Value::is_object)
+                .map(Json)
+                .ok_or(StatusCode::BAD_GATEWAY)
+        };
         let app = Router::new()
             .route("/.well-known/openid-configuration", get(async move || Json(metadata)))
-            .route("/keys", get(async move || Json(keys)))
+            .route("/keys", get(keys))
             .route("/token", post(token))
-            .route(
-                "/user",
-                get(async |State(next): State<Arc<Mutex<Prepared>>>| Json(next.lock().user_info.clone())),
-            )
+            .route("/user", get(user_info))
             .with_state(prepared.clone());
         let tls = RustlsConfig::from_pem_file(console.dir.join("tls.pem"), console.dir.join("tls.key"))
             .await
@@ -105,6 +118,10 @@ impl Provider {
         let back = self.begin(browser, changes, signer).await;
         browser.get(&back).await.unwrap()
     }
+}
+
+fn jwks(key: &KeyPair) -> Value {
+    json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": BASE64URL_NOPAD.encode(key.public_key_raw()) }] })
 }
 
 fn signed(claims: &Value, signer: Signer<'_>) -> String {
@@ -160,7 +177,7 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
         (json!({ "nonce": "of an earlier login" }), own(), "is not valid"),
         (json!({ "nonce": null }), own(), "is not valid"),
         (json!({ "email_verified": false }), own(), "is verified"),
-        (json!({ "email_verified": null }), own(), "is verified"),
+        (json!({ "email_verified": null }), own(), "about somebody else"),
         (json!({ "email": "kim admin" }), own(), "without blanks"),
         (json!({ "email": "\u{212a}im@example.com" }), own(), "ASCII"),
         (json!({ "realm": { "roles": ["admin"] } }), own(), "has no job"),
@@ -180,9 +197,9 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
     assert!(browser.get("/changes").await.unwrap().text.contains("<bdi>kim@example.com</bdi>"));
 
     provider.prepared.lock().user_info =
-        json!({ "sub": "7", "email": "ada@example.com", "email_verified": true });
+        json!({ "sub": "9", "email": "ada@example.com", "email_verified": true });
     let mut admin = console.visitor().unwrap();
-    provider.log_in(&mut admin, json!({ "email": null, "realm": null }), own()).await;
+    provider.log_in(&mut admin, json!({ "sub": "9", "email": null, "realm": null }), own()).await;
     let revoke = |name| [("name", name), ("reason", "left"), ("do", "revoke")];
     browser.post("/logins", &revoke("ada@example.com")).await.unwrap();
     admin.post("/logins", &revoke("kim@example.com")).await.unwrap();
@@ -193,4 +210,157 @@ async fn only_a_fresh_id_token_of_the_provider_for_this_browser_logs_in_and_the_
     std::fs::write(console.dir.join("token"), token_of("ada")).unwrap();
     let refused = console.start(&provider.settings()).await.unwrap_err();
     assert!(format!("{refused:#}").contains("needs a context with the role console"), "{refused:#}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_ways_of_common_providers_are_understood() {
+    let (mut console, _cluster, _dir) = team("").await;
+    let provider = Provider::start(&console).await;
+    console.start(&provider.settings()).await.unwrap();
+    let (kim, ada) = ("kim@example.com", "ada@example.com");
+    let roles = json!({ "roles": ["desk"] });
+    for (case, changes, user_info, refusal) in [
+        (
+            "Okta",
+            json!({ "email_verified": null }),
+            json!({ "sub": "7", "email": kim, "email_verified": true }),
+            "",
+        ),
+        (
+            "another address",
+            json!({ "email_verified": null }),
+            json!({ "sub": "7", "email": ada, "email_verified": true }),
+            "is verified",
+        ),
+        (
+            "a verification alone",
+            json!({ "email": null }),
+            json!({ "sub": "7", "email": ada }),
+            "is verified",
+        ),
+        (
+            "Cognito",
+            json!({ "realm": null }),
+            json!({ "sub": "7", "email": kim, "email_verified": "true", "realm": roles }),
+            "",
+        ),
+        ("Cognito, federated", json!({ "email_verified": "true" }), Value::Null, ""),
+        (
+            "no overwriting",
+            json!({ "realm": null }),
+            json!({ "sub": "7", "email": ada, "email_verified": true }),
+            "has no job",
+        ),
+        ("Zitadel", json!({ "aud": ["muster", "project"], "azp": "muster" }), Value::Null, ""),
+        (
+            "another party",
+            json!({ "aud": ["muster", "project"], "azp": "project" }),
+            Value::Null,
+            "is not valid",
+        ),
+        ("no party", json!({ "aud": ["muster", "project"] }), Value::Null, "is not valid"),
+        (
+            "Entra",
+            json!({ "realm": null, "_claim_names": { "realm.roles": "src1" } }),
+            json!({ "sub": "7" }),
+            "group overage",
+        ),
+        ("listed, no user info", json!({ "sub": "9", "email": ada, "realm": null }), Value::Null, ""),
+        ("not listed, no user info", json!({ "realm": null }), Value::Null, "user info cannot be read"),
+    ] {
+        provider.prepared.lock().user_info = user_info;
+        let mut browser = console.visitor().unwrap();
+        let answer = provider.log_in(&mut browser, changes, Signer::Key(&provider.key)).await;
+        let is_logged_in = browser.is_logged_in().await.unwrap();
+        assert!(answer.text.contains(refusal) && is_logged_in == refusal.is_empty(), "{case}: {answer:?}");
+    }
+
+    // Dex signs with a new key at once.
+    let (new_key, mut browser) = (KeyPair::generate_for(&PKCS_ED25519).unwrap(), console.visitor().unwrap());
+    provider.prepared.lock().keys = jwks(&new_key);
+    provider.log_in(&mut browser, json!({}), Signer::Key(&new_key)).await;
+    assert!(browser.is_logged_in().await.unwrap());
+    let (requests, began) = (provider.prepared.lock().key_requests, std::time::Instant::now());
+    for _ in 0..5 {
+        provider.log_in(&mut console.visitor().unwrap(), json!({}), Signer::Key(&provider.key)).await;
+    }
+    assert!(provider.prepared.lock().key_requests - requests <= 2 + began.elapsed().as_secs() as usize / 5);
+
+    let mut request = browser.request(Method::GET, "/changes").build().unwrap();
+    let cookies =
+        [b"office=M\xfcnchen; city=M\xc3\xbcnchen; ", request.headers()["cookie"].as_bytes()].concat();
+    let with_others = browser.request(Method::GET, "/changes").headers({
+        request.headers_mut().insert("cookie", cookies.try_into().unwrap());
+        request.headers().clone()
+    });
+    assert_eq!(browser.send(with_others).await.unwrap().status, StatusCode::OK);
+
+    let mut tabs = console.visitor().unwrap();
+    let first = provider.begin(&mut tabs, json!({}), Signer::Key(&new_key)).await;
+    tabs.get("/login/provider").await.unwrap();
+    assert_eq!(tabs.get(&first).await.unwrap().status, StatusCode::SEE_OTHER);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_that_hangs_is_asked_for_each_login_at_once() {
+    let (mut console, _cluster, _dir) = team("").await;
+    let address = testbed::ports::free(1).unwrap()[0];
+    console
+        .start(&format!(
+            "[oidc]\nissuer = \"https://{address}\"\nclient_id = \"muster\"\npeople.kim = [\"admin\"]"
+        ))
+        .await
+        .unwrap();
+    let provider = tokio::net::TcpListener::bind(address).await.unwrap();
+    for _ in 0..3 {
+        let mut browser = console.visitor().unwrap();
+        tokio::spawn(async move { browser.get("/login/provider").await });
+    }
+    let mut first = provider.accept().await.unwrap().0;
+    let mut ignored = tokio::io::sink();
+    tokio::select! {
+        _ = tokio::io::copy(&mut first, &mut ignored) => panic!("the other logins waited until the first had timed out"),
+        _ = async { [provider.accept().await, provider.accept().await] } => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_stays_one_person_when_its_address_changes() {
+    let (mut console, cluster, dir) = team("").await;
+    let provider = Provider::start(&console).await;
+    console.start(&provider.settings().replace("[\"support\"]", "[\"operator\"]")).await.unwrap();
+    let burned = testbed::factory::burn(dir.path(), &cluster.public, 51, &|_| {}).await.unwrap();
+    testbed::cluster::sales::import(&cluster.nodes.api, &burned).await.unwrap();
+    let log_in_as = async |name: &str| {
+        let mut browser = console.visitor().unwrap();
+        let answer =
+            provider.log_in(&mut browser, json!({ "email": name }), Signer::Key(&provider.key)).await;
+        (browser, answer.text)
+    };
+    log_in_as("kim").await;
+    let devices: Vec<_> = burned.terminals.iter().map(|terminal| terminal.device).collect();
+    let rekey = json!({ "devices": devices, "order": { "kind": "rekey", "by": "kim", "reason": "all" } });
+    let as_person = |name| {
+        let service = cluster.nodes.api.with_token(token_of(SERVICE).into());
+        service.for_person(Person::new(name, [Job::Operator].into()).unwrap())
+    };
+    let (kim, renamed) = (as_person("kim"), as_person("kim@new.example"));
+    let (_, stop) = Confirmation::Covers(51).during(kim.post::<_, Value>("/v1/operations", &rekey)).await;
+    let Some(Stop::Waits(change)) = stop else { panic!("{stop:?}") };
+
+    let (mut browser, _) = log_in_as("kim@new.example").await;
+    let page = browser.get(&format!("/large-change/{}", change.id)).await.unwrap().text;
+    assert!(
+        page.contains("<bdi>kim</bdi>") && page.contains("\"reject\"") && !page.contains("\"confirm\""),
+        "{page}"
+    );
+    let (confirm, reason) = (format!("/v1/large-changes/{}/confirm", change.id), json!({ "reason": "seen" }));
+    let (confirmed, _) = Confirmation::Covers(51).during(renamed.post::<_, Value>(&confirm, &reason)).await;
+    assert!(format!("{:#}", confirmed.unwrap_err()).contains("only another person"));
+
+    for name in ["kim", "kim@new.example"] {
+        access(&cluster, &format!("revoke {name} --reason left"));
+        assert!(log_in_as("somebody@else.example").await.1.contains("was revoked"), "{name}");
+        access(&cluster, &format!("restore {name} --reason back"));
+    }
 }

@@ -1,0 +1,72 @@
+//! Compares a write with the events that wait for a second person: a repetition adds nothing, and a correction must not hide
+//! behind the request that it corrects.
+
+use crate::state::large_change::HOUR_MILLIS;
+use events::ids::DeviceId;
+use events::time::Timestamp;
+use events::vocabulary::Event;
+use std::collections::BTreeMap;
+
+/// In ascending order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Overlap {
+    Adds,
+    Repeats,
+    /// It does the same to something, on other terms.
+    Contradicts,
+}
+
+/// What an event says besides its subject.
+#[derive(Clone, Copy, Default)]
+struct Terms {
+    /// When it ends, and how long after the request; none for no end.
+    end: Option<(Timestamp, u64)>,
+    to: Option<DeviceId>,
+}
+
+/// Each list of events comes with the time at which it was requested.
+pub(crate) fn overlap(held: (&[Event], Timestamp), write: (&[Event], Timestamp)) -> Overlap {
+    let known: BTreeMap<_, _> = held.0.iter().map(|event| subject_and_terms(event, held.1)).collect();
+    let mut found = Overlap::Repeats;
+    for (subject, terms) in write.0.iter().map(|event| subject_and_terms(event, write.1)) {
+        match known.get(&subject) {
+            Some(known) if known.equal(terms) => {}
+            Some(_) => return Overlap::Contradicts,
+            None => found = Overlap::Adds,
+        }
+    }
+    found
+}
+
+impl Terms {
+    /// A command that is repeated has the same end, or the same duration.
+    fn equal(self, other: Terms) -> bool {
+        let is_same_end = match (self.end, other.end) {
+            (Some(one), Some(other)) => one.0 == other.0 || one.1.abs_diff(other.1) < HOUR_MILLIS / 60,
+            (one, other) => one.is_none() && other.is_none(),
+        };
+        is_same_end && self.to == other.to
+    }
+}
+
+fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms) {
+    let ending = |end: Timestamp| Terms { end: Some((end, end.millis_since(asked))), to: None };
+    let lasting = |end: Timestamp| if end == Timestamp::ZERO { Terms::default() } else { ending(end) };
+    let (subject, terms) = match event {
+        Event::LicenseCancelled(event) => (event.license.to_string(), ending(event.ends)),
+        Event::LicenseRenewed(event) => (event.license.to_string(), lasting(event.expires)),
+        Event::LicenseTransferred(event) => {
+            (event.license.to_string(), Terms { end: None, to: Some(event.to) })
+        }
+        Event::SourceBanned(event) => (event.source.to_string(), lasting(event.until)),
+        Event::OperationOrdered(event) => {
+            (format!("{} {}", event.device, event.kind), lasting(event.expires))
+        }
+        Event::ChallengeOrdered(event) => {
+            let factors: Vec<_> = event.factors.iter().map(|factor| factor.as_str()).collect();
+            (format!("{} {}", event.device, factors.join(" ")), lasting(event.expires))
+        }
+        other => return ((other.kind(), other.encode().unwrap_or_default()), Terms::default()),
+    };
+    ((event.kind(), subject.into_bytes()), terms)
+}
