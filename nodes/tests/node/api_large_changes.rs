@@ -164,12 +164,13 @@ async fn a_seller_cannot_reject_a_change_and_support_is_offered_only_what_it_may
         json!({ "devices": devices, "order": { "kind": "reinstate", "by": "kim", "reason": "found" } });
     let (_, held) = post(&served, &operator, ORDERS, Some(30), &reinstate).await;
     let path = format!("/v1/large-changes/{}", held["large_change"]["id"]);
-    for (token, actions) in [
-        (&support, json!(["reject"])),
-        (&operator, json!(["reject"])),
-        (&admin, json!(["confirm", "reject"])),
-    ] {
+    for (token, actions) in
+        [(&support, json!([])), (&operator, json!(["reject"])), (&admin, json!(["confirm", "reject"]))]
+    {
         let shown: Value = serde_json::from_str(&served.asked(token, &path).await.1).unwrap();
         assert_eq!(shown["actions"], actions, "{shown}");
     }
+    let (reject, reason) = (format!("{path}/reject"), json!({ "reason": "no" }));
+    assert_eq!(post(&served, &support, &reject, None, &reason).await.0, 403);
+    assert_eq!(post(&served, &operator, &reject, None, &reason).await.0, 200);
 }

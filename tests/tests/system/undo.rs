@@ -20,9 +20,9 @@ async fn what_automation_took_from_many_is_given_back_by_one_command_and_a_list_
     let taken = restricted();
     assert!(taken > 0);
 
-    // The findings are older than this moment, and the breaker holds steps for them.
-    let report = run(&["flag", "report", "--since", "999999999"]).stdout;
-    assert!(report.contains("found         clone") && report.contains("by the breaker"), "{report}");
+    // The findings are more than an hour old, and the restrictions are new.
+    let report = run(&["flag", "report", "--since", "30m"]).stdout;
+    assert!(report.contains(&format!("restrict in {taken} cases")), "{report}");
 
     let of_clones = ["--kind", "clone", "--since", "1h"];
     assert_eq!(count(&[&["case", "list"], &of_clones[..]].concat()), taken);
