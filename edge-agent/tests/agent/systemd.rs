@@ -57,7 +57,7 @@ fn the_unit_watches_the_agent_and_shuts_it_in() {
 
 #[test]
 fn user_and_folders_are_those_of_the_unit() {
-    assert!(text("muster-agent.sysusers.conf").contains("\nu muster - "));
+    assert!(text("muster-agent.sysusers.conf").contains("\nu muster 873 "));
     let tmpfiles = text("muster-agent.tmpfiles.conf");
     for line in ["d /var/lib/muster 0700 muster muster -", "d /run/muster 0755 muster muster -"] {
         assert!(tmpfiles.lines().any(|found| found == line), "{line}");

@@ -116,12 +116,17 @@ pub(super) async fn undo(
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let mut left: Vec<_> = state.read(|fold| fold.undo_of(id, &by, &reason).collect());
-    if left.is_empty() && change.standing != LargeChangeStanding::Undone {
-        return Err(Refused::declined(Decline::NothingToUndo));
-    }
-    stop_if_dry_run(&state, &Impact::none())?;
     let is_undone = change.standing == LargeChangeStanding::Undone;
     let left_alone = if is_undone { Vec::new() } else { state.read(|fold| fold.left_alone_by_undo(id)) };
+    if left.is_empty() && !is_undone {
+        let mut refused = Refused::declined(Decline::NothingToUndo);
+        if let Some(first) = left_alone.first() {
+            refused.0.what_to_do =
+                format!("undo later changes first. {} left alone, the first: {first}", left_alone.len());
+        }
+        return Err(refused);
+    }
+    stop_if_dry_run(&state, &Impact::none())?;
     let mut all = Vec::new();
     loop {
         let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));
@@ -179,7 +184,10 @@ async fn read_for(state: &ApiState, caller: &Caller, id: LogIndex) -> Result<Lar
     let change = read(state, id).await?;
     // The answer shows the change, so whoever may not read it can decide only their own.
     if change.author != caller.person(state).to_ascii_lowercase() {
-        caller.require(state, Right::Read)?;
+        caller.require(state, Right::Read).map_err(|mut refused| {
+            "ask its author, or somebody who may make such a change".clone_into(&mut refused.0.what_to_do);
+            refused
+        })?;
     }
     caller.require(state, right_for(&change))?;
     Ok(change)

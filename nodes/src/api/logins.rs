@@ -42,6 +42,16 @@ pub(super) async fn name_account(
                 .await?;
     }
     let first = state.read(|fold| fold.name_of_account(&account).map(ToOwned::to_owned));
+    // Approvals and revocations under a name that is not recorded for this account would miss it.
+    if let Some(first) =
+        first.as_ref().filter(|first| !state.read(|fold| fold.names_of_person(&name)).contains(first))
+    {
+        let why = format!(
+            "the account {first} is now called {name}, but that name belongs to another account, or this one has too many names"
+        );
+        let what_to_do = format!("change the name at the login provider back to {first}");
+        return Err(Refused::new(RefusalCode::Forbidden, why, what_to_do));
+    }
     Ok(Json(AccountName { name: first.unwrap_or(name) }))
 }
 

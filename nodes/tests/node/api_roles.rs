@@ -31,6 +31,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             Right::Provision
         }
         ("get", "/v1/me") => Right::Identify,
+        // And the role `console`, once the body is read.
+        ("post", "/v1/accounts") => Right::Identify,
         ("get", "/v1/audit" | "/v1/logins") => Right::Read,
         ("post", "/v1/logins/revoke" | "/v1/logins/restore") => Right::Administer,
         ("post", "/v1/devices/{id}/operations" | "/v1/cases/decide" | "/v1/sources/{id}/unban") => {
@@ -165,10 +167,28 @@ async fn every_operation_of_the_document_is_refused_to_every_role_without_its_ri
     assert!(asked >= 40, "{asked} operations");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_console_records_accounts() {
+    let served = served().await;
+    for role in AccessRole::ALL {
+        let token = if role == AccessRole::Admin { TOKEN.to_owned() } else { token_of(role) };
+        let request = served.http.post(format!("{}/v1/accounts", served.url)).bearer_auth(token);
+        let body = r#"{"account": "https://login.example 7", "name": "kim"}"#;
+        let status =
+            request.header("content-type", "application/json").body(body).send().await.unwrap().status();
+        assert_eq!(
+            status,
+            if role == AccessRole::Console { StatusCode::OK } else { StatusCode::FORBIDDEN },
+            "{role}"
+        );
+    }
+}
+
 /// A head that is listed and not looked at would let somebody believe in it.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_as_it_is() {
-    const REPEATED_AS_IT_IS: [&str; 8] = [
+    const REPEATED_AS_IT_IS: [&str; 9] = [
+        "/v1/accounts",
         "/v1/scenarios/check",
         "/v1/scenarios/back-test",
         "/v1/codes/find",

@@ -79,9 +79,8 @@ fn in_lines(change: &LargeChangeView) -> String {
     };
     let until = if change.standing == LargeChangeStanding::Undone { ", until it was undone" } else { "" };
     let mut lines = vec![format!("large change {id}, {standing}: {what}"), format!("{}{until}", impact.says)];
-    lines.extend(
-        change.impact_now.iter().map(|now| format!("this has changed since the request; now {}", now.says)),
-    );
+    lines.extend(change.impact_now.iter().map(|now| format!("if it is confirmed now: {}", now.says)));
+    lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
     lines.extend(change.steps.iter().map(|step| format!("  {step}")));
     lines.extend(warnings(impact).iter().map(|warning| format!("  {warning}")));
     if !impact.devices.is_empty() {

@@ -101,7 +101,7 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
         .chain(lines("repeated", &repeated));
     let read = format!("read {}{}", counted(boards.len(), "board"), notes.collect::<String>());
     let text = format!(
-        "{read}\n{} in {}{earlier}; {INDEX} names the devices. Send each board only its own record.\n\
+        "{} in {}{earlier}; {INDEX} names the devices. Send each board only its own record.\n{read}\n\
          Next: muster station export --dir {} --out …",
         counted(made, "new record"),
         out.display(),

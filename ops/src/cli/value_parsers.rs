@@ -25,7 +25,10 @@ pub(super) fn with_readers(command: Command, ids: &ShortIds) -> Command {
 
 fn with_reader(argument: Arg, ids: &ShortIds) -> Arg {
     // A variable that is empty, as under cron, counts as not set.
-    let is_empty = argument.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
+    let is_empty = argument
+        .get_env()
+        .and_then(std::env::var_os)
+        .is_some_and(|value| value.as_encoded_bytes().trim_ascii().is_empty());
     let argument = if is_empty { argument.env(None) } else { argument };
     let (of, ids) = (argument.get_value_parser().type_id(), ids.clone());
     macro_rules! ids {

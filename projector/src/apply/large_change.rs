@@ -83,6 +83,7 @@ impl LargeChange {
             confirmed: None,
             ended: None,
             may_grow: list.is_some(),
+            undo_entries: Vec::new(),
             list,
         }
     }
@@ -133,18 +134,31 @@ impl LargeChange {
             self.what = clip(&Vec::from_iter(all).join(", "));
         }
     }
-
-    /// A program's token cannot confirm for a person, who may well know that token.
-    pub(crate) fn may_be_confirmed_by(&self, name: &str, is_person: bool) -> bool {
-        self.author != name_key(name) && (is_person || !self.is_person)
-    }
 }
 
 impl WorkingState {
+    /// A program's token cannot confirm for a person, who may well know that token.
+    pub(crate) fn may_confirm(&self, change: &LargeChange, name: &str, is_person: bool) -> bool {
+        !self.names_of_caller(name, is_person).contains(&change.author) && (is_person || !change.is_person)
+    }
+
+    /// A change keeps the name that its author had at the time, which may have become an alias since.
+    fn names_of_caller(&self, name: &str, is_person: bool) -> Vec<String> {
+        let mut names = vec![name_key(name)];
+        if is_person {
+            names.extend(self.additions.accounts.names_of(name).iter().map(|name| name_key(name)));
+        }
+        names.sort();
+        names.dedup();
+        names
+    }
+
     /// A further part of a change that waits must wait too, however small it is.
     pub(crate) fn needs_second_person(&self, write: &WriteGuarded, list: Option<&str>, count: u32) -> bool {
         let changes = &self.additions.large_changes;
-        let is_too_much = |max| changes.hit_alone(&name_key(&write.author)).saturating_add(count) > max;
+        let names = self.names_of_caller(&write.author, write.is_person);
+        let is_too_much =
+            |max| names.iter().fold(count, |sum, name| sum.saturating_add(changes.hit_alone(name))) > max;
         let rest_waits = || changes.all.iter().any(|change| change.waits() && change.has_part(write, list));
         // A part of a list that takes nothing away waits with the others.
         let is_held = |max| count > 0 && is_too_much(max) || (count > 0 || list.is_some()) && rest_waits();
@@ -169,7 +183,8 @@ impl Step<'_> {
             self.state.additions.large_changes.tidy(self.now);
             return self.decline_rest(decline);
         }
-        if hits.count() > 0 {
+        // An undo names the parts of a list that took nothing away.
+        if hits.count() > 0 || self.guarded.list.is_some() {
             self.guarded.admitted = Some(Admitted::Alone(Box::new(self.new_change(write, hits))));
         }
         Outcome::Accepted
@@ -248,7 +263,7 @@ impl Step<'_> {
         let Some(change) = change.filter(|change| change.waits()) else {
             return self.decline_rest(Decline::DoesNotWait);
         };
-        if !change.may_be_confirmed_by(&event.confirmer, event.is_person) {
+        if !self.state.may_confirm(change, &event.confirmer, event.is_person) {
             return self.decline_rest(Decline::SamePerson);
         }
         if change.held.len() != self.guarded.events.len() {
@@ -281,8 +296,10 @@ impl Step<'_> {
     /// What was undone still counts toward its author's limit.
     pub(crate) fn large_change_undone(&mut self, event: &LargeChangeUndone) -> Outcome {
         let signature = self.signature(&event.by, &event.reason);
+        let entry = self.state.has_level(12).then_some(self.index);
         match self.state.additions.large_changes.get_mut(event.large_change) {
             Some(change) if change.standing == Done => {
+                change.undo_entries.extend(entry);
                 if event.is_complete {
                     (change.standing, change.ended) = (Undone, Some(signature));
                 }

@@ -110,6 +110,9 @@ pub(crate) struct LargeChange {
     /// Its list may get further parts, so it stays however small it is.
     #[serde(with = "Since::<12>")]
     pub may_grow: bool,
+    /// The entries of its undo.
+    #[serde(with = "Since::<12>")]
+    pub undo_entries: Vec<LogIndex>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,6 +170,11 @@ impl LargeChanges {
     pub(crate) fn get_mut(&mut self, id: LogIndex) -> Option<&mut LargeChange> {
         let at = self.position(id)?;
         self.all.get_mut(at)
+    }
+
+    /// The changes that were undone completely.
+    pub(crate) fn undone(&self) -> impl Iterator<Item = &LargeChange> {
+        self.all.iter().filter(|change| change.standing == LargeChangeStanding::Undone)
     }
 
     /// How many this author hit without a second person within the last hour.

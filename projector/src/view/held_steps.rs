@@ -1,10 +1,12 @@
-//! Says what the events of a change that waits will do, also those that take nothing away.
+//! Says what the events of a change that waits will do, also those that take nothing away, and what changed since the request.
 
 use crate::apply::projector::Projector;
 use crate::state::license::license_id;
+use crate::vocabulary::LicenseMove;
+use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::Event;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Further lines are only counted.
 const STEPS_MAX: usize = 50;
@@ -19,6 +21,49 @@ impl Projector {
         let more = counts.len().checked_sub(STEPS_MAX).filter(|more| *more > 0);
         let lines = counts.into_iter().take(STEPS_MAX).map(|(step, count)| format!("{count} × {step}"));
         lines.chain(more.map(|more| format!("and {more} other kinds of steps"))).collect()
+    }
+
+    /// A line for each license and device that was changed after the request at index `asked`.
+    pub(super) fn changed_since(&self, asked: LogIndex, author: &str, events: &[Event]) -> Vec<String> {
+        let of_event = |event: &Event| match event {
+            Event::LicenseSuspended(event) => self.license_changed(event.license, asked),
+            Event::LicenseResumed(event) => self.license_changed(event.license, asked),
+            Event::LicenseRenewed(event) => self.license_changed(event.license, asked),
+            Event::LicenseTransferred(event) => self.license_changed(event.license, asked),
+            Event::LicenseCancelled(event) => self.license_changed(event.license, asked),
+            Event::OperationOrdered(event) => self.device_ordered(event.device, asked),
+            _ => None,
+        };
+        let lines: BTreeSet<_> = events.iter().filter_map(of_event).collect();
+        let more = lines.len().checked_sub(STEPS_MAX).filter(|more| *more > 0);
+        let is_revoked =
+            self.names_of_person(author).iter().filter_map(|name| self.login(name)).any(|it| it.is_revoked);
+        let revoked = is_revoked.then(|| format!("the access of its author {author} was revoked"));
+        revoked
+            .into_iter()
+            .chain(lines.into_iter().take(STEPS_MAX))
+            .chain(more.map(|more| format!("and {more} more")))
+            .collect()
+    }
+
+    fn license_changed(&self, license: LicenseId, after: LogIndex) -> Option<String> {
+        let last = self.state.index.moves_of.get(&license)?.iter().next_back()?;
+        let last = self.state.moves.get(*last).filter(|last| last.index > after)?;
+        let what = match last.what {
+            LicenseMove::Transferred { .. } => "transferred",
+            LicenseMove::Renewed { .. } if last.cancelled_from.is_some() => "cancelled",
+            LicenseMove::Renewed { .. } => "renewed",
+            LicenseMove::Suspended => "suspended",
+            LicenseMove::Resumed => "resumed",
+            LicenseMove::Reissued { .. } => "reissued",
+        };
+        Some(format!("{license} was {what} by {}: {}", last.by, last.reason))
+    }
+
+    fn device_ordered(&self, device: DeviceId, after: LogIndex) -> Option<String> {
+        let last = self.state.index.operations_of.get(&device)?.iter().next_back()?;
+        let last = self.state.operations.get(*last).filter(|last| last.directive.id.index > after)?;
+        Some(format!("{device} got the order {}", last.directive.kind))
     }
 
     fn describe(&self, event: &Event) -> Vec<String> {

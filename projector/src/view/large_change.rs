@@ -44,6 +44,9 @@ pub struct LargeChangeView {
     /// While it waits: whom it would hit now, if that differs from `impact`. Only in the answer about one change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impact_now: Option<Impact>,
+    /// While it waits: what happened to its licenses, devices or author after the request. Only in the answer about one change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed_since: Vec<String>,
     /// What the caller may do with it: `confirm`, `reject`, `undo`. Nodes before 0.2.0 leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actions: Option<Vec<String>>,
@@ -100,6 +103,7 @@ impl Projector {
             impact: Impact { needs_second_person: change.waits(), ..impact },
             steps: Vec::new(),
             impact_now: None,
+            changed_since: Vec::new(),
             actions: None,
         })
     }
@@ -113,6 +117,7 @@ impl Projector {
         Some(LargeChangeView {
             steps: self.steps_of(&events),
             impact_now: has_changed.then_some(now),
+            changed_since: self.changed_since(id, &view.author, &events),
             ..view
         })
     }
@@ -171,7 +176,7 @@ impl Projector {
             .additions
             .large_changes
             .get(id)
-            .is_some_and(|change| change.may_be_confirmed_by(name, is_person))
+            .is_some_and(|change| self.state.may_confirm(change, name, is_person))
     }
 
     /// The large change that this entry applied.

@@ -60,13 +60,19 @@ impl Projector {
         let moves = moves.filter(|done| undo.license_move(done).is_none()).filter_map(|done| {
             let (license, now) = (done.license, self.license(&done.license)?);
             let end =
-                |end| if end == Timestamp::ZERO { "no end".to_owned() } else { format!("the end {end}") };
+                |end: Timestamp| if end == Timestamp::ZERO { "never".to_owned() } else { end.to_string() };
             match (&done.what, done.cancelled_from) {
                 (LicenseMove::Renewed { .. }, Some(before)) if before != now.expires => Some(format!(
-                    "{license} was changed again, or is over: it has {}, and had {} before the change",
+                    "{license} was changed again or has expired. Its expiry is {}; before the change it was {}",
                     end(now.expires),
                     end(before)
                 )),
+                (LicenseMove::Renewed { expires }, None) if *expires == now.expires => {
+                    Some(format!("{license} stays renewed, since an undo takes nothing away"))
+                }
+                (LicenseMove::Resumed, _) if now.state == LicenseState::Active => {
+                    Some(format!("{license} stays resumed, since an undo takes nothing away"))
+                }
                 (LicenseMove::Suspended, _) if now.state != LicenseState::Active => {
                     Some(format!("{license} was suspended again, or has ended"))
                 }
@@ -124,6 +130,14 @@ impl<'a> Undo<'a> {
         bans.chain(rollouts)
     }
 
+    /// Whether a step of this entry belongs to an undo, or was taken back by one. Neither counts as a later change.
+    fn is_undone(self, index: LogIndex, is_reversible: bool) -> bool {
+        self.fold.state.additions.large_changes.undone().any(|change| {
+            change.undo_entries.contains(&index)
+                || is_reversible && change.entries.binary_search(&index).is_ok()
+        })
+    }
+
     /// A list may name a device twice.
     fn has_later_order_in(self, change: &LargeChange, order: &Order) -> bool {
         let last = self.orders(&order.device, &[OperationKind::Restrict, OperationKind::Revoke]).next();
@@ -145,8 +159,26 @@ impl<'a> Undo<'a> {
         let slot = state.slot_of(&device)?;
         match order.directive.kind {
             OperationKind::Restrict | OperationKind::Revoke => {
-                let mut orders = self.orders(&device, &[OperationKind::Restrict, OperationKind::Revoke]);
-                orders.next().filter(|last| last.directive.id == order.directive.id && self.lasts(last))?;
+                let all = state
+                    .index
+                    .operations_of
+                    .get(&device)?
+                    .iter()
+                    .rev()
+                    .filter_map(|at| state.operations.get(*at));
+                let mut orders = all.filter(|it| {
+                    matches!(
+                        it.directive.kind,
+                        OperationKind::Restrict | OperationKind::Revoke | OperationKind::Reinstate
+                    )
+                });
+                let is_reverted = |later: &Order| {
+                    self.is_undone(later.directive.id.index, later.directive.kind != OperationKind::Reinstate)
+                };
+                let last = orders.find(|it| it.directive.id == order.directive.id || !is_reverted(it))?;
+                if last.directive.id != order.directive.id || !self.lasts(last) {
+                    return None;
+                }
                 let earlier = orders.next().filter(|it| it.directive.kind == OperationKind::Restrict);
                 Some(self.reinstate(device, earlier.filter(|earlier| self.lasts(earlier))))
             }
@@ -193,7 +225,13 @@ impl<'a> Undo<'a> {
         let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
         let now = state.licenses.get(state.license_by_id(&license)?)?;
         let moves = state.index.moves_of.get(&license)?.iter().rev().filter_map(|at| state.moves.get(*at));
-        let mut later = moves.take_while(|later| later.index > done.index);
+        let is_reverted = |later: &LicenseChange| {
+            let is_renewal =
+                matches!(later.what, LicenseMove::Renewed { .. }) && later.cancelled_from.is_none();
+            self.is_undone(later.index, !is_renewal)
+        };
+        let mut later =
+            moves.take_while(|later| later.index > done.index).filter(|later| !is_reverted(later));
         if later.any(|later| std::mem::discriminant(&later.what) == std::mem::discriminant(&done.what)) {
             return None;
         }

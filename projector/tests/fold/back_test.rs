@@ -388,5 +388,5 @@ fn a_scenario_can_count_what_happens_at_night_only() {
         assert!(tried.passed, "{after}: {}", tried.why);
     }
     let never = ScenarioSet::read(&rule.replace("[22, 23, 0, 1, 2, 3]", "24")).unwrap_err();
-    assert!(never.what.contains("counts nothing"), "{never}");
+    assert!(never.what.contains("`hour` is 0 to 23"), "{never}");
 }

@@ -80,8 +80,14 @@ fn the_second_person_sees_every_step_the_order_and_what_has_changed() {
         "1 × void a code or end its license, of the order order-7",
     ];
     assert_eq!((shown.steps, shown.impact_now), (steps.map(String::from).to_vec(), None));
+    assert_eq!(shown.changed_since, [""; 0]);
     world.accept(suspension(1));
     assert_eq!(world.fold.large_change_in_detail(id).unwrap().impact_now.unwrap().count, 11);
+    world.accept(renewal(2, Timestamp::ZERO));
+    world.accept(LoginRevoked { name: "kim".into(), by: "ali".into(), reason: "left".into() });
+    let since = world.fold.large_change_in_detail(id).unwrap().changed_since;
+    assert!(since.contains(&format!("{} was renewed by kim: paid", license(2))), "{since:?}");
+    assert_eq!((since.len(), since[0].as_str()), (3, "the access of its author kim was revoked"));
     assert_eq!(confirm(&mut world, id, "ali"), Outcome::Accepted);
     assert_eq!(world.fold.license(&license(12)).unwrap().expires, Timestamp::ZERO);
 }
@@ -97,6 +103,57 @@ fn an_undo_names_the_license_that_it_leaves_alone_with_its_former_end() {
     world.accept(renewal(6, world.now().plus_millis(DAY)));
     let [left] = &world.fold.left_alone_by_undo(change.id)[..] else { panic!("one was renewed") };
     assert!(left.contains(&license(6).to_string()) && left.contains(&end.to_string()), "{left}");
+}
+
+#[test]
+fn an_undo_names_the_renewals_of_a_list() {
+    let mut world = World::new();
+    fleet(&mut world, 7);
+    make_part(&mut world, "a", &[renewal(7, Timestamp::ZERO)]);
+    make_part(&mut world, "a", &(1..=6).map(suspension).collect::<Vec<_>>());
+    let left = world.fold.left_alone_by_undo(latest(&world).id);
+    assert_eq!(left, [format!("{} stays renewed, since an undo takes nothing away", license(7))]);
+}
+
+#[test]
+fn an_account_cannot_confirm_what_was_requested_under_a_name_that_it_took_later() {
+    let mut world = World::new();
+    fleet(&mut world, 12);
+    world.accept(AccountNamed { account: "1".into(), name: "lee".into() });
+    assert_eq!(ask(&mut world, "kim", "unpaid", &(1..=12).map(suspension).collect::<Vec<_>>()), WAITS);
+    world.accept(AccountNamed { account: "1".into(), name: "kim".into() });
+    let id = latest(&world).id;
+    assert_eq!(confirm(&mut world, id, "lee"), Outcome::Declined(Decline::SamePerson));
+}
+
+#[test]
+fn two_changes_of_the_same_devices_are_undone_latest_first() {
+    for kinds in (0..6).flat_map(|first| (0..6).map(move |second| [first, second])) {
+        let mut world = World::new();
+        let terminals = fleet(&mut world, 6);
+        let mut made = Vec::new();
+        for (kind, list) in kinds.into_iter().zip(["a", "b"]) {
+            let before = state(&world, &terminals);
+            let events: Vec<_> = (1..).zip(&terminals).flat_map(|unit| step(&world, unit, kind)).collect();
+            make_part(&mut world, list, &events);
+            if state(&world, &terminals) != before {
+                made.push((latest(&world).id, before));
+            }
+        }
+        for (id, before) in made.into_iter().rev() {
+            undo(&mut world, id);
+            assert_eq!(state(&world, &terminals), before, "{kinds:?}");
+        }
+    }
+}
+
+/// What an undo restores, for each terminal.
+fn state(world: &World, terminals: &[Terminal]) -> Vec<String> {
+    let of = |(unit, terminal): (u32, &Terminal)| {
+        let it = world.fold.license(&license(unit)).unwrap();
+        format!("{:?}", (world.legitimacy(terminal.id), it.state, it.expires, it.cancellation.is_some()))
+    };
+    (1..).zip(terminals).map(of).collect()
 }
 
 /// One of the things that can be undone, or nothing.
@@ -132,13 +189,7 @@ proptest! {
             }
         }
         world.wait(HOUR);
-        let state = |world: &World| -> Vec<_> {
-            let of = |(unit, terminal): (u32, &Terminal)| {
-                let it = world.fold.license(&license(unit)).unwrap();
-                (world.legitimacy(terminal.id), it.state, it.expires, it.cancellation.is_some())
-            };
-            units().map(|(unit, _)| of(unit)).collect()
-        };
+        let state = |world: &World| state(world, &terminals);
         let before = state(&world);
         let kind = |own: u8| if is_mixed { own } else { devices[0].1 };
         let events: Vec<_> = units().flat_map(|(unit, (_, own))| step(&world, unit, kind(*own))).collect();

@@ -95,6 +95,8 @@ pub enum Doubt {
     Shortened,
     #[error("it has capitals, and others have small letters")]
     Capitals,
+    #[error("the column counts the rows (1, 2, …); --column names another one")]
+    RowNumbers,
 }
 
 /// The boards of a list, each once. `columns` names columns that have other names than their components. With `raw` every
@@ -108,6 +110,9 @@ pub fn read_boards(
     let kinds: Vec<_> = policy.slots().collect();
     if let Some((other, _)) = columns.iter().find(|(kind, _)| !kinds.contains(kind)) {
         return Err(BoardListError::NotOfLot(*other));
+    }
+    if text.trim().is_empty() {
+        return Err(BoardListError::Empty);
     }
     let mut list = BoardList::default();
     let rows = rows(text, &kinds, columns, &mut list)?;
@@ -247,17 +252,17 @@ fn tidy(kind: ComponentKind, cell: &str) -> String {
 
 /// The place of the first doubtful value of a column. An empty one is refused later.
 fn first_doubt(kind: ComponentKind, column: &[String]) -> Option<(usize, Doubt)> {
+    if column.len() > 1 && column.iter().zip(1..).all(|(value, row): (_, usize)| *value == row.to_string()) {
+        return Some((0, Doubt::RowNumbers));
+    }
     let is_decimal = |value: &str| value.bytes().all(|byte| byte.is_ascii_digit());
     let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || b"-_:./".contains(&byte);
     // A spreadsheet leaves values with a letter alone, so they show how long all should be.
     let mut kept =
         column.iter().filter(|value| !is_decimal(value) || value.starts_with('0')).map(String::len);
     let length = kept.next().filter(|first| kept.all(|other| other == *first));
-    // If there are none, the longest numbers do, provided that most are that long.
-    let longest = column.iter().map(String::len).max().filter(|longest| {
-        *longest >= FIXED_DIGITS_MIN
-            && 2 * column.iter().filter(|value| value.len() == *longest).count() > column.len()
-    });
+    // If there are none, the longest number does.
+    let longest = column.iter().map(String::len).max().filter(|longest| *longest >= FIXED_DIGITS_MIN);
     let length = length.or(longest.filter(|_| column.iter().all(|value| is_decimal(value))));
     let is_hexadecimal = column.iter().flat_map(|value| value.bytes()).all(|byte| byte.is_ascii_hexdigit());
     let has_small = is_hexadecimal && column.iter().any(|value| value.contains(char::is_lowercase));
@@ -350,7 +355,8 @@ mod tests {
         assert!(names(&all_end_in_zero, &serial_only()).is_err());
         assert_eq!(names("8901260123456710\n8901260123456711\n", &serial_only()).unwrap().len(), 2);
         let shortened = BoardListError::Doubtful { line: 2, kind: SocSerial, why: Doubt::Shortened };
-        assert_eq!(names("1234567020\n34567021\n1234567022\n", &serial_only()), Err(shortened));
+        assert_eq!(names("1234567020\n34567021\n1234567022\n", &serial_only()), Err(shortened.clone()));
+        assert_eq!(names("1234567020\n34567021\n34567022\n", &serial_only()), Err(shortened));
     }
 
     #[test]
@@ -368,6 +374,9 @@ mod tests {
     fn a_column_is_never_guessed() {
         let two = names("S/N,Serial #\n1,4f3c\n", &serial_only());
         assert!(matches!(two, Err(BoardListError::SeveralColumns(..))), "{two:?}");
+        let counter = BoardListError::Doubtful { line: 2, kind: SocSerial, why: Doubt::RowNumbers };
+        assert_eq!(names("S/N,Unit code\n1,4f3c\n2,4f3d\n", &serial_only()), Err(counter));
+        assert_eq!(names("\n", &with_mac()), Err(BoardListError::Empty));
         let text = "Box,Chip\n17,4f3c\n";
         assert_eq!(names(text, &serial_only()), Err(BoardListError::NoColumn(SocSerial)));
         let named = read_boards(text, &serial_only(), &[(SocSerial, "chip".to_owned())], false);

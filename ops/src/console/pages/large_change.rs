@@ -78,7 +78,8 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
             div.title { h1 { "Large change " (change.id) ": " (change.what) } (standing(change)) }
             section.panel {
                 h2 { (says(change)) }
-                @if let Some(now) = &change.impact_now { p { strong { "This has changed since the request. Now " (now.says) "." } } }
+                @if let Some(now) = &change.impact_now { p { strong { "If it is confirmed now: " (now.says) "." } } }
+                @for what in &change.changed_since { p { strong { "Since the request: " } (what) } }
                 @if !change.steps.is_empty() { ul { @for step in &change.steps { li { (step) } } } }
                 (warning_list(impact))
                 dl {

@@ -57,8 +57,11 @@ impl Claims {
             .filter(|(listed, _)| listed.eq_ignore_ascii_case(name))
             .map(|(_, jobs)| jobs);
         let jobs: BTreeSet<_> = of_groups.chain(listed).flatten().copied().collect();
-        let has_overage =
-            self.signed.get("_claim_names").is_some_and(|names| names.get(config.groups_claim()).is_some());
+        let has_overage = self.signed.contains_key("hasgroups")
+            || self
+                .signed
+                .get("_claim_names")
+                .is_some_and(|names| names.get(config.groups_claim()).is_some());
         ensure!(
             !(jobs.is_empty() && has_overage),
             "you are in too many groups for the provider to list them in an ID token (group overage). An admin can let it send \

@@ -172,7 +172,10 @@ impl Life {
             self.cluster.until_gaps_are_filled(node).await;
         }
         let mut heartbeats = self.cluster.staged.stage.crowd.stop().await.unwrap();
-        heartbeats.retain(|heartbeat| !self.rolled_back.as_ref().unwrap().contains(&heartbeat.at));
+        // The restore blocks the fleet's runtime, so a verdict from before it may be verified after it.
+        let lost = self.rolled_back.clone().unwrap();
+        heartbeats
+            .retain(|heartbeat| heartbeat.at < lost.start || heartbeat.at >= lost.end + heartbeat.after);
         let stage = &self.cluster.staged.stage;
         let evidence = evidence::gather(&stage.cluster).await.unwrap();
         let names: BTreeSet<_> = heartbeats.iter().map(|heartbeat| heartbeat.name).collect();

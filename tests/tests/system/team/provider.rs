@@ -265,6 +265,12 @@ async fn the_ways_of_common_providers_are_understood() {
             json!({ "sub": "7" }),
             "group overage",
         ),
+        (
+            "Entra, short form",
+            json!({ "realm": null, "hasgroups": true }),
+            json!({ "sub": "7" }),
+            "group overage",
+        ),
         ("listed, no user info", json!({ "sub": "9", "email": ada, "realm": null }), Value::Null, ""),
         ("not listed, no user info", json!({ "realm": null }), Value::Null, "user info cannot be read"),
     ] {
@@ -363,4 +369,8 @@ async fn an_account_stays_one_person_when_its_address_changes() {
         assert!(log_in_as("somebody@else.example").await.1.contains("was revoked"), "{name}");
         access(&cluster, &format!("restore {name} --reason back"));
     }
+    for number in 3..=8 {
+        assert!(!log_in_as(&format!("kim-{number}")).await.1.contains("too many names"));
+    }
+    assert!(log_in_as("kim-9").await.1.contains("too many names"));
 }
