@@ -124,6 +124,35 @@ fn an_example_hook_fails_with_its_installer_and_not_because_a_restart_cannot_be_
     }
 }
 
+#[test]
+fn the_mender_example_of_the_docs_commits_only_after_the_reboot() {
+    use std::os::unix::fs::PermissionsExt;
+    let (folder, docs) = (tempfile::tempdir().unwrap(), include_str!("../../../docs/software-update.md"));
+    let (stub, run_folder) = (folder.path().join("mender-update"), folder.path().to_str().unwrap());
+    std::fs::write(&stub, "#!/bin/sh\necho \"$1\"\nexit \"$STATUS\"\n").unwrap();
+    std::fs::set_permissions(&stub, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let run = |key: &str, status: &str| {
+        let line = docs.lines().find(|line| line.starts_with(key) && line.contains("mender-update")).unwrap();
+        let table: toml::Table = line.parse().unwrap();
+        let script = table[key][2].as_str().unwrap().replace("/run/muster", run_folder);
+        let mut command = Command::new("/bin/sh");
+        command
+            .args(["-c", &script])
+            .env("PATH", format!("{run_folder}:/usr/bin:/bin"))
+            .env("STATUS", status);
+        let output = command.output().unwrap();
+        (output.status.success(), String::from_utf8(output.stdout).unwrap())
+    };
+    let restart = folder.path().join("restart-wanted");
+    assert!(!run("mender", "1").0 && !restart.exists());
+    assert!(run("mender", "0").0 && restart.exists());
+    assert_eq!(run("full", "0"), (true, String::new()));
+    // A reboot empties /run.
+    std::fs::remove_file(folder.path().join("mender-installed")).unwrap();
+    assert_eq!(run("full", "0"), (true, "commit\n".to_owned()));
+    assert!(run("full", "2").0 && !run("full", "1").0);
+}
+
 /// RAUC makes the bundle root's and keeps what the group may.
 #[test]
 fn the_agent_can_read_a_bundle_that_rauc_took_once_more() {

@@ -209,6 +209,10 @@ async fn held(stage: &Stage) -> DeviceId {
 async fn a_step_that_the_breaker_holds_is_shown_among_the_cases_and_released_without_script() {
     let staged = tests::staged(10).await;
     let device = held(&staged.stage).await;
+    // A report has it however old its finding is.
+    let since = control::offline::Moment::END;
+    let report = control::views::report::read(&staged.stage.cluster.api, since).await.unwrap();
+    assert!(report.found.iter().any(|found| found.held > 0), "{:?}", report.found);
     let address = console_of(&staged.stage).await;
     let origin = address.split("/enter").next().unwrap();
     let mut browser = Browser::open();
