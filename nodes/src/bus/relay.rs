@@ -204,7 +204,7 @@ async fn dial_without_limit(server: &ServerAddr, trust: &Trust) -> io::Result<Di
     secure(server, trust, stream, greeting).await
 }
 
-/// A server at `max_connections` greets as usual, and then refuses in plain text, also if it requires TLS.
+/// A server at `max_connections` greets as usual, and then refuses in plain text, even if it requires TLS.
 async fn dial_for_probe(server: &ServerAddr, trust: &Trust) -> io::Result<Dialled> {
     let (mut stream, mut greeting) = any_address((server.host(), server.port()), greeted).await?;
     let _ = timeout(REFUSAL_WITHIN, stream.read_buf(&mut greeting)).await;

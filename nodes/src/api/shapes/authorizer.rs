@@ -63,7 +63,7 @@ pub struct AuthorizationPage {
     pub plans: Vec<AuthorizedPlan>,
     /// A device that was never listed has no license.
     pub devices: Vec<DeviceAuthorization>,
-    /// Periods whose changes a restore has lost. A license token from such a period is valid until it expires, also if the
+    /// Periods whose changes a restore has lost. A license token from such a period is valid until it expires, even if the
     /// cluster no longer knows its license or its renewal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_periods: Vec<LostPeriod>,

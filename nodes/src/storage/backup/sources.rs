@@ -66,7 +66,7 @@ impl HistorySource {
         moved.unwrap_or_else(|| self.clone())
     }
 
-    /// Compares folders by their real paths, also if the last part no longer exists.
+    /// Compares folders by their real paths, even if the last part no longer exists.
     fn was_at(&self, other: &Path) -> bool {
         let real = |path: &Path| Some(folder_of(path).canonicalize().ok()?.join(path.file_name()?));
         real(&self.path).is_some_and(|own| Some(own) == real(other))
