@@ -25,7 +25,7 @@ pub const DAY_MILLIS: u64 = 86_400_000;
 /// The last moment that RFC 3339 can express.
 const LAST_MILLIS: u64 = 253_402_300_799_999;
 /// An end further away than this is probably a typing mistake, and gets a warning.
-const PLAUSIBLE_YEARS: u64 = 100;
+const PLAUSIBLE_YEARS: u64 = 25;
 
 /// Wall-clock time.
 pub fn now() -> Timestamp {
@@ -46,6 +46,8 @@ pub enum TimeRole {
     Until,
     /// The end of something in the future: a day means its end, and a span is after now.
     End,
+    /// The beginning of something in the future: a day means its beginning, and a span is after now.
+    Start,
 }
 
 /// How long it is from `now` until `end`, for people: `2h 10m from now`. None if it has passed.
@@ -140,7 +142,7 @@ pub fn day(text: &str, now: Timestamp) -> Result<(Timestamp, Timestamp), TimeErr
 /// The first or last moment of a day.
 fn whole_day(begin: u64, role: TimeRole) -> Timestamp {
     Timestamp::from_millis(match role {
-        TimeRole::Since => begin,
+        TimeRole::Since | TimeRole::Start => begin,
         TimeRole::Until => begin + DAY_MILLIS - 1,
         // Certificates and licenses end at a whole second.
         TimeRole::End => begin + DAY_MILLIS - 1_000,
@@ -154,20 +156,20 @@ fn relative(text: &str, now: Timestamp, role: TimeRole) -> Result<Option<Timesta
         .strip_prefix('+')
         .or_else(|| text.strip_prefix("in "))
         .or_else(|| text.strip_suffix(" from now"));
+    let is_future = matches!(role, TimeRole::End | TimeRole::Start);
     let (words, is_ahead) = match (ago, ahead) {
         (Some(words), _) => (words, false),
         (None, Some(words)) => (words, true),
-        (None, None) => (text, role == TimeRole::End),
+        (None, None) => (text, is_future),
     };
-    let span =
-        match if role == TimeRole::End && is_ahead { span::read_term(words) } else { span::read(words) } {
-            Ok(span) => span,
-            // `20261122 1434Z` looks like two numbers with one unit.
-            Err(ambiguous @ SpanError::Ambiguous { .. }) if calendar::read(text).is_none() => {
-                return Err(ambiguous);
-            }
-            Err(_) => return Ok(None),
-        };
+    let span = match if is_future && is_ahead { span::read_term(words) } else { span::read(words) } {
+        Ok(span) => span,
+        // `20261122 1434Z` looks like two numbers with one unit.
+        Err(ambiguous @ SpanError::Ambiguous { .. }) if calendar::read(text).is_none() => {
+            return Err(ambiguous);
+        }
+        Err(_) => return Ok(None),
+    };
     let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let moved =
         if is_ahead { now.as_millis().checked_add(millis) } else { now.as_millis().checked_sub(millis) };
@@ -189,25 +191,40 @@ fn calendar(text: &str, role: TimeRole) -> Option<Timestamp> {
 
 /// The end of something in the future, from `--until`.
 pub fn end(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
-    match time(text, now, TimeRole::End)? {
+    future(time(text, now, TimeRole::End)?, now, far_off)
+}
+
+/// The beginning of something in the future, such as the service after a pause.
+pub fn start(text: &str, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
+    future(time(text, now, TimeRole::Start)?, now, far_off)
+}
+
+fn future(time: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
+    match time {
         end if end <= now => Err(TimeError::Passed(end)),
         end => plausible(end, now, far_off),
     }
 }
 
-/// Refuses an end after the year 9999. Warns of one that is a hundred years away or more, unless `far_off` confirms it.
+/// Refuses an end after the year 9999. Warns of one that is 25 years away or more, unless `far_off` confirms it.
 pub fn plausible(end: Timestamp, now: Timestamp, far_off: bool) -> Result<Timestamp, TimeError> {
     if end.as_millis() > LAST_MILLIS {
         return Err(TimeError::OutOfRange);
     }
-    let years = end.millis_since(now) / (365 * DAY_MILLIS + DAY_MILLIS / 4);
-    if years >= PLAUSIBLE_YEARS && !far_off {
+    if let Some(warning) = far_off_warning(end, now).filter(|_| !far_off) {
         // A command may check one end several times.
         static WARNED: std::sync::Once = std::sync::Once::new();
-        let day = &end.to_string()[..10];
-        WARNED.call_once(|| say(&format!("muster: warning: this ends on {day}, {years} years from now")));
+        WARNED.call_once(|| say(&format!("muster: warning: {warning}")));
     }
     Ok(end)
+}
+
+/// Says so if an end is so far away that its year may be a typing mistake.
+#[must_use]
+pub fn far_off_warning(end: Timestamp, now: Timestamp) -> Option<String> {
+    let (years, text) = (end.millis_since(now) / (365 * DAY_MILLIS + DAY_MILLIS / 4), end.to_string());
+    (years >= PLAUSIBLE_YEARS)
+        .then(|| format!("this ends on {}, {years} years from now", text.get(..10).unwrap_or(&text)))
 }
 
 /// A span in seconds: a number in `unit`, or a span with its own units, such as `90s`, `2h` or `3d`.

@@ -6,6 +6,7 @@
 //!                  identity/   who a device is: OTP record, fingerprint, device key
 //!                  envelope/   how it speaks: ticket, activation, resume, heartbeat, verdict
 //!                  license/    what it paid for: activation codes, license tokens
+//!                  service.rs  why a device may not play, and what its customer can do
 //!                  update/     what is offered: signed updates
 //!                  vocabulary/ what happened: one file per family of events
 //!                  batch.rs    what one raft entry carries
@@ -37,6 +38,7 @@ mod reader;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod secret;
+pub mod service;
 pub mod span;
 pub mod spread;
 pub mod text;

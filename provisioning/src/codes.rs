@@ -33,6 +33,17 @@ pub struct IssuedCodes {
     pub batch: CodeBatchId,
     pub sold: SaleTerms,
     pub codes: Vec<ActivationCode>,
+    /// None for activation codes.
+    pub top_up: Option<TopUpKind>,
+}
+
+/// Which licenses a top-up code extends. Only files of top-up codes have the column `kind` for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum TopUpKind {
+    #[serde(rename = "top_up")]
+    AnyPlan,
+    #[serde(rename = "same_plan_top_up")]
+    SamePlan,
 }
 
 /// What each code of an issue grants, and who sells it.
@@ -98,6 +109,8 @@ pub enum RowError {
     NoReason,
     #[error("`{0}` is a whole number of seconds")]
     Seconds(&'static str),
+    #[error("`kind` is top_up, same_plan_top_up, or empty")]
+    Kind,
 }
 
 /// The file of an older version lacks columns that the cluster needs.
@@ -122,6 +135,8 @@ struct CodeRow {
     term_seconds: u64,
     lease_seconds: u32,
     reseller: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<TopUpKind>,
 }
 
 impl SaleTerms {
@@ -200,7 +215,7 @@ impl IssuedCodes {
         let mut batch = [0; CodeBatchId::BYTES];
         rng.fill_bytes(&mut batch);
         let codes = (0..count).map(|_| ActivationCode::generate(rng)).collect();
-        IssuedCodes { batch: CodeBatchId::from_bytes(batch), sold, codes }
+        IssuedCodes { batch: CodeBatchId::from_bytes(batch), sold, codes, top_up: None }
     }
 
     /// Writes one line per code, with what it grants, into a new file of mode 0600.
@@ -223,6 +238,7 @@ impl IssuedCodes {
                 term_seconds: plan.term_seconds,
                 lease_seconds: plan.lease_seconds,
                 reseller: table::shown(reseller).into_owned(),
+                kind: self.top_up,
             };
             writer.serialize(row).map_err(|error| unwritten(error.to_string()))?;
         }
@@ -237,12 +253,23 @@ impl IssuedCodes {
     pub fn read_csv(path: &Path) -> Result<Self, CodesError> {
         let mut issued: Option<IssuedCodes> = None;
         let mut seen = UniqueCodeReader::default();
-        for_each_row(path, &COLUMNS, |row| {
+        let has_kind = table::has_column(&files::read_secret_text(path)?, "kind");
+        for_each_row(path, &[&COLUMNS[..], &["kind"][..has_kind.into()]].concat(), |row| {
+            let top_up = match has_kind.then(|| row.cell(COLUMNS.len()).to_ascii_lowercase()).as_deref() {
+                None | Some("") => None,
+                Some("top_up") => Some(TopUpKind::AnyPlan),
+                Some("same_plan_top_up") => Some(TopUpKind::SamePlan),
+                Some(_) => return Err(RowError::Kind),
+            };
             let (batch, sold) = (row.cell(1).parse()?, sold_in(row)?);
             let code = seen.read(row.cell(0))?;
-            let known =
-                issued.get_or_insert_with(|| IssuedCodes { batch, sold: sold.clone(), codes: vec![] });
-            if known.batch != batch || known.sold != sold {
+            let known = issued.get_or_insert_with(|| IssuedCodes {
+                batch,
+                sold: sold.clone(),
+                codes: vec![],
+                top_up,
+            });
+            if known.batch != batch || known.sold != sold || known.top_up != top_up {
                 return Err(RowError::OtherIssue);
             }
             known.codes.push(code);
@@ -305,178 +332,4 @@ fn for_each_row(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use getrandom::SysRng;
-    use rand_core::UnwrapErr;
-    use std::fs;
-    use std::os::unix::fs::PermissionsExt;
-
-    fn sold(plan: &str) -> SaleTerms {
-        let entitlements = vec!["tv".to_owned(), "recorder with 2 tuners".to_owned()];
-        let plan =
-            Plan { name: plan.to_owned(), entitlements, term_seconds: 30 * 86_400, lease_seconds: 3_600 };
-        SaleTerms { plan, reseller: "corner shop".to_owned() }
-    }
-
-    fn try_issue(sold: SaleTerms) -> Result<IssuedCodes, CodesError> {
-        IssuedCodes::issue(sold, 1, &mut UnwrapErr(SysRng))
-    }
-
-    fn issued(count: usize) -> IssuedCodes {
-        IssuedCodes::issue(sold("premium"), count, &mut UnwrapErr(SysRng)).unwrap()
-    }
-
-    const HEAD: &str = "code,batch,plan,entitlements,term_seconds,lease_seconds,reseller\n";
-
-    fn secret_file(path: &Path, text: &str) {
-        files::create_secret(path, text.as_bytes()).unwrap();
-    }
-
-    #[test]
-    fn codes_and_what_they_grant_survive_their_file_which_is_closed_to_others() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("codes.csv");
-        let codes = issued(50);
-        codes.write_csv(&path).unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(fs::read_to_string(&path).unwrap().starts_with(HEAD));
-        let read = IssuedCodes::read_csv(&path).unwrap();
-        assert_eq!((read.batch, &read.sold, &read.codes), (codes.batch, &codes.sold, &codes.codes));
-        assert_eq!(read_codes(&path).unwrap(), codes.codes);
-
-        let marked = dir.path().join("marked.csv");
-        codes.write_csv_for(&marked, true).unwrap();
-        assert!(fs::read_to_string(&marked).unwrap().starts_with("\u{feff}code,"));
-        assert_eq!(IssuedCodes::read_csv(&marked).unwrap().codes, codes.codes);
-
-        let mut bare = sold("bare");
-        (bare.plan.entitlements, bare.plan.term_seconds) = (vec![], 0);
-        let path = dir.path().join("bare.csv");
-        try_issue(bare.clone()).unwrap().write_csv(&path).unwrap();
-        assert_eq!(IssuedCodes::read_csv(&path).unwrap().sold, bare);
-    }
-
-    #[test]
-    fn a_file_of_a_version_that_kept_the_plans_name_only_gives_its_codes_and_says_what_it_lacks() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("codes.csv");
-        let codes = issued(1);
-        secret_file(&path, &format!("code,batch,plan\n{},{},premium\n", codes.codes[0], codes.batch));
-        assert_eq!(read_codes(&path).unwrap(), codes.codes);
-        let refused = IssuedCodes::read_csv(&path).unwrap_err().to_string();
-        assert!(refused.contains("Older versions") && refused.contains("lease_seconds"), "{refused}");
-    }
-
-    #[test]
-    fn what_no_license_could_grant_is_refused_before_it_is_sold() {
-        let with = |change: fn(&mut SaleTerms)| {
-            let mut sold = sold("premium");
-            change(&mut sold);
-            try_issue(sold).unwrap_err().to_string()
-        };
-        assert!(with(|sold| sold.plan.entitlements = vec!["e".repeat(60); 20]).contains("token"));
-        assert!(with(|sold| sold.plan.entitlements = vec!["e".to_owned(); 33]).contains("at most 32"));
-        assert!(with(|sold| sold.plan.entitlements = vec!["a,b".to_owned()]).contains("an entitlement"));
-        assert!(with(|sold| sold.plan.entitlements = vec![String::new()]).contains("an entitlement"));
-        assert!(with(|sold| sold.reseller = "=cmd|' /C calc'".to_owned()).contains("a reseller"));
-        assert!(with(|sold| sold.plan.lease_seconds = 0).contains("lease"));
-    }
-
-    #[test]
-    fn an_issue_never_overwrites_another() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("codes.csv");
-        issued(1).write_csv(&path).unwrap();
-        let again = issued(1).write_csv(&path);
-        assert!(matches!(again, Err(CodesError::File(FileError::Exists { .. }))));
-    }
-
-    #[test]
-    fn an_issue_without_codes_or_with_too_many_is_refused() {
-        for count in [0, CODES_PER_ISSUE_MAX + 1] {
-            let refused = IssuedCodes::issue(sold("premium"), count, &mut UnwrapErr(SysRng));
-            assert!(matches!(refused, Err(CodesError::Count(n)) if n == count));
-        }
-        assert_eq!(issued(5_000).codes.len(), 5_000, "more than one event carries");
-        let named = try_issue(sold("=cmd|' /C calc'"));
-        assert!(matches!(named, Err(CodesError::Plan(_))));
-    }
-
-    #[test]
-    fn one_wrong_line_is_named_and_nothing_of_the_file_counts() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("codes.csv");
-        let codes = issued(3);
-        let row = |n: usize| format!("{},{},premium,tv,0,60,shop\n", codes.codes[n], codes.batch);
-        let twice = format!("{HEAD}{}{}{}", row(0), row(1), row(0));
-        secret_file(&path, &twice);
-        let refused = IssuedCodes::read_csv(&path).unwrap_err();
-        assert!(matches!(refused, CodesError::Row { line: 4, why: RowError::Twice, .. }), "{refused}");
-    }
-
-    #[test]
-    fn an_error_never_quotes_a_code() {
-        let dir = tempfile::tempdir().unwrap();
-        let code = issued(1).codes[0].to_string();
-        let broken = [
-            format!("code,batch,plan\n{code}x,cba_0,premium\n"),
-            format!("code,batch,plan\n{code}\n"),
-            format!("code,batch,plan\n{code},nothing,premium\n"),
-            format!("kode,batch,plan\n{code},cba_0,premium\n"),
-        ];
-        for (index, text) in broken.iter().enumerate() {
-            let path = dir.path().join(index.to_string());
-            secret_file(&path, text);
-            let refused = IssuedCodes::read_csv(&path).unwrap_err();
-            let shown = format!("{refused} {refused:?}");
-            assert!(!shown.contains(&code[..11]), "{shown}");
-        }
-    }
-
-    #[test]
-    fn a_void_list_reads_codes_as_people_write_them() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("void.csv");
-        let codes = issued(2);
-        let spelled = codes.codes[0].to_string().to_lowercase().replace('-', " ");
-        secret_file(
-            &path,
-            &format!("code,reason\n {spelled} , stolen in transit\n{},refunded\n", codes.codes[1]),
-        );
-        let orders = read_void_list(&path).unwrap();
-        assert_eq!(
-            orders[0],
-            VoidOrder { line: 2, code: codes.codes[0].clone(), reason: "stolen in transit".into() }
-        );
-        assert_eq!(orders.len(), 2);
-    }
-
-    #[test]
-    fn a_void_list_is_read_as_a_spreadsheet_saved_it_and_its_lines_are_those_of_an_editor() {
-        let dir = tempfile::tempdir().unwrap();
-        let codes = issued(2).codes;
-        let dashed = codes[0].to_string().replace('-', "\u{2013}");
-        let list = format!("\u{feff}Reason;Code\r\n\r\nlost;{dashed}\r\n\"lost\r\nagain\";{}\r\n", codes[1]);
-        let utf16 = list.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (name, bytes) in [("utf8", list.clone().into_bytes()), ("utf16", utf16)] {
-            let path = dir.path().join(name);
-            files::create_secret(&path, &bytes).unwrap();
-            let read: Vec<_> = read_void_list(&path).unwrap().into_iter().map(|order| order.code).collect();
-            assert_eq!(read, codes);
-        }
-        let path = dir.path().join("typo");
-        secret_file(&path, &format!("{list}typo;XXXXX-XXXXX-XXXXX-XXXXX-X\r\n"));
-        let refused = read_void_list(&path).unwrap_err();
-        assert!(matches!(refused, CodesError::Row { line: 6, .. }), "{refused}");
-    }
-
-    #[test]
-    fn a_void_list_without_reasons_is_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("void.csv");
-        secret_file(&path, &format!("code,reason\n{},\n", issued(1).codes[0]));
-        let refused = read_void_list(&path).unwrap_err();
-        assert!(matches!(refused, CodesError::Row { line: 2, why: RowError::NoReason, .. }), "{refused}");
-    }
-}
+mod tests;

@@ -113,6 +113,12 @@ pub fn read(text: &str, columns: &[&str]) -> Result<Vec<Row>, TableError> {
     Ok(rows)
 }
 
+/// Whether the header has this optional column.
+#[must_use]
+pub fn has_column(text: &str, column: &str) -> bool {
+    !matches!(find_head(text, &[column]), Err(TableError::NoHead { .. }))
+}
+
 fn find_head(text: &str, columns: &[&str]) -> Result<Header, TableError> {
     for separator in SEPARATORS {
         for Record { line, cells, .. } in Records::new(text, separator).take(HEAD_LINES_MAX).flatten() {

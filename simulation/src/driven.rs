@@ -7,11 +7,12 @@ use crate::cluster::{Cluster, LIMITS};
 use crate::fleet::{FIRMWARE, SharedSetup, Size};
 use crate::rules::Rules;
 use crate::terminal::{Place, StoredTerminal, Terminal};
+use edge_agent::license::TerminalState;
 use edge_agent::machine::{HandedLicense, RequestId};
 use events::identity::key::{DeviceKey, PublicKey, Signature};
 use events::ids::{AddressDigest, AppName, DeviceId, GATE};
 use events::keyring::Keyring;
-use events::license::ProofStatement;
+use events::license::{ActivationCode, ProofStatement};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::shared::Legitimacy;
@@ -84,9 +85,13 @@ impl DrivenFleet {
         DrivenFleet { base, clock, chance: Chance::of_stream(1, 1), cluster, members, sent: Vec::new() }
     }
 
+    pub fn adopt(&mut self, rules: &Rules) {
+        self.commit(&rules.adoptions());
+    }
+
     /// Adopts the rules, as a new cluster does, and then switches all terminals on and activates them.
     pub fn activate(&mut self, rules: &Rules) {
-        self.commit(&rules.adoptions());
+        self.adopt(rules);
         for second in 0..ACTIVATION_SECONDS {
             for terminal in (second..self.members.len()).step_by(ACTIVATION_SECONDS) {
                 self.switch_on(terminal);
@@ -158,7 +163,18 @@ impl DrivenFleet {
 
     /// The customer types the terminal's activation code.
     pub fn type_code(&mut self, terminal: usize) {
-        let code = self.base.codes[terminal].clone();
+        self.type_this_code(terminal, self.base.codes[terminal].clone());
+    }
+
+    /// What the agent's socket answers; none if the terminal is off.
+    #[must_use]
+    pub fn screen(&self, terminal: usize) -> Option<TerminalState> {
+        let one = &self.members[terminal].terminal;
+        let (machine, now) = (one.machine()?, one.now(self.clock.millis()));
+        Some(TerminalState::of(machine, machine.license(now), machine.known_time(now)))
+    }
+
+    pub fn type_this_code(&mut self, terminal: usize, code: ActivationCode) {
         self.members[terminal].terminal.type_code(code, self.clock.millis(), &mut self.chance);
         self.settle(terminal);
     }

@@ -65,6 +65,8 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(
 /// Its folder has `ca.pem`, and `tls.pem` and `tls.key` for 127.0.0.1, which a provider may use too.
 pub struct TeamConsole {
     pub url: String,
+    /// Its socket. Behind a proxy it differs from `url`.
+    pub listen: std::net::SocketAddr,
     pub dir: PathBuf,
     process: Option<Child>,
 }
@@ -77,13 +79,13 @@ impl TeamConsole {
         write_secret(&dir.join("token"), token_of(SERVICE).as_bytes())?;
         Context { token: Some(dir.join("token")), ..cluster.context.clone() }
             .save(&dir.join("context.json"))?;
-        Ok(TeamConsole { url: format!("https://{address}"), dir, process: None })
+        Ok(TeamConsole { url: format!("https://{address}"), listen: address, dir, process: None })
     }
 
     /// Starts it anew, with these lines at the end of `console.toml`.
     pub async fn start(&mut self, settings: &str) -> Result<()> {
         self.process.take().map(|mut earlier| earlier.kill()).transpose()?;
-        let (url, listen) = (&self.url, self.url.trim_start_matches("https://"));
+        let (url, listen) = (&self.url, self.listen);
         let text = format!(
             "url = \"{url}\"\nlisten = \"{listen}\"\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\n{settings}"
         );

@@ -207,7 +207,7 @@ impl DeviceTable {
                 })
             }
             Some(reason)
-                if !concerns_license(reason)
+                if !reason.concerns_license()
                     || !is_newer && !self.is_lost(token, reason, is_same_license) =>
             {
                 Err(Refusal::Device(reason))
@@ -223,14 +223,4 @@ impl DeviceTable {
         (!is_same_license || reason == ServiceReason::Expired)
             && self.lost_periods.read().iter().any(was_issued_in)
     }
-}
-
-const fn concerns_license(reason: ServiceReason) -> bool {
-    matches!(
-        reason,
-        ServiceReason::NoLicense
-            | ServiceReason::Expired
-            | ServiceReason::Cancelled
-            | ServiceReason::Suspended
-    )
 }

@@ -97,6 +97,8 @@ impl Refusal {
                 ServiceReason::Cancelled => (403, "cancelled", "the license was cancelled"),
                 ServiceReason::Expired => (403, "expired", "the license has expired"),
                 ServiceReason::NoLicense => (403, "no_license", "the device has no license"),
+                ServiceReason::Paused => (403, "paused", "the license is paused"),
+                ServiceReason::Stolen => (403, "stolen", "the device was reported stolen"),
                 ServiceReason::Other => {
                     (403, "other", "the device may not play; a newer authorizer can name the reason")
                 }

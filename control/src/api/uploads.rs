@@ -4,8 +4,8 @@ use super::Api;
 use anyhow::Result;
 use events::identity::key::PublicKey;
 use events::identity::manifest::Manifest;
-use nodes::api::shapes::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode};
-use provisioning::codes::{IssuedCodes, SaleTerms};
+use nodes::api::shapes::{Base64, Done, ImportManifest, ImportReport, IssueCodes, PlainCode, TopUp};
+use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind};
 use zeroize::Zeroizing;
 
 /// Sends a manifest to the cluster, which opens and checks it.
@@ -28,6 +28,10 @@ pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<St
         codes: plain.collect(),
         count: None,
         reference,
+        top_up: codes.top_up.map(|kind| match kind {
+            TopUpKind::AnyPlan => TopUp::AnyPlan,
+            TopUpKind::SamePlan => TopUp::SamePlan,
+        }),
     };
     api.patient().post("/v1/codes", &issue).await
 }

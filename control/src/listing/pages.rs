@@ -4,11 +4,12 @@ use crate::api::{Api, Query};
 use crate::output::say;
 use anyhow::Result;
 use nodes::api::shapes::{
-    AuditPage, BanPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage, FlagPage,
-    HeldPage, LargeChangePage, LicensePage, OperationPage, SalePage, SoldCode,
+    AuditPage, BanPage, BatchPage, CasePage, CodePage, Cursor, DeviceGroup, DeviceGroups, DevicePage,
+    FlagPage, HeldPage, LargeChangePage, LicensePage, OperationPage, ResellerPage, SalePage, SoldCode,
 };
 use projector::view::{
     AuditEntry, BanView, CodeBatchView, DeviceSummary, FlagView, LargeChangeView, LicenseView, OperationView,
+    ResellerView,
 };
 use projector::{CaseView, HeldStep};
 use serde::de::DeserializeOwned;
@@ -48,7 +49,9 @@ pages! {
     AuditPage { changes: AuditEntry, warning }
     BanPage { bans: BanView, warning }
     CasePage { cases: CaseView, warning }
-    CodePage { batches: CodeBatchView }
+    BatchPage { codes: SoldCode }
+    CodePage { batches: CodeBatchView, warning }
+    ResellerPage { resellers: ResellerView }
     DeviceGroups { groups: DeviceGroup, warning }
     DevicePage { devices: DeviceSummary, warning }
     FlagPage { flags: FlagView, warning }

@@ -30,6 +30,13 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         Event::LicenseTokenRecalled(event) => vec![event.device],
         Event::LicenseRenewed(event) => owner(&event.license).into_iter().collect(),
         Event::LicenseCancelled(event) => owner(&event.license).into_iter().collect(),
+        Event::PlanChanged(event) => owner(&event.license).into_iter().collect(),
+        Event::LicenseToppedUp(event) => owner(&event.license).into_iter().collect(),
+        Event::LicensePaused(event) => owner(&event.license).into_iter().collect(),
+        Event::LicenseConvertedToCode(event) => owner(&event.license).into_iter().collect(),
+        Event::LicenseChangeUndone(event) => owner(&event.license).into_iter().collect(),
+        Event::DeviceMarkedStolen(event) => vec![event.device],
+        Event::StolenMarkLifted(event) => vec![event.device],
         Event::SaleVoided(event) => {
             let licenses = event.codes.iter().map(|code| LicenseId::from_bytes(*code.as_bytes()));
             licenses.filter_map(|license| owner(&license)).collect()
@@ -66,6 +73,8 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         | Event::StationCertified(_)
         | Event::StationRevoked(_)
         | Event::CodesIssued(_)
+        | Event::TopUpCodesIssued(_)
+        | Event::CodeRestored(_)
         | Event::CodeVoided(_)
         | Event::CodeReplaced(_)
         | Event::ReferenceSet(_)

@@ -408,6 +408,7 @@ fn fact_of(change: &Change) -> Option<(DeviceId, &'static str)> {
         Change::FlagRaised { .. }
         | Change::FlagCleared { .. }
         | Change::LicenseMoved(_)
+        | Change::Code { .. }
         | Change::LicenseActivated { .. }
         | Change::Update { .. }
         | Change::UpdateStalled { .. }

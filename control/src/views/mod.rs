@@ -13,6 +13,7 @@ pub mod month_report;
 pub mod overview;
 pub mod regions;
 pub mod report;
+pub mod sales;
 pub mod scenarios;
 pub mod search;
 pub mod series;

@@ -4,6 +4,7 @@ use crate::api::Api;
 use anyhow::Result;
 use events::ids::DeviceId;
 use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use projector::view::Service;
 
 /// No words find nothing.
 pub async fn search(api: &Api, words: &str) -> Result<SearchAnswer> {
@@ -42,9 +43,20 @@ pub fn found_by(found: &SearchResult) -> &'static str {
 #[must_use]
 pub fn license_text(license: &FoundLicense) -> String {
     match (&license.license, license.is_void) {
+        (Some(topped_up), false) if license.is_top_up => format!("top-up of {topped_up}"),
         (Some(license), false) => license.to_string(),
         (Some(license), true) => format!("{license}, which has another code now"),
         (None, true) => "void code".to_owned(),
         (None, false) => "code not redeemed".to_owned(),
+    }
+}
+
+/// `may play`, or the reason why not; a dash from nodes that do not say.
+#[must_use]
+pub fn service_text(service: Option<&Service>) -> String {
+    match service.map(|service| service.reason) {
+        None => "-".to_owned(),
+        Some(None) => "may play".to_owned(),
+        Some(Some(reason)) => reason.as_str().replace('_', " "),
     }
 }

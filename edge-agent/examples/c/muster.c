@@ -231,6 +231,17 @@ static muster_result ask_state(muster_client *client, const char *question, must
     state->case_until = number(member(shown, "until"));
     COPY_TEXT(answer, "device", state->device);
     state->connected = is(connected, "true");
+    COPY_TEXT(answer, "reason", state->reason);
+    COPY_TEXT(answer, "action", state->action);
+    state->resumes_at = number(member(answer, "resumes_at"));
+    COPY_TEXT(answer, "plan", state->plan);
+    const char *at = member(answer, "entitlements");
+    for (char before = '['; at && *at == before && state->entitlement_count < MUSTER_ENTITLEMENTS_MAX; before = ',') {
+        const char *value = skip_blanks(at + 1);
+        if (copy_text(value, state->entitlements[state->entitlement_count], sizeof state->entitlements[0]))
+            state->entitlement_count++;
+        at = skip_value(value);
+    }
     return MUSTER_OK;
 }
 

@@ -17,6 +17,7 @@ extern "C" {
 #endif
 
 #define MUSTER_NONCE_BYTES 32
+#define MUSTER_ENTITLEMENTS_MAX 32
 #define MUSTER_ACCESS_TOKEN_BYTES_MAX 4096
 
 typedef enum {
@@ -54,6 +55,13 @@ typedef struct {
     uint64_t case_until; /* 0 without end. */
     char device[48];
     bool connected;
+    /* Agents before 0.2.0 leave the following fields empty. */
+    char reason[32];     /* Why it may not play, in the words of the API, such as "paused". */
+    char action[32];     /* "enter_code", "renew", "wait" or "contact_support" */
+    uint64_t resumes_at; /* When the service returns by itself; 0 if it does not. */
+    char plan[65];
+    char entitlements[MUSTER_ENTITLEMENTS_MAX][65];
+    size_t entitlement_count;
 } muster_state;
 
 /* For a server that checks them as docs/protocol.md 6.3 says. */

@@ -41,6 +41,7 @@ int main(int argc, char **argv) {
     }
     if (!state.play) {
         printf("Terminal %s cannot play: %s\n", state.device, state.why_not);
+        if (state.reason[0]) printf("Reason: %s. Next step: %s.\n", state.reason, state.action);
         return 1;
     }
     printf("Playing, for %" PRIu64 " more hours without a network.\n", state.seconds_left / 3600);

@@ -3,12 +3,16 @@
 use super::args::StatusArgs;
 use super::exit::{FAILED, Failure, UNREACHABLE};
 use super::output::Output;
-use crate::machine::StateSummary;
+use crate::doctor::license;
+use crate::machine::{ShownService, StateSummary};
+use crate::platform::clock::Clock;
 use crate::platform::flash::FolderFlash;
 use crate::platform::state_file::{self, StateFileError};
 use crate::shell::config::Config;
 use crate::shell::control::{self, NetworkState};
-use crate::shell::owner;
+use crate::shell::{boot, owner};
+use events::license::{Claims, TokenError};
+use events::service::ServiceReason;
 use events::time::Timestamp;
 use serde::Serialize;
 use std::path::Path;
@@ -23,6 +27,9 @@ struct Status {
     /// Whether the running agent reaches the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     network: Option<NetworkState>,
+    /// The stored token, checked; none without a token, or if the cluster file cannot be read.
+    #[serde(skip)]
+    token: Option<Result<Claims, TokenError>>,
 }
 
 pub fn show(config: &Config, wanted: &StatusArgs, output: Output) -> Result<(), Failure> {
@@ -53,7 +60,10 @@ fn read(config: &Config) -> Result<Status, Failure> {
             summary.map_err(|error| Failure::new(FAILED, error))?
         }
     };
-    Ok(Status { running: control::is_listening(dir), boot_check, state, network: None })
+    let token = state.as_ref().zip(boot::cluster(config).ok()).and_then(|(state, cluster)| {
+        Some(license::verify(config, &cluster, state, Clock::start().now().wall)?.0)
+    });
+    Ok(Status { running: control::is_listening(dir), boot_check, state, network: None, token })
 }
 
 /// If the state belongs to somebody else, the owner is the cause.
@@ -82,8 +92,12 @@ fn describe(status: &Status) -> String {
     };
     text += &format!("device      {}\nboots       {}\nepoch       {epoch}\n", state.device, state.boot_count);
     text += &format!("legitimacy  {}\n", state.legitimacy);
-    let license = if state.licensed { "token held" } else { "no token" };
+    let license = describe_license(state, status.token.as_ref());
     text += &format!("license     {license}\ntime floor  {}\n", state.time_floor);
+    if let Some(ShownService { reason, action, resumes_at }) = state.service {
+        let until = resumes_at.map(|until| format!(" until {until}")).unwrap_or_default();
+        text += &format!("service     does not play: {reason}{until}; next step: {action}\n");
+    }
     if state.spooled > 0 {
         text += &format!("spooled     heartbeats of an outage: {}\n", state.spooled);
     }
@@ -104,6 +118,20 @@ fn describe(status: &Status) -> String {
         text += "activation  sealed, awaiting the cluster's answer\n";
     }
     text
+}
+
+fn describe_license(state: &StateSummary, token: Option<&Result<Claims, TokenError>>) -> String {
+    match (token, state.service.map(|service| service.reason)) {
+        (Some(Ok(Claims { plan, entitlements, expires, .. })), _) => {
+            format!("token held until {expires}, plan {plan}, entitlements [{}]", entitlements.join(", "))
+        }
+        (_, Some(ServiceReason::Expired)) => "ended: it has expired".to_owned(),
+        (_, Some(ServiceReason::Cancelled)) => "ended: it was cancelled".to_owned(),
+        (Some(Err(TokenError::Expired(end))), _) => format!("ended: its token expired at {end}"),
+        (Some(Err(error)), _) => format!("token not valid: {error}"),
+        (None, _) if state.licensed => "token held".to_owned(),
+        (None, _) => "no token".to_owned(),
+    }
 }
 
 fn describe_network(network: &NetworkState) -> String {

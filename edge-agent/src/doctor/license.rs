@@ -9,12 +9,31 @@ use crate::shell::config::Config;
 use crate::shell::control;
 use crate::shell::owner::agents_user;
 use events::keyring::ClusterPublic;
-use events::license::{TokenError, token};
+use events::license::{Claims, TokenError, token};
 use events::time::Timestamp;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// `wall` is the clock of this terminal.
+/// Verifies the stored token as the agent would, and returns the time that it used. `wall` is the clock of this terminal.
+pub fn verify(
+    config: &Config,
+    cluster: &ClusterPublic,
+    state: &StateSummary,
+    wall: Timestamp,
+) -> Option<(Result<Claims, TokenError>, Timestamp)> {
+    let held = state.license_token.as_ref()?;
+    // The terminal's clock counts only until the first sealed answer of a boot.
+    let has_heard = control::network(&config.state_dir).is_some_and(|now| now.answered_seconds_ago.is_some());
+    let sealed = state.time_reached.max(state.time_floor);
+    let at = if has_heard { sealed } else { sealed.max(wall) };
+    let keys = [&cluster.license_key].into_iter().chain(&config.license.keys);
+    let mut judged = keys.map(|key| token::verify(key, held, at));
+    Some((
+        judged.find(|judged| *judged != Err(TokenError::Signature)).unwrap_or(Err(TokenError::Signature)),
+        at,
+    ))
+}
+
 pub fn examine(
     config: &Config,
     cluster: &ClusterPublic,
@@ -22,25 +41,17 @@ pub fn examine(
     wall: Timestamp,
     report: &mut Report,
 ) {
-    let Some(held) = &state.license_token else {
-        return report.add(LicenseNone, "the state holds none");
+    let Some((judged, at)) = verify(config, cluster, state, wall) else {
+        let why = state.service.map(|service| format!("; the cluster's reason is `{}`", service.reason));
+        return report.add(LicenseNone, format!("the state holds none{}", why.unwrap_or_default()));
     };
-    // As the agent does: the terminal's clock counts only until the first sealed answer of a boot.
-    let has_heard = control::network(&config.state_dir).is_some_and(|now| now.answered_seconds_ago.is_some());
-    let sealed = state.time_reached.max(state.time_floor);
-    let at = if has_heard { sealed } else { sealed.max(wall) };
-    let keys = [&cluster.license_key].into_iter().chain(&config.license.keys);
-    let mut judged = keys.map(|key| token::verify(key, held, at));
-    match judged.find(|judged| *judged != Err(TokenError::Signature)) {
-        Some(Ok(claims)) if claims.device == state.device => {
+    match judged {
+        Ok(claims) if claims.device == state.device => {
             report.add(LicenseHeld, format!("plan `{}`, lease until {}", claims.plan, claims.expires));
         }
-        Some(Ok(claims)) => report.add(LicenseNotAuthentic, format!("the token is of {}", claims.device)),
-        Some(Err(TokenError::Expired(end))) => {
-            report.add(LicenseExpired, format!("at {end}, and it is {at}"))
-        }
-        Some(Err(error)) => report.add(LicenseNotAuthentic, error),
-        None => report.add(LicenseNotAuthentic, TokenError::Signature),
+        Ok(claims) => report.add(LicenseNotAuthentic, format!("the token is of {}", claims.device)),
+        Err(TokenError::Expired(end)) => report.add(LicenseExpired, format!("at {end}, and it is {at}")),
+        Err(error) => report.add(LicenseNotAuthentic, error),
     }
 }
 

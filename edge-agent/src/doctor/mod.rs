@@ -11,7 +11,7 @@ mod finding;
 mod hardware;
 mod hooks;
 mod keys;
-mod license;
+pub(crate) mod license;
 mod mounts;
 mod nats;
 mod outputs;

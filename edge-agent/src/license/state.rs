@@ -1,7 +1,9 @@
 //! The answer to "may I play, until when, why not, and what does the screen show".
 
-use crate::machine::{ShownCase, WhyNot};
+use crate::machine::{Machine, ShownCase, WhyNot};
 use events::ids::DeviceId;
+use events::license::{Claims, LicenseRefusal};
+use events::service::{CustomerAction, ServiceReason};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -25,4 +27,46 @@ pub struct TerminalState {
     pub device: Option<DeviceId>,
     /// The agent has a connection to a NATS server.
     pub connected: bool,
+    /// Why it may not play, as `service.reason` of the API.
+    #[serde(default)]
+    pub reason: Option<ServiceReason>,
+    /// What the customer can do about `reason`.
+    #[serde(default)]
+    pub action: Option<CustomerAction>,
+    /// When the service returns by itself.
+    #[serde(default)]
+    pub resumes_at: Option<Timestamp>,
+    /// The plan of the license token, while it may play.
+    #[serde(default)]
+    pub plan: Option<String>,
+    #[serde(default)]
+    pub entitlements: Vec<String>,
+}
+
+impl TerminalState {
+    /// The state at `now` of a machine whose [`Machine::license`] is `license`. The shell adds `connected` and `code_refused`.
+    #[must_use]
+    pub fn of(machine: &Machine, license: Result<Claims, LicenseRefusal>, now: Timestamp) -> Self {
+        let why_not = license.as_ref().err().map(|refused| machine.why_not(*refused));
+        let (service, claims) = (why_not.and_then(|why_not| machine.service(why_not)), license.ok());
+        let until = claims.as_ref().map(|claims| claims.expires);
+        let (plan, entitlements) = claims.map(|claims| (claims.plan, claims.entitlements)).unzip();
+        TerminalState {
+            play: until.is_some(),
+            until,
+            seconds_left: until.map(|until| until.millis_since(now) / 1_000),
+            why_not,
+            ask_code: machine.wants_code(),
+            code_pending: machine.pending_code().is_some(),
+            code_refused: None,
+            case: machine.shown_case(),
+            device: machine.boot_check().device(),
+            connected: false,
+            reason: service.map(|service| service.reason),
+            action: service.map(|service| service.action),
+            resumes_at: service.and_then(|service| service.resumes_at),
+            plan,
+            entitlements: entitlements.unwrap_or_default(),
+        }
+    }
 }

@@ -129,7 +129,9 @@ pub fn explain(refused: LicenseRefusal) -> &'static str {
         LicenseRefusal::NoLicense => {
             "the terminal has no license token; activate it, or ask again after it was online"
         }
-        LicenseRefusal::Expired => "the lease ended while the terminal was offline; bring it online",
+        LicenseRefusal::Expired => {
+            "the license has ended and must be renewed, or its lease ended while the terminal was offline"
+        }
         LicenseRefusal::NotAuthentic => {
             "the token does not verify under the pinned keys; see `muster-agent doctor`"
         }

@@ -5,6 +5,7 @@
 //! the ticket beside them when that expired. So the customer need not type the code again after a long outage or a
 //! power cut.
 
+use super::awaiting_code::AwaitingCode;
 use super::backoff::full_jitter;
 use super::beating::{Beating, SessionGrant};
 use super::core::{Core, Refusals, World};
@@ -43,7 +44,7 @@ impl Activating {
         let Some(prepared) = seal(code, ticket, core, world) else {
             core.events
                 .push_back(AgentEvent::CommandRefused { why: "the pinned cluster key is not a P-384 point" });
-            return Phase::AwaitingCode;
+            return AwaitingCode::start(core, world);
         };
         core.saved.activation = Some(SavedActivation {
             message: prepared.message.clone(),

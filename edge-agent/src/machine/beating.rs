@@ -16,8 +16,9 @@ use super::now::Now;
 use super::phase::Phase;
 use super::settings::{INTERVAL_MILLIS_MAX, INTERVAL_MILLIS_MIN};
 use events::envelope::heartbeat::{HeartbeatHead, RequestDigest};
-use events::envelope::{HeartbeatStatus, SessionKeys, UnknownDirective, VerdictBody};
+use events::envelope::{HeartbeatStatus, SessionKeys, UnknownDirective, VerdictBody, VerdictTrailer};
 use events::ids::{Epoch, LogIndex, Sequence};
+use events::service::ServiceNotice;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::rejection::RejectionReason;
@@ -153,15 +154,23 @@ impl Beating {
         }
         let late = self.answered.as_ref().filter(|heartbeat| heartbeat.exchange.request == request);
         match late.and_then(|heartbeat| self.read_verdict(&heartbeat.digest, bytes, core)) {
-            Some(verdict) if verdict.index > self.seen => self.learn(&verdict, core, world),
+            Some((verdict, service)) if verdict.index > self.seen => {
+                self.learn(&verdict, service, core, world)
+            }
             _ => Phase::Beating(self),
         }
     }
 
     /// None if the bytes do not open.
-    fn read_verdict(&self, request: &RequestDigest, bytes: &[u8], core: &mut Core) -> Option<VerdictBody> {
+    fn read_verdict(
+        &self,
+        request: &RequestDigest,
+        bytes: &[u8],
+        core: &mut Core,
+    ) -> Option<(VerdictBody, Option<ServiceNotice>)> {
         let (mut verdict, unknown) = self.keys.read_verdict(request, bytes).ok()?;
-        if let Some((notice, words)) = verdict.notice.zip(self.keys.verdict_words(request, bytes)) {
+        let VerdictTrailer { words, service } = self.keys.verdict_trailer(request, bytes);
+        if let Some((notice, words)) = verdict.notice.zip(words) {
             core.learn_words(notice, words);
         }
         if let Some(UnknownDirective { id, operation }) = unknown {
@@ -169,7 +178,7 @@ impl Beating {
             verdict.notice = core.saved.case;
             core.events.push_back(AgentEvent::DirectiveUnknown { id, operation });
         }
-        Some(verdict)
+        Some((verdict, service))
     }
 
     fn handle_answer(
@@ -179,7 +188,7 @@ impl Beating {
         core: &mut Core,
         world: &mut World<'_>,
     ) -> Phase {
-        let Some(verdict) = self.read_verdict(&heartbeat.digest, bytes, core) else {
+        let Some((verdict, service)) = self.read_verdict(&heartbeat.digest, bytes, core) else {
             let hint = core.hint(bytes, &mut heartbeat.exchange, world);
             self.awaited = Some(heartbeat);
             return self.count_hint(hint, core, world);
@@ -204,11 +213,17 @@ impl Beating {
         core.forget_spooled(&heartbeat.brought, heartbeat.body.condition, world.now);
         self.answered = Some(heartbeat);
         core.prove(self.epoch);
-        self.learn(&verdict, core, world)
+        self.learn(&verdict, service, core, world)
     }
 
     /// Applies the rest of a verdict, besides its status.
-    fn learn(mut self: Box<Self>, verdict: &VerdictBody, core: &mut Core, world: &mut World<'_>) -> Phase {
+    fn learn(
+        mut self: Box<Self>,
+        verdict: &VerdictBody,
+        service: Option<ServiceNotice>,
+        core: &mut Core,
+        world: &mut World<'_>,
+    ) -> Phase {
         self.seen = self.seen.max(verdict.index);
         let interval = bounded(verdict.interval_millis);
         core.saved.spool.interval_millis = interval;
@@ -218,13 +233,21 @@ impl Beating {
             self.next_beat = (self.next_beat + interval).saturating_sub(self.interval);
             self.interval = interval;
         }
+        let had_notice = core.saved.service.is_some();
+        let consequence = take_over(verdict, core, world.now);
+        core.learn_service(service);
         let lease = verdict.lease;
-        match take_over(verdict, core, world.now) {
+        let has_new_lease = lease > 0 && lease != core.saved.lease && lease != core.lease_asked;
+        let lacks_token = had_notice && service.is_none() && core.saved.license_token.is_none();
+        match consequence {
             Consequence::Rekey => self.leave(Purpose::Rekey, "a directive demands a new key", core, world),
-            Consequence::None if lease > 0 && lease != core.saved.lease && lease != core.lease_asked => {
-                // The answer to a resume contains the token. The agent asks once per lease, whatever the answer is.
+            Consequence::None if has_new_lease || lacks_token => {
+                // The answer to a resume contains the token. The agent asks once per lease, whatever the answer is, so it
+                // need not wait as after other short epochs.
                 core.lease_asked = lease;
-                self.leave(Purpose::Resume, "a new license token waits", core, world)
+                core.events.push_back(AgentEvent::StartedOver { why: "a new license token waits" });
+                self.spool_unanswered(core, world.now);
+                Phase::Hello(Hello::start(Purpose::Resume, core, 0, world))
             }
             Consequence::None if core.must_prove(verdict.asks, world.now) => self.prove(core, world),
             Consequence::None => Phase::Beating(self),
@@ -248,14 +271,7 @@ impl Beating {
         core: &mut Core,
         world: &mut World<'_>,
     ) -> Phase {
-        if let Some(unanswered) = &self.awaited {
-            core.spool(&unanswered.body, unanswered.made);
-            if !unanswered.brought.is_empty() {
-                // The network may drop long messages, or the node may not know them. The terminal must reach the
-                // cluster all the same.
-                core.rest_spool(world.now);
-            }
-        }
+        self.spool_unanswered(core, world.now);
         let died_young = self.sequence < MATURE_HEARTBEATS;
         core.young_deaths = if died_young { core.young_deaths.saturating_add(1) } else { 0 };
         let delay = match core.young_deaths {
@@ -264,6 +280,17 @@ impl Beating {
         };
         core.events.push_back(AgentEvent::StartedOver { why });
         Phase::Hello(Hello::start(purpose, core, delay, world))
+    }
+
+    fn spool_unanswered(&self, core: &mut Core, now: Now) {
+        if let Some(unanswered) = &self.awaited {
+            core.spool(&unanswered.body, unanswered.made);
+            if !unanswered.brought.is_empty() {
+                // The network may drop long messages, or the node may not know them. The terminal must reach the
+                // cluster all the same.
+                core.rest_spool(now);
+            }
+        }
     }
 
     /// An unsealed refusal changes nothing by itself. After a few hints that the epoch is stale, the agent asks the

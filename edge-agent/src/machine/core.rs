@@ -61,6 +61,10 @@ pub(super) struct Core {
     pub rekey_directive: DirectiveId,
     /// Whether this boot already tried a re-key without any session.
     pub rekey_tried_blank: bool,
+    /// The heartbeat interval in the last status answer.
+    pub status_interval: Option<u64>,
+    /// Re-keys that a status answer has caused since the last grant.
+    pub rekeys_after_status: u32,
     pub restore: Option<PendingRestore>,
     pub proving: Proving,
     /// Consecutive short-lived epochs.
@@ -136,6 +140,8 @@ impl Core {
             rekey_tickets: 0,
             rekey_directive: DirectiveId::default(),
             rekey_tried_blank: false,
+            status_interval: None,
+            rekeys_after_status: 0,
             restore: None,
             proving: Proving::default(),
             young_deaths: 0,
@@ -278,6 +284,7 @@ impl Core {
             self.must_persist();
             if !restricted {
                 self.show_case(None);
+                self.show_service(None);
             }
         }
         if self.saved.legitimacy != legitimacy {

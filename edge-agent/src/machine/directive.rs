@@ -38,11 +38,7 @@ pub(super) fn obey(directive: &Directive, stamp: Timestamp, core: &mut Core, now
     match directive.kind {
         OperationKind::Restrict | OperationKind::Revoke => core.saved.restricted = true,
         OperationKind::Reinstate => core.saved.restricted = false,
-        OperationKind::SuspendLicense => {
-            core.saved.license_token = None;
-            // The agent must ask for the token again when the license is back, whatever its lease is.
-            core.saved.lease = 0;
-        }
+        OperationKind::SuspendLicense => core.delete_token(),
         // The interval in each verdict throttles the terminal. Hooks handle notices and updates.
         OperationKind::Throttle | OperationKind::OfferUpdate | OperationKind::Notify => {}
         OperationKind::Rekey if !core.may_rekey() => {

@@ -85,7 +85,7 @@ pub enum AgentEvent {
         boot_count: u32,
         standing: Standing,
     },
-    /// There is neither a session nor a license, so the terminal needs an activation code.
+    /// The terminal has no license, so it needs an activation code.
     CodeNeeded,
     /// Other terminals use this identity. The customer proves with the activation code that this one belongs to him.
     CodeAsked,

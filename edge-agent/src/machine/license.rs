@@ -8,6 +8,7 @@ use events::identity::key::{PublicKey, Signature};
 use events::ids::AppName;
 use events::license::proof::NONCE_BYTES;
 use events::license::{Claims, KeyThumbprint, LicenseRefusal, ProofStatement, TokenError, token};
+use events::service::ServiceReason;
 use events::time::Timestamp;
 
 /// The token, and the proof that this terminal holds the key which it names.
@@ -38,6 +39,7 @@ pub(super) fn receive(token: &str, lease: u32, stamp: Timestamp, core: &mut Core
             core.saved.lease = lease;
             // Whose license is suspended gets no token.
             core.show_case(None);
+            core.show_service(None);
             core.events.push_back(AgentEvent::LicenseRenewed);
         }
         Err(refused) => {
@@ -48,7 +50,7 @@ pub(super) fn receive(token: &str, lease: u32, stamp: Timestamp, core: &mut Core
 
 /// The claims of `token`, if one of the pinned license keys signed them for this cluster and this terminal, and the
 /// lease is valid at `at`.
-fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, TokenRefusal> {
+pub(super) fn check(token: &str, at: Timestamp, core: &Core) -> Result<Claims, TokenRefusal> {
     let claims = verify_with(core, token, at)?;
     let own_key = core.check.identity.as_ref().map(|identity| KeyThumbprint::of(&identity.key.public()));
     let ours = claims.cluster == core.cluster.cluster
@@ -76,7 +78,11 @@ impl Machine {
         if self.core.standing() == Standing::Restricted {
             return Err(LicenseRefusal::Restricted);
         }
-        let token = self.core.saved.license_token.as_deref().ok_or(LicenseRefusal::NoLicense)?;
+        let missing = match self.core.saved.service().map(|notice| notice.reason) {
+            Some(ServiceReason::Expired | ServiceReason::Cancelled) => LicenseRefusal::Expired,
+            _ => LicenseRefusal::NoLicense,
+        };
+        let token = self.core.saved.license_token.as_deref().ok_or(missing)?;
         check(token, self.core.time.for_leases(now), &self.core).map_err(|refused| match refused {
             TokenRefusal::Token(TokenError::Expired(_)) => LicenseRefusal::Expired,
             TokenRefusal::Token(_) | TokenRefusal::Foreign => LicenseRefusal::NotAuthentic,

@@ -24,6 +24,7 @@
 //!   and refused resumes lead to a re-key; the cluster must seal the answers to both (rules 6 and 9).
 
 mod activating;
+mod awaiting_code;
 mod backoff;
 mod beating;
 #[cfg(test)]
@@ -47,6 +48,7 @@ mod restore;
 mod resuming;
 mod saved;
 mod screen;
+mod service;
 mod session;
 mod settings;
 mod spool;
@@ -63,6 +65,7 @@ pub use login_delay::login_delay;
 pub use now::Now;
 pub use saved::{SavedError, ShownCase, StateSummary};
 pub use screen::{PendingCode, WhyNot};
+pub use service::ShownService;
 pub use settings::{CLOCK_SLACK_MILLIS, Settings};
 pub use unread::HardwareSource;
 pub use update_event::UpdateEvent;

@@ -1,6 +1,7 @@
 //! The states of the machine, each named for what it awaits; handling consumes the state and returns the next.
 
 use super::activating::Activating;
+use super::awaiting_code::AwaitingCode;
 use super::beating::Beating;
 use super::core::{Core, World};
 use super::effects::RequestId;
@@ -20,7 +21,7 @@ pub(super) enum Phase {
     /// Awaits verdicts.
     Beating(Box<Beating>),
     /// Awaits an activation code: there is no session and no license.
-    AwaitingCode,
+    AwaitingCode(AwaitingCode),
     /// Awaits a boot check of readable hardware, and so another start.
     AwaitingHardware,
     /// Awaits nothing: without a key the agent can only report the failed boot check.
@@ -40,8 +41,9 @@ impl Phase {
             Phase::Activating(activating) => activating.handle_reply(request, bytes, core, world),
             Phase::Resuming(resuming) => resuming.handle_reply(request, bytes, core, world),
             Phase::Beating(beating) => beating.handle_reply(request, bytes, core, world),
+            Phase::AwaitingCode(awaiting) => awaiting.handle_reply(request, bytes, core, world),
             // Nothing was asked, or the agent trusts no answer.
-            Phase::Stopped | Phase::AwaitingCode | Phase::AwaitingHardware | Phase::Reporting(_) => self,
+            Phase::Stopped | Phase::AwaitingHardware | Phase::Reporting(_) => self,
         }
     }
 
@@ -52,7 +54,8 @@ impl Phase {
             Phase::Resuming(resuming) => resuming.handle_timeout(core, world),
             Phase::Beating(beating) => beating.handle_timeout(core, world),
             Phase::Reporting(reporting) => reporting.handle_timeout(core, world),
-            Phase::Stopped | Phase::AwaitingCode | Phase::AwaitingHardware => self,
+            Phase::AwaitingCode(awaiting) => awaiting.handle_timeout(core, world),
+            Phase::Stopped | Phase::AwaitingHardware => self,
         }
     }
 
@@ -64,7 +67,8 @@ impl Phase {
             Phase::Resuming(resuming) => Some(resuming.due()),
             Phase::Beating(beating) => Some(beating.due()),
             Phase::Reporting(reporting) => Some(reporting.due()),
-            Phase::Stopped | Phase::AwaitingCode | Phase::AwaitingHardware => None,
+            Phase::AwaitingCode(awaiting) => awaiting.due(),
+            Phase::Stopped | Phase::AwaitingHardware => None,
         }
     }
 
@@ -74,7 +78,7 @@ impl Phase {
             Phase::Hello(_) | Phase::Activating(_) | Phase::Resuming(_) => true,
             Phase::Stopped
             | Phase::Beating(_)
-            | Phase::AwaitingCode
+            | Phase::AwaitingCode(_)
             | Phase::AwaitingHardware
             | Phase::Reporting(_) => false,
         }
@@ -87,7 +91,7 @@ impl Phase {
             Phase::Activating(_) => "activating",
             Phase::Resuming(_) => "resuming",
             Phase::Beating(_) => "beating",
-            Phase::AwaitingCode => "awaiting-code",
+            Phase::AwaitingCode(_) => "awaiting-code",
             Phase::AwaitingHardware => "awaiting-hardware",
             Phase::Reporting(_) => "reporting",
         }

@@ -6,10 +6,11 @@
 //! a session on flash ───────────────▶ Hello → Resuming; refused again and again → Hello → Activating (re-key)
 //! neither, first time in this boot ─▶ Hello → Activating (re-key): a lost state heals if the device is licensed
 //! neither, after a restore ─────────▶ the screen asks for the code; a re-key every few minutes
-//! neither ──────────────────────────▶ AwaitingCode
+//! neither ──────────────────────────▶ AwaitingCode; a re-key if its status shows a license
 //! ```
 
 use super::activating::Activating;
+use super::awaiting_code::AwaitingCode;
 use super::backoff::{below, full_jitter};
 use super::core::{Core, World};
 use super::effects::AgentEvent;
@@ -47,7 +48,7 @@ pub(super) fn next(core: &mut Core, delay: u64, world: &mut World<'_>) -> Phase 
         return Phase::Hello(Hello::start(Purpose::Rekey, core, wait, world));
     }
     core.events.push_back(AgentEvent::CodeNeeded);
-    Phase::AwaitingCode
+    AwaitingCode::start(core, world)
 }
 
 /// Only hardware that was read and differs is evidence. The shell reads the rest again.

@@ -11,12 +11,14 @@
 //! - `activation` is written before its first transmission and has no plain code (rule 18).
 //! - `obeyed`, `time_floor`, `time_reached` and `epoch_highest` never decrease, unless the flash returned old data.
 
+use super::service::ShownService;
 use super::spool::Spool;
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
 use events::envelope::SuiteSet;
 use events::ids::{BootId, DeviceId, Epoch, Generation};
 use events::limits::SPOOL_BODIES_MAX;
+use events::service::ServiceNotice;
 use events::time::Timestamp;
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, Suite};
 use serde::{Deserialize, Serialize};
@@ -26,7 +28,7 @@ use zeroize::Zeroizing;
 /// back to an older agent, that agent reads the fields that it knows.
 const LAYOUT: u8 = 10;
 /// Earlier layouts, and how many fields each lacks at its end.
-const EARLIER_LAYOUTS: [(u8, usize); 5] = [(5, 6), (6, 4), (7, 3), (8, 2), (9, 1)];
+const EARLIER_LAYOUTS: [(u8, usize); 5] = [(5, 7), (6, 5), (7, 4), (8, 3), (9, 2)];
 /// Layouts from this number on must not be read by older agents.
 const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
@@ -105,6 +107,8 @@ pub(super) struct SavedState {
     pub told_differing: u16,
     /// The generation of the last restore notice that a sealed answer followed.
     pub restore_obeyed: Generation,
+    /// The last service notice, encoded.
+    pub service: Option<[u8; ServiceNotice::BYTES]>,
 }
 
 impl SavedState {
@@ -134,6 +138,7 @@ impl SavedState {
             spread_millis: 0,
             told_differing: 0,
             restore_obeyed: 0,
+            service: None,
         }
     }
 
@@ -215,7 +220,10 @@ pub struct StateSummary {
     pub legitimacy: Legitimacy,
     pub obeyed: DirectiveId,
     pub time_floor: Timestamp,
+    /// It has a license token, which may have expired.
     pub licensed: bool,
+    /// Why the cluster said last that the terminal may not play.
+    pub service: Option<ShownService>,
     /// Spooled heartbeats on flash that the cluster does not have yet.
     pub spooled: usize,
     /// Why the cluster restricts the terminal or its license: the text for the screen, and the number for support.
@@ -252,6 +260,7 @@ impl StateSummary {
             obeyed: saved.obeyed,
             time_floor: saved.time_floor,
             case: saved.shown_case(),
+            service: saved.service().map(Into::into),
             code_asked: saved.code_asked,
             activation_lost: saved.has_lost_activation(),
             spread_millis: saved.spread_millis,

@@ -3,7 +3,10 @@
 use super::Machine;
 use super::effects::Standing;
 use super::phase::Phase;
+use super::service::ShownService;
 use events::license::LicenseRefusal;
+use events::service::{CustomerAction, ServiceNotice, ServiceReason};
+use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use serde::{Deserialize, Serialize};
 
@@ -39,23 +42,57 @@ impl Machine {
     /// The reason behind a refusal of [`Machine::license`].
     #[must_use]
     pub fn why_not(&self, refused: LicenseRefusal) -> WhyNot {
-        let core = &self.core;
+        let (core, reason) = (&self.core, self.core.saved.service().map(|notice| notice.reason));
         match refused {
             _ if core.check.standing == Standing::Restricted => WhyNot::Hardware,
             LicenseRefusal::Restricted if core.saved.legitimacy == Legitimacy::Revoked => WhyNot::Revoked,
             LicenseRefusal::Restricted => WhyNot::Restricted,
+            // Only a terminal without a session is revoked and not restricted.
+            _ if matches!(reason, Some(ServiceReason::Revoked | ServiceReason::Stolen)) => WhyNot::Revoked,
+            _ if reason == Some(ServiceReason::NoLicense) => WhyNot::NotActivated,
             LicenseRefusal::Expired => WhyNot::Expired,
             LicenseRefusal::NotAuthentic => WhyNot::NotAuthentic,
             _ if core.saved.newest_session().is_some() => WhyNot::NoLicense,
             _ if self.wants_code() || self.pending_code().is_some() => WhyNot::NotActivated,
+            _ if reason.is_some() => WhyNot::NoLicense,
             _ => WhyNot::Connecting,
         }
+    }
+
+    /// The cluster's reason why the terminal may not play. Without one, it is what the agent knows by itself.
+    #[must_use]
+    pub fn service(&self, why_not: WhyNot) -> Option<ShownService> {
+        let told = self.core.saved.service();
+        let until = self.core.saved.case.map_or(Timestamp::ZERO, |case| case.until);
+        let (reason, action, until) = match (why_not, told) {
+            (WhyNot::Hardware, None) => {
+                (ServiceReason::HardwareChanged, CustomerAction::ContactSupport, Timestamp::ZERO)
+            }
+            (_, Some(told)) => return Some(told.into()),
+            (WhyNot::Revoked, _) => (ServiceReason::Revoked, CustomerAction::ContactSupport, Timestamp::ZERO),
+            (WhyNot::Restricted, _) if self.code_asked() => {
+                (ServiceReason::Restricted, CustomerAction::EnterCode, until)
+            }
+            (WhyNot::Restricted, _) if until != Timestamp::ZERO => {
+                (ServiceReason::Restricted, CustomerAction::Wait, until)
+            }
+            (WhyNot::Restricted, _) => (ServiceReason::Restricted, CustomerAction::ContactSupport, until),
+            (WhyNot::NotActivated, _) => {
+                (ServiceReason::NoLicense, CustomerAction::EnterCode, Timestamp::ZERO)
+            }
+            _ => return None,
+        };
+        Some(ServiceNotice { reason, action, until }.into())
     }
 
     /// Whether the screen should ask for the activation code now.
     #[must_use]
     pub fn wants_code(&self) -> bool {
-        let is_wanted = matches!(self.phase, Phase::AwaitingCode) || self.core.saved.code_asked;
+        let is_wanted = self.core.saved.code_asked
+            || match self.core.saved.service() {
+                Some(notice) => notice.action == CustomerAction::EnterCode,
+                None => matches!(self.phase, Phase::AwaitingCode(_)),
+            };
         is_wanted && self.may_redeem() && self.pending_code().is_none()
     }
 

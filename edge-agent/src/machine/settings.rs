@@ -3,7 +3,7 @@
 use events::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
-use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
+use events::vocabulary::challenge::extensions::{READS_RESTORE_NOTICES, READS_SERVICE_NOTICES};
 
 /// All durations are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Default for Settings {
             firmware: 1,
             offered: SuiteSet::ALL
                 .with_abilities(ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS)
-                .with_extensions(READS_RESTORE_NOTICES),
+                .with_extensions(READS_RESTORE_NOTICES | READS_SERVICE_NOTICES),
             license_keys: Vec::new(),
             reply_timeout: 5_000,
             backoff_first: 1_000,

@@ -335,7 +335,12 @@ impl Agent {
 
     /// The end of the lease, if the stored token is valid now.
     pub fn lease(&self) -> Result<Timestamp, LicenseRefusal> {
-        self.machine.license(self.clock.now()).map(|claims| claims.expires)
+        self.license().map(|claims| claims.expires)
+    }
+
+    /// The claims of the license token, if an app would get it now.
+    pub fn license(&self) -> Result<events::license::Claims, LicenseRefusal> {
+        self.machine.license(self.clock.now())
     }
 
     /// The license token, for an app whose identity the caller has checked.

@@ -3,15 +3,15 @@
 use super::agent::Agent;
 use crate::license::TerminalState;
 use crate::machine::{AgentEvent, SessionOrigin, Standing};
-use events::license::LicenseRefusal;
+use events::license::{Claims, LicenseRefusal};
 use events::time::Timestamp;
 
 /// What the answers need besides the machine.
 #[derive(Default)]
 pub(super) struct AppAnswers {
     code_refused: Option<String>,
-    /// The last valid token, and its end. A screen asks every second, and a signature is slow on a small processor.
-    valid: Option<(String, Timestamp)>,
+    /// The last valid token, and its claims. A screen asks every second, and a signature is slow on a small processor.
+    valid: Option<(String, Claims)>,
 }
 
 impl AppAnswers {
@@ -25,33 +25,23 @@ impl AppAnswers {
 
     pub fn state(&mut self, agent: &Agent) -> TerminalState {
         let (machine, now) = (agent.machine(), agent.offer_time().at);
-        let (lease, code_pending) = (self.lease(agent, now), machine.pending_code().is_some());
-        TerminalState {
-            play: lease.is_ok(),
-            until: lease.ok(),
-            seconds_left: lease.ok().map(|until| until.millis_since(now) / 1_000),
-            why_not: lease.err().map(|refused| machine.why_not(refused)),
-            ask_code: machine.wants_code(),
-            code_pending,
-            code_refused: self.code_refused.clone().filter(|_| !code_pending),
-            case: machine.shown_case(),
-            device: machine.boot_check().device(),
-            connected: agent.network().connected,
-        }
+        let state = TerminalState::of(machine, self.license(agent, now), now);
+        let code_refused = self.code_refused.clone().filter(|_| !state.code_pending);
+        TerminalState { code_refused, connected: agent.network().connected, ..state }
     }
 
-    /// The end of the lease, if an app would get the token at `now`.
-    fn lease(&mut self, agent: &Agent, now: Timestamp) -> Result<Timestamp, LicenseRefusal> {
+    /// The claims of the token, if an app would get it at `now`.
+    fn license(&mut self, agent: &Agent, now: Timestamp) -> Result<Claims, LicenseRefusal> {
         let machine = agent.machine();
         let token = machine.stored_token().filter(|_| machine.standing() == Standing::Full);
-        if let Some((valid, until)) = &self.valid
+        if let Some((valid, claims)) = &self.valid
             && token == Some(valid)
-            && now < *until
+            && now < claims.expires
         {
-            return Ok(*until);
+            return Ok(claims.clone());
         }
-        let lease = agent.lease();
-        self.valid = token.map(str::to_owned).zip(lease.ok());
-        lease
+        let license = agent.license();
+        self.valid = token.map(str::to_owned).zip(license.clone().ok());
+        license
     }
 }

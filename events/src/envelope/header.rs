@@ -80,6 +80,12 @@ impl SuiteSet {
         self.0 >> 4
     }
 
+    /// The abilities and the first four extensions, as the log keeps them.
+    #[must_use]
+    pub const fn logged_abilities(self) -> u8 {
+        self.abilities() | (self.1 as u8) << 4
+    }
+
     #[must_use]
     pub const fn contains(self, suite: Suite) -> bool {
         self.0 & (1 << suite as u8) != 0

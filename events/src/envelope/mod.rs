@@ -20,6 +20,7 @@ pub mod refusal;
 mod restore_notice;
 pub mod resume;
 pub mod session;
+mod status;
 pub mod tamper;
 pub mod ticket;
 mod update_report;
@@ -36,10 +37,11 @@ pub use refusal::Refusal;
 pub use restore_notice::RestoreNotice;
 pub use resume::{ReceivedResume, ResumeBody, TicketedResume, VerifiedResume, seal_resume};
 pub use session::{ResumptionSecret, SessionKeys, after_activation, after_resume};
+pub use status::DeviceStatus;
 pub use tamper::TamperReport;
 pub use ticket::{Ticket, TicketError};
 pub use update_report::UpdateReport;
-pub use verdict::{Directive, HeartbeatStatus, UnknownDirective, VerdictBody};
+pub use verdict::{Directive, HeartbeatStatus, UnknownDirective, VerdictBody, VerdictTrailer};
 
 use crate::reader::LengthError;
 

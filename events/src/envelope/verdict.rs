@@ -12,7 +12,8 @@
 //! challenges get any.
 //!
 //! Without a directive its fields may hold a notice for the screen ([`crate::case_notice`]). For agents with the ability, the
-//! words of that notice may follow the body, filled up with zeros so that their length tells nothing.
+//! words of that notice may follow the body, filled up with zeros so that their length tells nothing. For agents with the
+//! extension, a [`ServiceNotice`] comes last if the device may not play.
 
 use super::EnvelopeError;
 use super::cipher::TAG_BYTES;
@@ -22,6 +23,7 @@ use super::session::SessionKeys;
 use crate::case_notice::{CaseNotice, WORDS_BYTES_MAX, is_plain_line};
 use crate::ids::LogIndex;
 use crate::reader::Reader;
+use crate::service::ServiceNotice;
 use crate::time::Timestamp;
 use crate::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind, plain_enum};
 
@@ -29,7 +31,8 @@ pub const BODY_BYTES: usize = 41;
 /// The offset of the directive's operation in the body.
 const OPERATION_AT: usize = 32;
 pub const VERDICT_BYTES: usize = DownHeader::BYTES + BODY_BYTES + TAG_BYTES;
-const WITH_WORDS_BYTES: usize = VERDICT_BYTES + WORDS_BYTES_MAX;
+const TRAILER_LENGTHS: [usize; 4] =
+    [0, ServiceNotice::BYTES, WORDS_BYTES_MAX, WORDS_BYTES_MAX + ServiceNotice::BYTES];
 
 plain_enum! {
     /// What became of the heartbeat.
@@ -70,6 +73,21 @@ pub struct VerdictBody {
     pub notice: Option<CaseNotice>,
 }
 
+/// What may follow the body. An agent gets only the parts that it has announced support for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VerdictTrailer {
+    /// The text of the case notice.
+    pub words: Option<String>,
+    pub service: Option<ServiceNotice>,
+}
+
+impl VerdictTrailer {
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.words.is_none() && self.service.is_none()
+    }
+}
+
 /// A directive with an operation that this version does not know. It is ignored and reported to people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownDirective {
@@ -89,31 +107,37 @@ impl SessionKeys {
         self.seal_encoded(request, nonce, body.index, &encode_body(body))
     }
 
-    /// As [`SessionKeys::seal_verdict`], with the words of its notice. Only agents that say so can read it.
+    /// As [`SessionKeys::seal_verdict`], with a trailer.
     #[must_use]
-    pub fn seal_verdict_with_words(
+    pub fn seal_verdict_with(
         &self,
         request: &RequestDigest,
         nonce: [u8; 12],
         body: &VerdictBody,
-        words: &str,
+        trailer: &VerdictTrailer,
     ) -> Vec<u8> {
         let header = DownHeader { kind: MessageKind::Verdict, index: body.index, nonce }.encode();
-        let mut sealed = [&encode_body(body)[..], words.as_bytes()].concat();
-        sealed.resize(BODY_BYTES + WORDS_BYTES_MAX, 0);
+        let mut sealed = encode_body(body).to_vec();
+        if let Some(words) = &trailer.words {
+            sealed.extend_from_slice(words.as_bytes());
+            sealed.resize(BODY_BYTES + WORDS_BYTES_MAX, 0);
+        }
+        sealed.extend(trailer.service.into_iter().flat_map(ServiceNotice::encode));
         let tag = self.down.seal_in_place(&nonce, &[&header, request.as_bytes()], &mut sealed);
         [&header[..], &sealed, &tag].concat()
     }
 
-    /// The words of a verdict's notice; none if it has none that a screen can show.
+    /// The trailer of a verdict; empty if the verdict does not open. Words that a screen cannot show are left out.
     #[must_use]
-    pub fn verdict_words(&self, request: &RequestDigest, message: &[u8]) -> Option<String> {
-        if message.len() != WITH_WORDS_BYTES {
-            return None;
+    pub fn verdict_trailer(&self, request: &RequestDigest, message: &[u8]) -> VerdictTrailer {
+        let opened = (message.len() > VERDICT_BYTES).then(|| self.open_body(request, message).ok()).flatten();
+        let trailer = opened.as_ref().and_then(|(_, plain)| plain.get(BODY_BYTES..)).unwrap_or_default();
+        let (words, service) = trailer.split_at_checked(WORDS_BYTES_MAX).unwrap_or((&[], trailer));
+        let words = str::from_utf8(words).ok().map(|words| words.trim_end_matches('\0'));
+        VerdictTrailer {
+            words: words.filter(|words| is_plain_line(words)).map(ToOwned::to_owned),
+            service: service.try_into().ok().and_then(ServiceNotice::decode),
         }
-        let (_, plain) = self.open_body(request, message).ok()?;
-        let words = str::from_utf8(plain.get(BODY_BYTES..)?).ok()?.trim_end_matches('\0');
-        is_plain_line(words).then(|| words.to_owned())
     }
 
     /// Seals a verdict as a later version might, whose directive has an operation of this number. For tests of
@@ -173,7 +197,7 @@ impl SessionKeys {
         message: &[u8],
     ) -> Result<(LogIndex, Vec<u8>), EnvelopeError> {
         let header = DownHeader::parse(message, MessageKind::Verdict)?;
-        if ![VERDICT_BYTES, WITH_WORDS_BYTES].contains(&message.len()) {
+        if !TRAILER_LENGTHS.iter().any(|trailer| message.len() == VERDICT_BYTES + trailer) {
             return Err(EnvelopeError::Malformed);
         }
         let (aad, sealed) = message.split_at(DownHeader::BYTES);
@@ -276,17 +300,38 @@ mod tests {
     #[test]
     fn the_words_of_a_notice_cannot_be_read_changed_cut_off_or_moved_to_another_request() {
         let request = RequestDigest::of(b"request");
-        let sealed = |words| keys().seal_verdict_with_words(&request, [8; 12], &body(), words);
+        let sealed = |words: &str| {
+            let trailer = VerdictTrailer { words: Some(words.to_owned()), service: None };
+            keys().seal_verdict_with(&request, [8; 12], &body(), &trailer)
+        };
         let message = sealed("Bitte rufen Sie uns an: Büro Süd");
         assert_eq!(keys().open_verdict(&request, &message), Ok(body()));
-        assert_eq!(keys().verdict_words(&request, &message).unwrap(), "Bitte rufen Sie uns an: Büro Süd");
+        assert_eq!(
+            keys().verdict_trailer(&request, &message).words.unwrap(),
+            "Bitte rufen Sie uns an: Büro Süd"
+        );
         assert_eq!(message.len(), sealed("x").len());
-        assert_eq!(keys().verdict_words(&RequestDigest::of(b"other request"), &message), None);
+        assert_eq!(keys().verdict_trailer(&RequestDigest::of(b"other request"), &message).words, None);
         assert!(keys().open_verdict(&request, &message[..VERDICT_BYTES]).is_err());
         let mut changed = message;
         changed[VERDICT_BYTES] ^= 1;
-        assert_eq!(keys().verdict_words(&request, &changed), None);
-        assert_eq!(keys().verdict_words(&request, &sealed("\u{1b}[2J")), None);
+        assert_eq!(keys().verdict_trailer(&request, &changed).words, None);
+        assert_eq!(keys().verdict_trailer(&request, &sealed("\u{1b}[2J")).words, None);
+    }
+
+    #[test]
+    fn a_service_notice_is_read_with_or_without_words_and_cannot_be_cut_off() {
+        let request = RequestDigest::of(b"request");
+        let service = ServiceNotice::decode([9, 3, 1, 0, 0, 0, 0, 0, 0, 0]);
+        for words in [None, Some("Call us".to_owned())] {
+            let trailer = VerdictTrailer { words, service };
+            let mut message = keys().seal_verdict_with(&request, [8; 12], &body(), &trailer);
+            assert_eq!(keys().open_verdict(&request, &message), Ok(body()));
+            assert_eq!(keys().verdict_trailer(&request, &message), trailer);
+            let tag = message.len() - TAG_BYTES;
+            message.drain(tag - ServiceNotice::BYTES..tag);
+            assert_eq!(keys().open_verdict(&request, &message), Err(EnvelopeError::NotAuthentic));
+        }
     }
 
     #[test]

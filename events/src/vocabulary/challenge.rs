@@ -11,7 +11,7 @@ pub struct AbilitiesSeen {
     pub device: DeviceId,
     /// The start of the agent that asks.
     pub boot: BootId,
-    /// What this agent can do, as bits of `abilities`.
+    /// What this agent can do: `abilities` in bits 0 to 3, and the first `extensions` in bits 4 to 7.
     pub abilities: u8,
     /// The device key signed after the ticket of the message was issued.
     pub signed_ticket: bool,
@@ -44,4 +44,14 @@ pub mod abilities {
 pub mod extensions {
     /// It reads a restore notice after a ticket.
     pub const READS_RESTORE_NOTICES: u32 = 1;
+    /// It reads verdicts that end with a service notice.
+    pub const READS_SERVICE_NOTICES: u32 = 2;
+    /// This hello is a status request.
+    pub const REQUESTS_STATUS: u32 = 1 << 16;
+
+    /// Whether the abilities in the log have this extension. The log keeps the first four.
+    #[must_use]
+    pub const fn is_logged(abilities: u8, extension: u32) -> bool {
+        (abilities >> 4) as u32 & extension != 0
+    }
 }

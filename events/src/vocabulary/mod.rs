@@ -29,6 +29,7 @@ pub mod scenario;
 pub mod session;
 pub mod shared;
 pub mod signal;
+pub mod subscription;
 pub mod update;
 
 pub use access::{AccountNamed, LoginRestored, LoginRevoked, WriteAttributed};
@@ -60,6 +61,10 @@ pub use rollout::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReporte
 pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
 pub use signal::{CodesRefused, ConnectionSeen};
+pub use subscription::{
+    CodeRestored, DeviceMarkedStolen, LicenseChangeUndone, LicenseConvertedToCode, LicensePaused,
+    LicenseToppedUp, PlanChanged, StolenMarkLifted, TopUpCodesIssued,
+};
 pub use update::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
 
 /// Why bytes are no event.
@@ -233,6 +238,15 @@ vocabulary! {
     132 => ActivationLost since 12,
     133 => WriteListed since 12,
     134 => AccountNamed since 12,
+    135 => PlanChanged since 12,
+    136 => TopUpCodesIssued since 12,
+    137 => LicenseToppedUp since 12,
+    138 => LicensePaused since 12,
+    139 => LicenseConvertedToCode since 12,
+    140 => LicenseChangeUndone since 12,
+    141 => CodeRestored since 12,
+    142 => DeviceMarkedStolen since 12,
+    143 => StolenMarkLifted since 12,
     old:
 }
 

@@ -446,4 +446,33 @@ pub fn samples() -> Vec<Event> {
         events::vocabulary::WriteListed { list: "7f3a".into() }.into(),
         events::vocabulary::AccountNamed { account: "9c1e".into(), name: "kim".into() }.into(),
     ]
+    .into_iter()
+    .chain(subscriptions())
+    .collect()
+}
+
+fn subscriptions() -> Vec<Event> {
+    let (license, code) = (LicenseId::from_bytes([5; 16]), CodeDigest::from_bytes([6; 16]));
+    let (by, reason, time) =
+        (|| "kim".to_owned(), || "a call".to_owned(), Timestamp::from_millis(1_800_000_000_000));
+    let (name, entitlements) = ("sports".to_owned(), vec!["hd".to_owned()]);
+    let plan =
+        Plan { name: "month".into(), entitlements: vec![], term_seconds: 2_592_000, lease_seconds: 3_600 };
+    let codes = CodesIssued {
+        batch: CodeBatchId::from_bytes([4; 8]),
+        plan,
+        reseller: "north".into(),
+        codes: vec![code],
+    };
+    vec![
+        PlanChanged { license, name, entitlements, starts: time, by: by(), reason: reason() }.into(),
+        TopUpCodesIssued { codes, same_plan: true }.into(),
+        LicenseToppedUp { license, code, by: by(), reason: reason() }.into(),
+        LicensePaused { license, until: time, by: by(), reason: reason() }.into(),
+        LicenseConvertedToCode { license, code, by: by(), reason: reason() }.into(),
+        LicenseChangeUndone { license, change: 77, by: by(), reason: reason() }.into(),
+        CodeRestored { code, by: by(), reason: reason() }.into(),
+        DeviceMarkedStolen { device: device(), by: by(), reason: reason() }.into(),
+        StolenMarkLifted { device: device(), by: by(), reason: reason() }.into(),
+    ]
 }

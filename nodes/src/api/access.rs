@@ -22,7 +22,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::{Event, WriteAttributed};
+use events::vocabulary::{Event, LicenseResumed, LicenseSuspended, WriteAttributed};
 use futures::StreamExt as _;
 use projector::view::LoginView;
 use rustls::pki_types::CertificateDer;
@@ -173,9 +173,24 @@ fn acting_for(state: &ApiState, caller: Caller, headers: &HeaderMap) -> Result<C
     Ok(Caller { name, role: CallerRole::Person(jobs), console: Some(caller.name) })
 }
 
+/// What a route requires of its caller.
+#[derive(Clone, Copy)]
+pub(super) enum Requirement {
+    Only(Right),
+    /// This right, or else `Right::Sales`.
+    OrSales(Right),
+}
+
+impl Requirement {
+    pub(super) const fn right(self) -> Right {
+        let (Requirement::Only(right) | Requirement::OrSales(right)) = self;
+        right
+    }
+}
+
 /// Passes requests whose caller has the right, and is not revoked.
 pub(super) async fn allow(
-    State((state, right)): State<(ApiState, Right)>,
+    State((state, requirement)): State<(ApiState, Requirement)>,
     request: Request,
     next: Next,
 ) -> Result<Response, Refused> {
@@ -187,7 +202,9 @@ pub(super) async fn allow(
         let why = format!("the login of {} was revoked", revoked.name);
         return Err(Refused::new(RefusalCode::Unauthorized, why, "ask an admin: `muster access restore`"));
     }
-    caller.require(&state, right)?;
+    if !(matches!(requirement, Requirement::OrSales(_)) && caller.may(Right::Sales)) {
+        caller.require(&state, requirement.right())?;
+    }
     Ok(next.run(request).await)
 }
 
@@ -205,6 +222,29 @@ pub(super) async fn end_when_revoked(state: ApiState, request: Request, next: Ne
         }
     };
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
+}
+
+/// A shop does not choose devices, and does not overrule automation.
+pub(super) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
+    if caller.role != CallerRole::Role(AccessRole::Shop) {
+        return Ok(());
+    }
+    let obstacle = |event: &Event| match event {
+        Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
+        Event::LicenseResumed(LicenseResumed { license, .. })
+        | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
+            state.read(|fold| fold.is_suspended_by_order(license)).then(|| {
+                format!("change the suspension of {license}, which a policy or an operator has ordered")
+            })
+        }
+        _ => None,
+    };
+    match events.iter().find_map(obstacle) {
+        Some(what) => {
+            Err(forbidden(state, format!("{caller} may not {what}"), "ask somebody with the job support"))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Refuses a write to many devices, and one of many small writes, unless the caller has the right `many`.

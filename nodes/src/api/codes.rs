@@ -7,9 +7,9 @@ use super::refusal::{Answer, Refused, each_row};
 use super::rows::commit_rows;
 use super::shapes::{
     CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
-    VoidCode, VoidCodes,
+    TopUp, UseCode, VoidCode, VoidCodes,
 };
-use super::write::{commit, commit_with, words};
+use super::write::{author_and_reason, commit, commit_with, words};
 use crate::entropy::EntropyRng;
 use axum::Json;
 use events::ids::{CodeBatchId, CodeDigest, LicenseId};
@@ -17,7 +17,10 @@ use events::license::code::ActivationCode;
 use events::license::token;
 use events::limits::CODES_PER_EVENT_MAX;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{CodeVoided, CodesIssued, ReferenceSet, WriteKeyed};
+use events::vocabulary::{
+    CodeRestored, CodeVoided, CodesIssued, Event, ReferenceSet, TopUpCodesIssued, WriteKeyed,
+};
+use projector::Decline;
 use projector::view::{CodeBatchView, CodeState};
 use zeroize::Zeroizing;
 
@@ -48,6 +51,11 @@ pub(super) async fn issue(
         }
     };
     let plan = checked(issue.plan)?;
+    if issue.top_up.is_some() && plan.term_seconds == 0 {
+        return Err(Refused::out_of_bounds(
+            "`plan.term_seconds` is 0, expected the time that a top-up code adds",
+        ));
+    }
     let reseller = short("reseller", issue.reseller)?;
     let reference = naming::name("reference", issue.reference)?;
     let by = caller.to_string();
@@ -65,10 +73,14 @@ pub(super) async fn issue(
     for (part, some) in digests.chunks(CODES_PER_EVENT_MAX).enumerate() {
         let (plan, reseller) = (plan.clone(), reseller.clone());
         let event = CodesIssued { batch, plan, reseller, codes: some.to_vec() };
+        let event: Event = match issue.top_up {
+            Some(top_up) => TopUpCodesIssued { codes: event, same_plan: top_up == TopUp::SamePlan }.into(),
+            None => event.into(),
+        };
         let called = || ReferenceSet { codes: some.to_vec(), reference: reference.clone(), by: by.clone() };
         let called = (!reference.is_empty()).then(|| called().into());
         let key = key_of(key.as_ref(), part);
-        let Done { index, duplicate, .. } = commit_with(&state, key, event.into(), called).await?;
+        let Done { index, duplicate, .. } = commit_with(&state, key, event, called).await?;
         (all.index, all.duplicate) = (index, all.duplicate && duplicate);
     }
     Ok(Json(all))
@@ -116,9 +128,53 @@ pub(super) async fn void(state: ApiState, Write { body: void, key, .. }: Write<V
     let code = digest(&state, &void.code, None)?;
     let reason = words("reason", void.reason)?;
     if !super::unknown_items::codes(&state, &[code]).await.is_empty() {
-        return Err(Refused::declined(projector::Decline::UnknownCode));
+        return Err(Refused::declined(Decline::UnknownCode));
     }
     commit(&state, key, CodeVoided { code, reason }.into()).await
+}
+
+/// Makes a void code valid again. A code that replaced it must be unused, and becomes void.
+#[utoipa::path(post, path = "/v1/codes/restore", tag = "factory", operation_id = "restore_code", request_body = UseCode,
+    responses((status = 200, body = Done)))]
+pub(super) async fn restore(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<UseCode>,
+) -> Answer<Done> {
+    let code = named(&state, &body).await?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    commit(&state, key, CodeRestored { code, by, reason }.into()).await.map_err(|refused| {
+        if refused.is(Decline::NothingToUndo) {
+            let why =
+                "the code was voided before 0.2.0, or its value went to another code, a license or a refund";
+            Refused::conflict("not_restorable", why, "issue a new code")
+        } else if refused.is(Decline::CodeUsed) {
+            Refused::conflict(
+                "code_used",
+                "the code, or the one that replaced it, was redeemed",
+                "nothing was changed",
+            )
+        } else {
+            refused
+        }
+    })
+}
+
+/// The known code that a request names by its text or by its id.
+pub(super) async fn named(state: &ApiState, request: &UseCode) -> Result<CodeDigest, Refused> {
+    let code = match (&request.code, &request.code_id) {
+        (Some(code), None) => digest(state, code, None)?,
+        (None, Some(id)) => of_id(id),
+        _ => return Err(Refused::malformed("expected `code` or `code_id`, and not both")),
+    };
+    match super::unknown_items::codes(state, &[code]).await.is_empty() {
+        true => Ok(code),
+        false => Err(Refused::declined(Decline::UnknownCode)),
+    }
+}
+
+/// A license has the id of the code that creates it.
+pub(super) fn of_id(id: &LicenseId) -> CodeDigest {
+    CodeDigest::from_bytes(*id.as_bytes())
 }
 
 /// Voids many codes. Each row is done or refused by itself.
@@ -133,7 +189,7 @@ pub(super) async fn void_codes(
         let code = digest(&state, &code, None)?;
         Ok((code, vec![CodeVoided { code, reason: words("reason", reason)? }.into()]))
     })?;
-    commit_rows(&state, key, rows, projector::Decline::UnknownCode).await.map(Json)
+    commit_rows(&state, key, rows, Decline::UnknownCode).await.map(Json)
 }
 
 /// What became of a code: whether it was redeemed, and which license it created. It is a POST, so that the code
@@ -206,4 +262,24 @@ fn checked(plan: Plan) -> Result<Plan, Refused> {
         )
     })?;
     Ok(plan)
+}
+
+/// The name and the entitlements for a plan change. Without `entitlements`, the plan must be one that was sold.
+pub(super) fn plan_for_change(
+    state: &ApiState,
+    name: String,
+    entitlements: Option<Vec<String>>,
+) -> Result<(String, Vec<String>), Refused> {
+    let plan = match entitlements {
+        Some(entitlements) => checked(Plan { name, entitlements, term_seconds: 0, lease_seconds: 1 })?,
+        None => state.read(|fold| fold.plan_named(name.trim()).cloned()).ok_or_else(|| {
+            let why = format!("no codes were issued with the plan `{}`", name.escape_debug());
+            Refused::conflict(
+                "unknown_plan",
+                why,
+                "check the name with `muster code show`, or give the entitlements",
+            )
+        })?,
+    };
+    Ok((plan.name, plan.entitlements))
 }

@@ -8,13 +8,13 @@ use super::extract::{Id, QueryParams, Write};
 use super::refusal::{Answer, Refused};
 use super::shapes::{LargeChangeDecision, LargeChangeDone, LargeChangePage, LargeChangeQuery};
 use super::write::{author_and_reason, done, propose};
-use super::write_guard::{require_number, stop_if_dry_run};
+use super::write_guard::{check_all_parts, require_number, stop_if_dry_run};
 use crate::config::Right;
 use axum::Json;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
-use projector::view::{Impact, ImpactEffect, LargeChangeStanding, LargeChangeView};
+use projector::view::{ImpactEffect, LargeChangeStanding, LargeChangeView};
 use projector::{Decline, Outcome};
 
 /// A change that was made is current for this time.
@@ -103,8 +103,8 @@ pub(super) async fn reject(
     answer(&state, id, index, &outcomes).await
 }
 
-/// Gives back what a change took, as far as nobody changed it again. It needs no second person. If it is interrupted, a
-/// repetition does the rest.
+/// Takes a change back, as far as nobody changed it again. If it is interrupted, a repetition does the rest. An undo that
+/// takes service away, such as that of renewals, is a large change itself; any other needs no second person.
 #[utoipa::path(post, path = "/v1/large-changes/{id}/undo", tag = "large-changes", params(("id" = u64, Path)),
     operation_id = "undo_large_change", request_body = LargeChangeDecision,
     responses((status = 200, body = LargeChangeDone)))]
@@ -126,16 +126,30 @@ pub(super) async fn undo(
         }
         return Err(refused);
     }
-    stop_if_dry_run(&state, &Impact::none())?;
-    let mut all = Vec::new();
+    if left.iter().flatten().any(|event| matches!(event, Event::StolenMarkLifted(_))) {
+        caller.require(&state, Right::Operate)?;
+    }
+    check_all_parts(&state, &caller, &left.concat())?;
+    let (mut all, mut waiting) = (Vec::new(), None);
     loop {
         let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));
-        let is_complete = left.is_empty();
+        let is_last = left.is_empty();
+        // The change stays done while a part of its undo waits.
+        let is_complete = is_last && waiting.is_none();
         let head =
             LargeChangeUndone { large_change: id, is_complete, by: by.clone(), reason: reason.clone() };
         let events = [head.into()].into_iter().chain(part.into_iter().flatten()).collect();
-        let (index, outcomes) = propose(&state, key.take_if(|_| is_complete), events).await?;
-        let goes_on = !is_complete && outcomes.first() == Some(&Outcome::Accepted);
+        let (index, outcomes) = match propose(&state, key.take_if(|_| is_last), events).await {
+            Err(refused) if refused.0.large_change.is_some() && !is_last => {
+                waiting = Some(refused);
+                continue;
+            }
+            proposed => proposed?,
+        };
+        if let Some(refused) = waiting.take_if(|_| is_last) {
+            return Err(refused);
+        }
+        let goes_on = !is_last && outcomes.first() == Some(&Outcome::Accepted);
         all.splice(..0, outcomes);
         if !goes_on {
             let Json(done) = answer(&state, id, index, &all).await?;
@@ -203,7 +217,7 @@ fn with_actions(state: &ApiState, change: LargeChangeView) -> LargeChangeView {
     let (has_right, waits) = (caller.may(right_for(&change)), change.waits_until.is_some());
     let is_void = |effect: &&ImpactEffect| effect.effect == "code_voided";
     let devices =
-        change.impact.count - change.impact.effects.iter().find(is_void).map_or(0, |codes| codes.count);
+        change.impact.total() - change.impact.effects.iter().find(is_void).map_or(0, |codes| codes.count);
     let reaches = caller.may(Right::Many) || devices as usize <= FEW_DEVICES_AT_ONCE;
     let person = caller.person(state);
     let is_second = state.read(|fold| fold.is_second_person(change.id, &person, caller.is_person()));

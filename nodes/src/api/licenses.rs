@@ -12,16 +12,19 @@ use super::shapes::{
     RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use super::write::{author_and_reason, commit_unless_changed, commit_with};
+use crate::config::Right;
 use axum::Json;
-use events::ids::{CodeDigest, LicenseId};
+use events::ids::LicenseId;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
-    Event, LicenseCancelled, LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended,
-    LicenseTokenRecalled, LicenseTransferred, WriteKeyed, WriteSubject,
+    CodeVoided, Event, LicenseCancelled, LicensePaused, LicenseReissued, LicenseRenewed, LicenseResumed,
+    LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, PlanChanged, WriteKeyed, WriteSubject,
 };
 use projector::view::{LicenseState, LicenseView};
 use projector::{Decline, Order};
+
+const DAY_MILLIS: u64 = 86_400_000;
 
 /// One license: its state, and what people did to it.
 #[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
@@ -47,7 +50,8 @@ pub(super) async fn transfer(
     take_away(&state, key, event.into(), recall).await
 }
 
-/// Sets a later end. An expired license becomes active again, and a cancellation is undone.
+/// Sets a later end. An expired license becomes active again, and a cancellation is undone. `warning` says if the new end is
+/// before the one that was paid for.
 #[utoipa::path(post, path = "/v1/licenses/{id}/renew", tag = "licenses", request_body = RenewLicense,
     params(("id" = LicenseId, Path), ("Muster-Unchanged-Since" = Option<u64>, Header, description = "Decline it if the license has a move after this log index")),
     responses((status = 200, body = LicenseDone)))]
@@ -59,6 +63,7 @@ pub(super) async fn renew(
 ) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let expires = body.expires;
+    let warning = lost_time(&state, &license, expires);
     let event = LicenseRenewed { license, expires, by, reason }.into();
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
     // Judged by the log, since a request that comes again may name a time that has passed since.
@@ -68,7 +73,21 @@ pub(super) async fn renew(
         )),
         false => refused,
     })?;
-    answer(&state, license, done)
+    Ok(Json(LicenseDone { warning, ..answer(&state, license, done)?.0 }))
+}
+
+/// Says so if a renewal of a cancelled license ends before the time that was paid for.
+fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Option<String> {
+    let paid = read(state, license).ok()?.paid_until().filter(|_| expires != Timestamp::ZERO)?;
+    let (lost, restoring) = match paid {
+        Timestamp::ZERO => ("it had no end before its cancellation".to_owned(), "without end".to_owned()),
+        _ if paid <= expires => return None,
+        _ => {
+            let days = paid.millis_since(expires).div_ceil(DAY_MILLIS);
+            (format!("that is {days} days less than the customer has paid for"), format!("until {paid}"))
+        }
+    };
+    Some(format!("{license} now ends {expires}, but {lost}; renew it {restoring} to give that time back"))
 }
 
 /// Ends a license now or on a date. The device gets a token that ends then, or deletes its token with its next verdict. It can
@@ -81,31 +100,33 @@ pub(super) async fn cancel(
     Write { body, caller, key, .. }: Write<CancelLicense>,
 ) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let event = LicenseCancelled { license, ends: end_of_cancellation(body.ends)?, by, reason };
-    let Json(done) = commit(&state, key, license, event.into()).await?;
-    let LicenseView { device, state: now, cancellation, .. } = &done.license;
-    let token = cancellation.as_ref().filter(|_| *now == LicenseState::Expired).and_then(|cancellation| {
-        let is_recall =
-            |order: &Order| order.directive.kind == OperationKind::SuspendLicense && order.settled.is_none();
-        let is_held = state.read(|fold| fold.operations_of(device).any(is_recall));
-        is_held.then_some(TokenLeft { device: *device, recalled: true, until: cancellation.offline_until })
-    });
-    Ok(Json(LicenseDone { token, ..done }))
+    let ends = end_of_cancellation(&state, &license, body.ends)?;
+    commit(&state, key, license, LicenseCancelled { license, ends, by, reason }.into()).await
 }
 
 /// Elsewhere 0 is "without end", and a small number is a time in seconds. Neither must end a license at once.
-fn end_of_cancellation(ends: Option<Timestamp>) -> Result<Timestamp, Refused> {
+///
+/// A caller that means the last paid day sends the end of that day, which is some hours after the end of the license.
+fn end_of_cancellation(
+    state: &ApiState,
+    license: &LicenseId,
+    ends: Option<Timestamp>,
+) -> Result<Timestamp, Refused> {
     const YEAR_2001: Timestamp = Timestamp::from_millis(978_307_200_000);
     match ends {
         Some(ends) if ends < YEAR_2001 => Err(Refused::malformed(format!(
             "`ends` is {}, expected milliseconds since 1970 or RFC 3339; leave it out to end the license now",
             ends.as_millis()
         ))),
-        ends => Ok(ends.unwrap_or(Timestamp::ZERO)),
+        Some(ends) => {
+            let expires = read(state, license).map(|license| license.expires).ok();
+            Ok(expires.filter(|end| *end < ends && ends.millis_since(*end) <= DAY_MILLIS).unwrap_or(ends))
+        }
+        None => Ok(Timestamp::ZERO),
     }
 }
 
-/// Renews, cancels, suspends and resumes many licenses. Each row is done or refused by itself.
+/// Changes many licenses, or voids unused codes by their ids. Each row is done or refused by itself.
 #[utoipa::path(post, path = "/v1/license-changes", tag = "licenses", request_body = ChangeLicenses,
     responses((status = 200, body = RowsDone)))]
 pub(super) async fn change_licenses(
@@ -114,30 +135,49 @@ pub(super) async fn change_licenses(
 ) -> Answer<RowsDone> {
     Refused::unless_some("changes", "licenses", body.changes.len(), ROWS_MAX)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    if body.changes.iter().any(|row| row.action == LicenseAction::Void) {
+        caller.require(&state, Right::Void)?;
+    }
+    let warning = |row: &LicenseRow| {
+        lost_time(&state, &row.license, row.ends.filter(|_| row.action == LicenseAction::Renew)?)
+    };
+    let warnings: Vec<_> = body.changes.iter().map(warning).collect();
     let mut named = std::collections::BTreeSet::new();
     let rows = each_row(body.changes, |row| match named.insert(row.license) {
-        true => Ok((
-            CodeDigest::from_bytes(*row.license.as_bytes()),
-            events_of(&state, row, by.clone(), reason.clone())?,
-        )),
+        true => Ok((codes::of_id(&row.license), events_of(&state, row, by.clone(), reason.clone())?)),
         false => Err(Refused::malformed(format!("{} appears twice", row.license))),
     })?;
-    commit_rows(&state, key, rows, Decline::UnknownLicense).await.map(Json)
+    let mut done = commit_rows(&state, key, rows, Decline::UnknownLicense).await?;
+    for (row, warning) in done.rows.iter_mut().zip(warnings) {
+        row.warning = warning.filter(|_| row.refused.is_none());
+    }
+    Ok(Json(done))
 }
 
 fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> Result<Vec<Event>, Refused> {
-    let LicenseRow { license, action, ends } = row;
+    let LicenseRow { license, action, ends, plan } = row;
+    if plan.is_some() != (action == LicenseAction::ChangePlan) {
+        return Err(Refused::malformed("`change_plan` needs `plan`, and no other action takes it"));
+    }
     Ok(match (action, ends) {
         (LicenseAction::Renew, Some(expires)) => vec![LicenseRenewed { license, expires, by, reason }.into()],
         (LicenseAction::Renew, None) => {
             return Err(Refused::malformed("`renew` needs `ends`; 0 is without end"));
         }
         (LicenseAction::Cancel, _) => {
-            vec![LicenseCancelled { license, ends: end_of_cancellation(ends)?, by, reason }.into()]
+            vec![
+                LicenseCancelled { license, ends: end_of_cancellation(state, &license, ends)?, by, reason }
+                    .into(),
+            ]
         }
-        (LicenseAction::Suspend | LicenseAction::Resume, Some(_)) => {
-            return Err(Refused::malformed("`suspend` and `resume` take no `ends`"));
+        (LicenseAction::Pause, Some(until)) => vec![LicensePaused { license, until, by, reason }.into()],
+        (LicenseAction::Pause, None) => return Err(Refused::malformed("`pause` needs `ends`")),
+        (_, Some(_)) => return Err(Refused::malformed("only `renew`, `cancel` and `pause` take `ends`")),
+        (LicenseAction::ChangePlan, None) => {
+            let (name, entitlements) = codes::plan_for_change(state, plan.unwrap_or_default(), None)?;
+            vec![PlanChanged { license, name, entitlements, starts: Timestamp::ZERO, by, reason }.into()]
         }
+        (LicenseAction::Void, None) => vec![CodeVoided { code: codes::of_id(&license), reason }.into()],
         (LicenseAction::Resume, None) => vec![LicenseResumed { license, by, reason }.into()],
         (LicenseAction::Suspend, None) => {
             let suspension = LicenseSuspended { license, by: by.clone(), reason: reason.clone() }.into();
@@ -166,7 +206,7 @@ pub(super) async fn suspend(
     take_away(&state, key, event, LicenseTokenRecalled { license, device, by, reason }).await
 }
 
-/// Ends a suspension, whatever caused it.
+/// Ends a suspension, whatever caused it. A pause ends early, and the end of the license moves back by its rest.
 #[utoipa::path(post, path = "/v1/licenses/{id}/resume", tag = "licenses", request_body = SwitchLicense,
     params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
 pub(super) async fn resume(
@@ -214,10 +254,17 @@ async fn take_away(
         let is_gone = order.is_some_and(|order| order.settled.is_some()) || until <= fold.stamp();
         (!is_gone).then_some(TokenLeft { device, recalled, until })
     });
-    Ok(Json(LicenseDone { index: done.index, duplicate: done.duplicate, license, token, code: None }))
+    Ok(Json(LicenseDone {
+        index: done.index,
+        duplicate: done.duplicate,
+        license,
+        token,
+        code: None,
+        warning: None,
+    }))
 }
 
-async fn commit(
+pub(super) async fn commit(
     state: &ApiState,
     key: Option<WriteKeyed>,
     license: LicenseId,
@@ -227,9 +274,27 @@ async fn commit(
     answer(state, license, done)
 }
 
-fn answer(state: &ApiState, license: LicenseId, done: Done) -> Answer<LicenseDone> {
+pub(super) fn answer(state: &ApiState, license: LicenseId, done: Done) -> Answer<LicenseDone> {
     let license = read(state, &license)?;
-    Ok(Json(LicenseDone { index: done.index, duplicate: done.duplicate, license, token: None, code: None }))
+    let token = state.read(|fold| {
+        let is_recall =
+            |order: &&Order| order.directive.kind == OperationKind::SuspendLicense && order.settled.is_none();
+        let recall = fold.operations_of(&license.device).rev().find(is_recall)?;
+        let until = match (license.state, &license.cancellation) {
+            (LicenseState::Active, _) => return None,
+            (LicenseState::Expired, Some(cancellation)) => cancellation.offline_until,
+            _ => recall.directive.expires,
+        };
+        Some(TokenLeft { device: license.device, recalled: true, until })
+    });
+    Ok(Json(LicenseDone {
+        index: done.index,
+        duplicate: done.duplicate,
+        license,
+        token,
+        code: None,
+        warning: None,
+    }))
 }
 
 fn read(state: &ApiState, id: &LicenseId) -> Result<LicenseView, Refused> {

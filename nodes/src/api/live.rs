@@ -171,9 +171,7 @@ impl Watcher {
         match &changed.content {
             FeedContent::Changes { stamp, changes } => {
                 self.seen = changed.index;
-                let changes = self
-                    .projector
-                    .read(|fold| changes.iter().map(|change| fold.with_reference(change)).collect());
+                let changes = self.projector.read(|fold| fold.for_streams(changes));
                 let event = LiveEvent::Changes { index: changed.index, stamp: *stamp, changes };
                 sse_event(&event, Some(self.restore.id_of(changed.index)))
             }
@@ -252,7 +250,12 @@ mod tests {
     fn change() -> projector::Change {
         let device = events::ids::DeviceId::from_bytes([1; 16]);
         use events::vocabulary::shared::Legitimacy;
-        projector::Change::Legitimacy { device, from: Legitimacy::Provisioned, to: Legitimacy::Legitimate }
+        projector::Change::Legitimacy {
+            device,
+            from: Legitimacy::Provisioned,
+            to: Legitimacy::Legitimate,
+            stolen: false,
+        }
     }
 
     #[tokio::test]

@@ -4,12 +4,15 @@ use super::ApiState;
 use super::access::Caller;
 use super::extract::Write;
 use super::refusal::{Answer, Refused};
-use super::shapes::{AccountLogin, AccountName, Done, Identity, LoginList, RefusalCode, SwitchLogin};
+use super::shapes::{
+    AccessList, AccountLogin, AccountName, CallerAccess, Done, Identity, LoginList, RefusalCode, SwitchLogin,
+};
 use super::write::{author_and_reason, commit, words};
 use crate::config::{AccessRole, CallerRole, Right};
 use axum::{Extension, Json};
 use events::text::bare;
 use events::vocabulary::{AccountNamed, LoginRestored, LoginRevoked};
+use projector::view::AuditFilter;
 use projector::{Projector, names};
 
 /// The caller's name and rights.
@@ -60,6 +63,43 @@ pub(super) async fn name_account(
     responses((status = 200, body = LoginList)))]
 pub(super) async fn list(state: ApiState) -> Json<LoginList> {
     Json(LoginList { logins: state.read(|fold| fold.logins().collect()) })
+}
+
+/// Who has access, with which roles: the tokens and certificates of this node's configuration, and every other name that made
+/// a change.
+#[utoipa::path(get, path = "/v1/access", tag = "access", operation_id = "list_access",
+    responses((status = 200, body = AccessList)))]
+pub(super) async fn access(state: ApiState) -> Json<AccessList> {
+    let (api, audit) = (&state.deps.config.api, state.read(Projector::audit));
+    let caller = |name: &str, kind: &str, role: String, is_configured| {
+        let login = state.read(|fold| fold.login(name));
+        let (is_revoked, last_change) = login.map(|it| (it.is_revoked, it.last_change)).unwrap_or_default();
+        CallerAccess {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            role,
+            is_configured,
+            is_revoked,
+            last_change,
+        }
+    };
+    let tokens = api.tokens.iter().map(|token| caller(&token.name, "token", token.role.to_string(), true));
+    let clients =
+        api.clients.iter().map(|client| caller(&client.name, "certificate", client.role.to_string(), true));
+    let mut callers: Vec<_> = tokens.chain(clients).collect();
+    for login in state.read(|fold| Vec::from_iter(fold.logins())) {
+        let last =
+            audit.latest(&AuditFilter { name: Some(login.name.clone()), ..AuditFilter::default() }, 1).pop();
+        let (role, is_person) = last.map(|last| (last.role, last.is_person)).unwrap_or_default();
+        let is_listed = |known: &CallerAccess| {
+            known.name.eq_ignore_ascii_case(&login.name) && (!is_person || known.role == role)
+        };
+        if !callers.iter().any(is_listed) {
+            callers.push(caller(&login.name, if is_person { "person" } else { "program" }, role, false));
+        }
+    }
+    callers.sort_by_key(|caller| caller.name.to_ascii_lowercase());
+    Json(AccessList { callers })
 }
 
 /// Refuses every person, token and certificate of this name, and ends its sessions and streams.

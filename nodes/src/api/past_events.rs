@@ -89,8 +89,7 @@ impl Part {
 fn event(state: &ApiState, changed: &FeedEntry) -> Option<LiveEvent> {
     match &changed.content {
         FeedContent::Changes { stamp, changes } => {
-            let changes =
-                state.read(|fold| changes.iter().map(|change| fold.with_reference(change)).collect());
+            let changes = state.read(|fold| fold.for_streams(changes));
             Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes })
         }
         FeedContent::Leadership { .. } | FeedContent::Replaced | FeedContent::Restored(_) => None,

@@ -7,7 +7,7 @@ use super::extract::{Id, QueryParams};
 use super::listing::{LOOKED_AT_MAX, ListedPage, Listing, Of};
 use super::refusal::{Answer, Refused};
 use super::shapes::{
-    CodePage, Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicenseOrder,
+    Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicenseOrder,
     LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage, Story,
 };
 use super::unknown_names::{self, of_empty_page};
@@ -18,8 +18,9 @@ use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
 use projector::names::{same, unknown};
-use projector::view::{Charts, FlagSubject, LicenseView, OperationView, StationView};
+use projector::view::{Charts, FlagSubject, LicenseView, OperationView, PLAYS, ServiceReason, StationView};
 use projector::{DeviceView, Flag, Order, Projector};
+use std::collections::BTreeMap;
 
 /// Devices per read of the fold, where only their rows (what heartbeats touch) are looked at.
 const ROWS_AT_ONCE: u32 = 16_384;
@@ -52,7 +53,9 @@ pub(super) async fn devices(
     let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
     let name =
         name + &if_given(later) + &query.activation_lost.map(|it| format!(" {it}")).unwrap_or_default();
-    let ask = PageRequest::ordered(&state, name, query.after.as_ref(), query.limit)?;
+    let reason = query.reason.as_deref().map(str::parse::<ServiceReason>).transpose();
+    let reason = reason.map_err(|expected| Refused::malformed(format!("query: `reason`: {expected}")))?;
+    let ask = PageRequest::ordered(&state, name + &if_given(reason), query.after.as_ref(), query.limit)?;
     let changed_at: Of<_> = |fold, slot| fold.device(slot)?.changed_at();
     let key: Option<Of<u64>> = match order {
         None | Some(DeviceOrder::Imported) => None,
@@ -78,7 +81,8 @@ pub(super) async fn devices(
         Listing { ask, stamp, count, among, key, descending, changed_since: *changed_since, changed_at }
     });
     let device = |fold: &Projector, slot| {
-        fold.device(slot).filter(|it| wanted(fold, &query, it)).map(|it| it.summary())
+        let has_reason = |device: &DeviceView<'_>| reason.is_none() || device.service().reason == reason;
+        fold.device(slot).filter(|it| wanted(fold, &query, it) && has_reason(it)).map(|it| it.summary())
     };
     let ListedPage { items: devices, next, as_of } = listing.page(&state, device).await;
     let unknown_reference = unknown_reference(&state, reference.as_deref(), (&devices, &query.after)).await;
@@ -350,33 +354,28 @@ pub(super) async fn sources(
     Ok(Json(SourcePage { sources, next }))
 }
 
-/// Issues of codes: how many were issued, used, voided.
-#[utoipa::path(get, path = "/v1/codes", tag = "factory", params(PageQuery),
-    responses((status = 200, body = CodePage)))]
-pub(super) async fn codes(state: ApiState, QueryParams(query): QueryParams<PageQuery>) -> Answer<CodePage> {
-    let ask = PageRequest::new(&state, "codes".to_owned(), query.after.as_ref(), query.limit)?;
-    let (batches, next) =
-        state.read(|fold| page(&ask, ask.numbers().map_while(|at| fold.code_batch_numbered(at)).map(Some)));
-    Ok(Json(CodePage { batches, next }))
-}
-
 /// Heartbeats, silent devices, flags and sessions by hour and day, the same on every node.
 #[utoipa::path(get, path = "/v1/charts", tag = "cluster", responses((status = 200, body = Charts)))]
 pub(super) async fn charts(state: ApiState) -> Json<Charts> {
     let mut charts = state.read(Projector::charts);
-    let mut from = 0;
+    let (banned, mut service, mut from) = (state.read(Projector::banned_devices), BTreeMap::new(), 0);
     while let Some(silent) = state.read(|fold| fold.silent_by_region(from, ROWS_AT_ONCE)) {
         for (region, count) in silent {
             *charts.silent.entry(region).or_default() += count;
         }
+        state.read(|fold| fold.count_service(from..from + ROWS_AT_ONCE, &banned, &mut service));
         from += ROWS_AT_ONCE;
         tokio::task::yield_now().await;
     }
+    let named = |(reason, count): (Option<ServiceReason>, _)| {
+        (reason.map_or(PLAYS, ServiceReason::as_str).to_owned(), count)
+    };
+    charts.service = service.into_iter().map(named).collect();
     Json(charts)
 }
 
 /// Fills a page from `all`, which begins at the requested position; `None` is an item that does not match.
-fn page<T>(ask: &PageRequest, all: impl Iterator<Item = Option<T>>) -> (Vec<T>, Option<Cursor>) {
+pub(super) fn page<T>(ask: &PageRequest, all: impl Iterator<Item = Option<T>>) -> (Vec<T>, Option<Cursor>) {
     fill(ask, all, |looked_at| ask.from + looked_at)
 }
 

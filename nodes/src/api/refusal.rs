@@ -79,6 +79,14 @@ impl Refused {
         self.0.message == decline.to_string()
     }
 
+    /// Replaces the advice, if this is the refusal for that decline.
+    pub(super) fn with_advice(mut self, decline: Decline, what_to_do: &str) -> Self {
+        if self.is(decline) {
+            what_to_do.clone_into(&mut self.0.what_to_do);
+        }
+        self
+    }
+
     pub(super) fn not_found(what: impl std::fmt::Display) -> Self {
         Refused::new(
             RefusalCode::NotFound,
@@ -126,6 +134,16 @@ impl Refused {
             Decline::CodeVoid => {
                 "look at what else was sold under its reference: `muster code list --reference …`"
             }
+            Decline::DeviceStolen => {
+                "if it was found, an operator lifts the mark: `muster device mark-found …`"
+            }
+            Decline::LicenseSuspended => "resume it first: `muster license resume …`",
+            Decline::LicenseCancelled => "undo the cancellation first: `muster license undo …`",
+            Decline::LicenseEndless => "keep the code for another terminal; it is still unused",
+            Decline::NoPaidTime => {
+                "nothing was changed; the license has ended, and its time was used or refunded"
+            }
+            Decline::ChangedSince => "undo the later changes first: `muster license show …` lists them",
             Decline::DeviceLicensed => "choose a device without a license that holds",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::UnknownFlag => "check the id: `muster flag list`",

@@ -1,14 +1,16 @@
 //! The table of routes: what each needs, and its place in the OpenAPI document.
 
+use super::access::Requirement;
 use super::authorizer::{feed, keys, usage};
 use super::limits::{Bounds, bound};
 use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
-    ApiState, access, audit, bans, breaker, cases, clock_times, cluster, codes, connections, evidence,
-    factory, findings, freshness, health, held_steps, import, large_changes, licenses, live, logins, members,
-    metrics, naming, openapi, orders, own_writes, past_events, policies, reads, report, sales, scenarios,
-    search, status, steering, unread_body, updates, whole_story, write_request,
+    ApiState, access, audit, bans, batches, breaker, cases, clock_times, cluster, codes, connections,
+    evidence, factory, findings, freshness, health, held_steps, import, large_changes, licenses, live,
+    logins, members, metrics, naming, openapi, orders, own_writes, past_events, policies, reads, report,
+    sales, scenarios, search, status, steering, subscriptions, theft, unread_body, updates, whole_story,
+    write_request,
 };
 use crate::config::Right;
 use axum::Router;
@@ -42,7 +44,7 @@ pub(super) fn router(state: ApiState) -> Router {
 /// The same routes as a document.
 pub(super) fn document() -> utoipa::openapi::OpenApi {
     let open = OpenApiRouter::with_openapi(openapi::Head::openapi()).merge(open_to_all());
-    let all = groups().into_iter().fold(open, |open, (_, _, routes)| open.merge(routes));
+    let all = groups().fold(open, |open, (_, _, routes)| open.merge(routes));
     let mut document = all.into_openapi();
     openapi::finish(&mut document);
     document
@@ -60,7 +62,28 @@ fn open_to_all() -> OpenApiRouter<ApiState> {
 }
 
 /// All routes that need a right.
-fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
+fn groups() -> impl Iterator<Item = (Requirement, Bounds, OpenApiRouter<ApiState>)> {
+    let plain =
+        plain_groups().into_iter().map(|(right, bounds, routes)| (Requirement::Only(right), bounds, routes));
+    plain.chain(
+        sales_groups()
+            .into_iter()
+            .map(|(right, bounds, routes)| (Requirement::OrSales(right), bounds, routes)),
+    )
+}
+
+/// The routes that `Right::Sales` opens too.
+fn sales_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
+    vec![
+        (Right::Read, Bounds::Small, group![reads::licenses, licenses::show, codes::find, batches::show]),
+        (Right::Support, Bounds::Small, group![sales::list]),
+        (Right::Look, Bounds::Small, group![batches::list, batches::resellers, openapi::document]),
+        (Right::Name, Bounds::Small, group![naming::refer_to_codes, naming::refer_to_license]),
+        (Right::Name, Bounds::BySize, group![naming::set_references]),
+    ]
+}
+
+fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
     vec![
         (
             Right::Read,
@@ -74,8 +97,6 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 scenarios::check,
                 reads::operations,
                 held_steps::list,
-                reads::licenses,
-                licenses::show,
                 reads::sources,
                 policies::list,
                 policies::check,
@@ -83,36 +104,16 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 updates::show,
                 steering::devices,
                 steering::groups,
-                evidence::checkpoints,
-                codes::find
+                evidence::checkpoints
             ],
         ),
         // What support needs while a customer is on the telephone.
         (
             Right::Support,
             Bounds::Small,
-            group![
-                search::search,
-                reads::device,
-                reads::story,
-                cases::list,
-                cases::show,
-                bans::list,
-                sales::list
-            ],
+            group![search::search, reads::device, reads::story, cases::list, cases::show, bans::list],
         ),
-        (
-            Right::Look,
-            Bounds::Small,
-            group![
-                status::status,
-                openapi::document,
-                metrics::metrics,
-                reads::lots,
-                reads::codes,
-                reads::charts
-            ],
-        ),
+        (Right::Look, Bounds::Small, group![status::status, metrics::metrics, reads::lots, reads::charts]),
         (Right::Read, Bounds::Small, group![large_changes::list, large_changes::show]),
         // Each needs the right that the change needed.
         (
@@ -125,9 +126,9 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Authorize, Bounds::Small, group![keys::show]),
         (Right::Authorize, Bounds::UsageReports, group![usage::report]),
         (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
-        (Right::Read, Bounds::Small, group![audit::list, logins::list]),
+        (Right::Read, Bounds::Small, group![audit::list, logins::list, logins::access]),
         // An order that takes something from a device also needs `Right::Operate`.
-        (Right::Assist, Bounds::Small, group![orders::order, cases::decide, bans::unban]),
+        (Right::Assist, Bounds::Small, group![orders::order, cases::decide, bans::unban, theft::mark_stolen]),
         (
             Right::License,
             Bounds::Small,
@@ -138,6 +139,11 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 licenses::resume,
                 licenses::reissue,
                 licenses::cancel,
+                subscriptions::change_plan,
+                subscriptions::pause,
+                subscriptions::top_up,
+                subscriptions::convert_to_code,
+                subscriptions::undo,
                 sales::replace,
                 sales::void
             ],
@@ -158,6 +164,7 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             Bounds::Small,
             group![
                 orders::order_many,
+                theft::mark_found,
                 breaker::reset_breaker,
                 breaker::trip_breaker,
                 held_steps::release,
@@ -179,9 +186,8 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             Bounds::Small,
             group![factory::create_lot, factory::certify_station, factory::revoke_station],
         ),
-        (Right::Void, Bounds::Small, group![codes::void]),
-        (Right::Name, Bounds::Small, group![naming::label, naming::refer_to_codes, naming::refer_to_license]),
-        (Right::Name, Bounds::BySize, group![naming::set_references]),
+        (Right::Void, Bounds::Small, group![codes::void, codes::restore]),
+        (Right::Name, Bounds::Small, group![naming::label]),
         (Right::Void, Bounds::BySize, group![codes::void_codes]),
         (Right::License, Bounds::BySize, group![licenses::change_licenses]),
         (Right::Provision, Bounds::Large, group![import::manifest]),
@@ -213,9 +219,9 @@ fn groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
 }
 
 fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
-    let guarded = |(right, bounds, routes): (Right, Bounds, OpenApiRouter<ApiState>)| {
-        let routes = routes.route_layer(from_fn_with_state(right, write_request::read));
-        let allowed = routes.route_layer(from_fn_with_state((state.clone(), right), access::allow));
+    let guarded = |(requirement, bounds, routes): (Requirement, Bounds, OpenApiRouter<ApiState>)| {
+        let routes = routes.route_layer(from_fn_with_state(requirement.right(), write_request::read));
+        let allowed = routes.route_layer(from_fn_with_state((state.clone(), requirement), access::allow));
         let allowed = match bounds {
             Bounds::Small => allowed.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)),
             Bounds::Large | Bounds::BySize | Bounds::UsageReports => {
@@ -227,7 +233,6 @@ fn table(state: &ApiState) -> OpenApiRouter<ApiState> {
         allowed.layer(from_fn_with_state((state.clone(), bounds), bound))
     };
     groups()
-        .into_iter()
         .map(guarded)
         .fold(OpenApiRouter::new(), OpenApiRouter::merge)
         .layer(from_fn(clock_times::add_to_answers))

@@ -32,8 +32,10 @@ pub(super) async fn commit_rows(
         let outcome = outcomes.get(first).filter(|_| length > 0).unwrap_or(&unknown);
         first += length;
         match done(index, outcome) {
-            Ok(done) => RowDone { duplicate: done.duplicate, refused: None },
-            Err(refused) => RowDone { duplicate: false, refused: Some(refused.in_rows([row]).0) },
+            Ok(done) => RowDone { duplicate: done.duplicate, refused: None, warning: None },
+            Err(refused) => {
+                RowDone { duplicate: false, refused: Some(refused.in_rows([row]).0), warning: None }
+            }
         }
     };
     Ok(RowsDone { index, rows: lengths.into_iter().enumerate().map(result).collect() })

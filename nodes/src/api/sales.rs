@@ -4,6 +4,7 @@ use super::ApiState;
 use super::cursor::PageRequest;
 use super::extract::{QueryParams, Write};
 use super::refusal::{Answer, Refused};
+use super::search::found_device;
 use super::shapes::{
     CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale,
 };
@@ -13,8 +14,10 @@ use axum::Json;
 use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
 use events::vocabulary::{CodeReplaced, SaleVoided};
-use projector::view::{CodeBatchView, CodeState};
+use projector::names::same;
+use projector::view::{CodeBatchView, CodeState, CodeUse};
 use projector::{Decline, Projector};
+use std::collections::BTreeSet;
 
 /// The codes with a reference, and what became of each.
 #[utoipa::path(get, path = "/v1/sales", tag = "licenses", params(SaleQuery),
@@ -34,17 +37,20 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<SaleQu
     Ok(Json(SalePage { codes, next, warning }))
 }
 
-fn sold(fold: &Projector, code: &CodeDigest) -> Option<SoldCode> {
+pub(super) fn sold(fold: &Projector, code: &CodeDigest) -> Option<SoldCode> {
     let (license, CodeBatchView { batch, plan, reseller, .. }) =
         (license_of(code), fold.code_batch_of(code)?);
-    let redeemed = fold.license(&license);
-    let fate = match fold.code(code) {
-        // The first code of a license stands for those that were reissued.
-        _ if redeemed.is_some() => CodeFate::Used,
-        CodeState::Unused => CodeFate::Unused,
-        CodeState::Void | CodeState::Used { .. } | CodeState::Unknown => CodeFate::Void,
+    let (fate, redeemed, extended) = match fold.code_use(code) {
+        Some(CodeUse::Created(license)) => (CodeFate::Used, fold.license(&license), None),
+        Some(CodeUse::Extended(license)) => (CodeFate::Used, None, Some(license)),
+        None if fold.code(code) == CodeState::Unused => (CodeFate::Unused, None, None),
+        None => (CodeFate::Void, None, None),
     };
-    Some(SoldCode { license, fate, batch, plan, reseller, redeemed })
+    let slot = redeemed.as_ref().and_then(|redeemed| fold.slot_of(&redeemed.device));
+    let slot = slot.filter(|slot| fold.device(*slot).and_then(|device| device.license()) == Some(license));
+    let (device, reference) = (slot.and_then(|slot| found_device(fold, slot)), fold.reference(&license));
+    let reference = reference.map(ToOwned::to_owned);
+    Some(SoldCode { license, fate, batch, plan, reseller, redeemed, extended, reference, device })
 }
 
 /// A license is named by the code that creates it.
@@ -52,8 +58,8 @@ fn license_of(code: &CodeDigest) -> LicenseId {
     LicenseId::from_bytes(*code.as_bytes())
 }
 
-/// Takes back all that was sold under a reference, as after a refund. Unused codes are void for ever, and licenses are cancelled
-/// at once.
+/// Takes back all that was sold under a reference, as after a refund. Unused codes become void, licenses are cancelled
+/// at once, and top-ups are taken off the licenses that they extended.
 #[utoipa::path(post, path = "/v1/sales/void", tag = "licenses", request_body = VoidSale,
     responses((status = 200, body = SaleDone)))]
 pub(super) async fn void(
@@ -68,7 +74,8 @@ pub(super) async fn void(
     };
     let (index, outcomes) =
         propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await?;
-    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0 };
+    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, warning: None };
+    let mut foreign = Vec::new();
     for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
         answer.duplicate &= done(index, outcome)?.duplicate;
         state.read(|fold| {
@@ -78,9 +85,28 @@ pub(super) async fn void(
                     None => answer.codes += 1,
                 }
             }
+            foreign.extend(some.iter().flat_map(|code| foreign_top_ups(fold, code, &body.reference)));
         });
     }
+    answer.warning = foreign.first().map(|(license, code)| {
+        format!(
+            "top-ups of other orders ended with these licenses ({}, the first is {code} on {license}); refund or replace them",
+            foreign.len()
+        )
+    });
     Ok(Json(answer))
+}
+
+/// The license of this code with each top-up on it that was sold under another reference.
+fn foreign_top_ups(fold: &Projector, code: &CodeDigest, reference: &str) -> Vec<(LicenseId, LicenseId)> {
+    let license = license_of(code);
+    let moves = fold.license(&license).map(|license| license.moves).unwrap_or_default();
+    let is_foreign = |code: &LicenseId| {
+        fold.code_use(&codes::of_id(code)) == Some(CodeUse::Extended(license))
+            && fold.reference(code).is_none_or(|own| !same(own, reference))
+    };
+    let top_ups: BTreeSet<_> = moves.iter().filter_map(|done| done.code).filter(is_foreign).collect();
+    top_ups.into_iter().map(|code| (license, code)).collect()
 }
 
 /// Read in parts, so that apply waits for one part at a time.
@@ -112,7 +138,7 @@ pub(super) async fn replace(
 ) -> Answer<CodeReplacement> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (new, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
-    let event = CodeReplaced { code: CodeDigest::from_bytes(*body.license.as_bytes()), new, by, reason };
+    let event = CodeReplaced { code: codes::of_id(&body.license), new, by, reason };
     let Json(done) =
         commit(&state, key, event.into()).await.map_err(|refused| match refused.is(Decline::CodeUsed) {
             true => Refused::conflict(

@@ -18,7 +18,7 @@ use events::ids::{CodeDigest, FlagId, LicenseId, LotId, RolloutId, Slot};
 use events::license::code::{ActivationCode, CodeError};
 use projector::Projector;
 use projector::find::{Hit, SearchWords};
-use projector::view::{CodeState, FlagSubject};
+use projector::view::{CodeState, CodeUse, FlagSubject};
 use zeroize::Zeroizing;
 
 /// Items that are looked at in one read of the fold.
@@ -285,10 +285,15 @@ fn of_license(fold: &Projector, hit: &Hit<LicenseId>) -> Option<SearchResult> {
     Some(SearchResult { whole: hit.whole, ..of_code(fold, &code, by)? })
 }
 
-fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {
+pub(super) fn found_device(fold: &Projector, slot: Slot) -> Option<FoundDevice> {
     let view = fold.device(slot)?;
     let label = view.label().map(ToOwned::to_owned);
-    Some(FoundDevice { device: view.id(), legitimacy: view.legitimacy(), label })
+    Some(FoundDevice {
+        device: view.id(),
+        legitimacy: view.legitimacy(),
+        label,
+        service: Some(view.service()),
+    })
 }
 
 /// The license of this code; none if the log does not know the code.
@@ -313,8 +318,13 @@ fn of_code(fold: &Projector, code: &CodeDigest, by: FoundBy) -> Option<SearchRes
         reseller: license
             .as_ref()
             .map(|license| license.reseller.clone())
-            .or(issue.map(|issue| issue.reseller)),
+            .or(issue.as_ref().map(|issue| issue.reseller.clone())),
         reference: reference.or_else(|| fold.reference(&own).map(ToOwned::to_owned)),
+        kind: issue.as_ref().map(|issue| issue.kind).unwrap_or_default(),
+        plan: issue.map(|issue| issue.plan),
+        is_top_up: matches!(fold.code_use(code), Some(CodeUse::Extended(_))),
+        is_restorable: fold.is_restorable(code),
+        refused_by: fold.typed_at(code).and_then(|slot| found_device(fold, slot)),
     };
     let device = slot.and_then(|slot| found_device(fold, slot));
     Some(SearchResult { device, license: Some(sold), ..plain_find(by) })

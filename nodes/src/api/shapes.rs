@@ -29,6 +29,7 @@ mod regions;
 mod sales;
 mod scenarios;
 mod search;
+mod subscriptions;
 mod troubles;
 mod update;
 
@@ -52,6 +53,7 @@ pub use regions::*;
 pub use sales::*;
 pub use scenarios::*;
 pub use search::*;
+pub use subscriptions::*;
 pub use troubles::*;
 pub use update::*;
 

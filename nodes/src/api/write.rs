@@ -1,7 +1,7 @@
 //! Writes: proposes events, and turns their outcomes into answers.
 
 use super::ApiState;
-use super::access::{Caller, limit_reach};
+use super::access::{Caller, limit_reach, limit_shop};
 use super::extract::UnchangedSince;
 use super::levels::{all_know, require_known};
 use super::refusal::{Answer, Refused};
@@ -84,7 +84,10 @@ pub(super) async fn propose(
 /// The one way from the API into the log, which gets the caller's name too. It does not wait until this node has applied the entry.
 pub(super) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
     require_known(state, events)?;
-    state.caller().map(|caller| limit_reach(state, caller, events)).transpose()?;
+    if let Some(caller) = state.caller() {
+        limit_shop(state, caller, events)?;
+        limit_reach(state, caller, events)?;
+    }
     let attribution = state.caller().map(Caller::attribution).filter(|event| all_know(state, event.level()));
     let keys =
         events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_) | Event::RequestKeyed(_)));

@@ -23,23 +23,33 @@ use std::collections::BTreeSet;
 /// The event that must stand before these events, if any. They begin after the idempotency key.
 pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGuarded>, Refused> {
     let Some(caller) = state.caller() else { return Ok(None) };
-    // A confirmation has asked for its number already, and an undo only gives back.
-    if matches!(events.first(), Some(Event::LargeChangeConfirmed(_) | Event::LargeChangeUndone(_))) {
-        return stop_if_dry_run(state, &Impact::none()).map(|()| None);
+    // A confirmation has asked for its number already, and most undos only give back.
+    let takes_something = || events.iter().any(|event| matches!(event, Event::LicenseChangeUndone(_)));
+    match events.first() {
+        Some(Event::LargeChangeUndone(_))
+            if takes_something() && state.read(|fold| fold.harmed_by(events).count > 0) => {}
+        Some(Event::LargeChangeConfirmed(_) | Event::LargeChangeUndone(_)) => {
+            return stop_if_dry_run(state, &Impact::none()).map(|()| None);
+        }
+        _ => {}
     }
     let now = super::freshness::now(state);
     let list = list(state);
+    let mut what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
+    let only_gives = what.is_empty();
+    // Without a list id, parts are joined by their words, which a renewal among cancellations must not change.
+    if (only_gives || list.is_some()) && state.read(|fold| fold.has_level(12)) {
+        what.extend(events.iter().filter_map(gift_in_words).map(ToOwned::to_owned));
+    }
     // A part of a list that takes nothing away may have to wait with the other parts.
-    let first = events.iter().find(|event| in_words(event, now).is_some());
-    let Some(first) = first.or(events.first().filter(|_| list.is_some())) else {
+    let first = events.iter().find(|event| in_words(event, now).is_some() || gift_in_words(event).is_some());
+    let Some(first) = first.or(events.first()).filter(|_| !what.is_empty() || list.is_some()) else {
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
-    let what: BTreeSet<_> = events.iter().filter_map(|event| in_words(event, now)).collect();
     let write = guarded(state, caller, events.len(), Vec::from_iter(what).join(", "), first);
     let (impact, has_level) = state.read(|fold| (fold.impact_of(&write, list, events), fold.has_level(11)));
     stop_if_dry_run(state, &impact)?;
-    let is_large = impact.count > FEW;
-    if is_large && (caller.is_person() || confirmed(state).is_some()) {
+    if impact.count > FEW && (caller.is_person() || confirmed(state).is_some()) {
         require_number(state, &impact, 0)?;
     }
     if !has_level && impact.needs_second_person {
@@ -51,7 +61,8 @@ pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGu
     }
     // This node's state may be old, so under a limit the fold counts also what seems to hit nobody.
     let is_part = || list.is_some() || state.read(|fold| fold.continues_large_change(&write));
-    Ok((has_level && (is_large || write.alone_max.is_some() || is_part())).then_some(write))
+    let is_counted = write.alone_max.is_some() && !only_gives;
+    Ok((has_level && (impact.total() > FEW || is_counted || is_part())).then_some(write))
 }
 
 /// The id of the list that this request is a part of. Older members cannot record it.
@@ -113,15 +124,33 @@ pub(super) fn note_hit_by_rules(state: &ApiState, count: u32) {
     state.write_request().into_iter().for_each(|request| request.noted.lock().hit_by_rules = count);
 }
 
+/// For a handler that writes in several entries: checks the number of all of them. If they need a second person, the first
+/// one waits too.
+pub(super) fn check_all_parts(state: &ApiState, caller: &Caller, events: &[Event]) -> Result<(), Refused> {
+    let impact = state.read(|fold| fold.harmed_by(events));
+    let needs_second_person = alone_max(state, caller).is_some_and(|max| impact.count > max);
+    let impact = Impact { needs_second_person, ..impact };
+    stop_if_dry_run(state, &impact)?;
+    if impact.count > FEW && (caller.is_person() || confirmed(state).is_some()) {
+        require_number(state, &impact, 0)?;
+    }
+    state.write_request().into_iter().for_each(|request| request.noted.lock().hit_in_all = impact.count);
+    Ok(())
+}
+
+fn alone_max(state: &ApiState, caller: &Caller) -> Option<u32> {
+    let limits = &state.deps.config.api.limits;
+    (caller.is_person() || limits.second_person_for_tokens).then_some(limits.second_person_above)
+}
+
 fn confirmed(state: &ApiState) -> Option<u32> {
     state.write_request()?.confirmed
 }
 
 fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event: &Event) -> WriteGuarded {
-    let limits = &state.deps.config.api.limits;
     let noted = state.write_request().map(|request| request.noted.lock());
-    let (right, hit_by_rules) =
-        noted.map_or(("administer", 0), |noted| (noted.right.as_str(), noted.hit_by_rules));
+    let (right, hit_by_rules, hit_in_all) = noted
+        .map_or(("administer", 0, 0), |noted| (noted.right.as_str(), noted.hit_by_rules, noted.hit_in_all));
     // Events name their author in one of two ways, or not at all.
     let fields = serde_json::to_value(event).unwrap_or_default();
     let text =
@@ -133,8 +162,7 @@ fn guarded(state: &ApiState, caller: &Caller, count: usize, what: String, event:
         right: right.to_owned(),
         what,
         hit_by_rules,
-        alone_max: (caller.is_person() || limits.second_person_for_tokens)
-            .then_some(limits.second_person_above),
+        alone_max: alone_max(state, caller).map(|max| if hit_in_all > max { 0 } else { max }),
         by: text(["/data/by", "/data/cause/Operator/name"]).unwrap_or_else(|| caller.to_string()),
         reason: text(["/data/reason", "/data/cause/Operator/reason"]).unwrap_or_default(),
     }
@@ -163,6 +191,11 @@ fn in_words(event: &Event, now: Timestamp) -> Option<String> {
         Event::LicenseSuspended(_) => "suspend licenses".to_owned(),
         Event::LicenseTransferred(_) => "transfer licenses".to_owned(),
         Event::LicenseCancelled(_) => "cancel licenses".to_owned(),
+        Event::LicensePaused(_) => "pause licenses".to_owned(),
+        Event::LicenseConvertedToCode(_) => "convert licenses to codes".to_owned(),
+        Event::PlanChanged(_) => "change plans".to_owned(),
+        Event::LicenseChangeUndone(_) => "undo license changes".to_owned(),
+        Event::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),
         Event::CodeVoided(_) => "void codes".to_owned(),
         Event::CodeReplaced(_) => "replace codes".to_owned(),
         Event::SaleVoided(_) => "void what was sold".to_owned(),
@@ -177,4 +210,13 @@ fn in_words(event: &Event, now: Timestamp) -> Option<String> {
         Event::UpdatePushed(push) => format!("push the rollout {} to phase {}", push.rollout, push.phase),
         _ => return None,
     })
+}
+
+/// A write that gives service, in a few words. Many of them are recorded, so that they can be undone.
+const fn gift_in_words(event: &Event) -> Option<&'static str> {
+    match event {
+        Event::LicenseRenewed(_) => Some("renew licenses"),
+        Event::LicenseResumed(_) => Some("resume licenses"),
+        _ => None,
+    }
 }

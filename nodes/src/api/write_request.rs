@@ -46,6 +46,8 @@ pub(super) struct Noted {
     pub(super) right: Right,
     /// See `WriteGuarded`.
     pub(super) hit_by_rules: u32,
+    /// What all entries of the request hit together, if it has several.
+    pub(super) hit_in_all: u32,
     /// The answer to a dry run.
     pub(super) impact: Option<Impact>,
 }
@@ -80,7 +82,7 @@ pub(super) async fn read(
             "leave out `dry_run`",
         ));
     }
-    let noted = Mutex::new(Noted { right, hit_by_rules: 0, impact: None });
+    let noted = Mutex::new(Noted { right, hit_by_rules: 0, hit_in_all: 0, impact: None });
     let write = Arc::new(WriteRequest { is_dry_run, confirmed, list, noted });
     request.extensions_mut().insert(write.clone());
     let response = next.run(request).await;

@@ -24,6 +24,14 @@ pub(super) struct Checker<'a> {
     pub(super) text: &'a str,
 }
 
+/// Refuses a name of a token or a certificate that the log cannot keep.
+pub fn check_caller_name(name: &str) -> Result<(), String> {
+    match name.trim().is_empty() || name.len() > NAME_LENGTH_MAX {
+        true => Err(format!("expected 1 to {NAME_LENGTH_MAX} bytes, got `{name}`")),
+        false => Ok(()),
+    }
+}
+
 impl Checker<'_> {
     pub(super) fn check(&self, file: NodeFile) -> Result<NodeConfig, ConfigError> {
         let data_directory = self.resolve(&file.data_directory);
@@ -178,10 +186,7 @@ impl Checker<'_> {
 
     /// A name that the log may keep.
     fn who(&self, field: &str, name: String) -> Result<String, ConfigError> {
-        if name.trim().is_empty() || name.len() > NAME_LENGTH_MAX {
-            return Err(self.refuse(field, format!("expected 1 to {NAME_LENGTH_MAX} bytes, got `{name}`")));
-        }
-        Ok(name)
+        check_caller_name(&name).map(|()| name).map_err(|why| self.refuse(field, why))
     }
 
     fn api_limits(&self, file: &ApiFile) -> Result<ApiLimits, ConfigError> {

@@ -20,7 +20,7 @@ mod timers;
 mod webhooks;
 
 pub use access::{ApiClient, ApiToken, TokenDigest};
-pub use check::{MEMBERS_MAX, is_address};
+pub use check::{MEMBERS_MAX, check_caller_name, is_address};
 pub use error::ConfigError;
 pub use nats::nats_server;
 pub use roles::{AccessRole, CallerRole, Job, Right};

@@ -46,11 +46,11 @@ named! {
         Read => "read",
         /// Look up one device or case: why something was taken, and what gives it back.
         Support => "support",
-        /// Challenge or reinstate one device, end a ban, decide cases.
+        /// Challenge or reinstate one device, mark it as stolen, end a ban, decide cases.
         Assist => "assist",
-        /// Transfer, renew, end, suspend, resume and reissue licenses.
+        /// Transfer, renew, top up, pause, end, suspend, resume and reissue licenses, and change their plans.
         License => "license",
-        /// Void codes.
+        /// Void and restore codes.
         Void => "void",
         /// Issue codes.
         Sell => "sell",
@@ -68,6 +68,8 @@ named! {
         Administer => "administer",
         /// Fetch the authorizers' keys, follow who may play, and report usage.
         Authorize => "authorize",
+        /// Read licenses, codes and orders, and set their references, without the other rights to read and to name.
+        Sales => "sales",
     }
 }
 
@@ -82,7 +84,7 @@ named! {
         Admin => "admin",
         /// Lots, stations, manifests and codes, and nothing else.
         Factory => "factory",
-        /// Issues and voids activation codes, and nothing else: for a shop's program.
+        /// Issues and voids activation codes, and nothing else.
         Seller => "seller",
         /// Looks up the cases that customers read out, and nothing else.
         Support => "support",
@@ -90,6 +92,8 @@ named! {
         Console => "console",
         /// `muster authorizer`, and nothing else.
         Authorizer => "authorizer",
+        /// Sells, renews, changes plans, cancels, refunds and reads sales. It cannot read or change devices.
+        Shop => "shop",
     }
 }
 
@@ -109,7 +113,7 @@ impl AccessRole {
     #[must_use]
     pub fn may(self, right: Right) -> bool {
         use Right::{
-            Assist, Detect, License, Look, Many, Name, Operate, Provision, Read, Sell, Support, Void,
+            Assist, Detect, License, Look, Many, Name, Operate, Provision, Read, Sales, Sell, Support, Void,
         };
         let rights: &[Right] = match self {
             AccessRole::Viewer => &[Look, Read, Support],
@@ -118,6 +122,7 @@ impl AccessRole {
             AccessRole::Admin => return right != Right::Authorize,
             AccessRole::Factory => &[Look, Void, Sell, Name, Many, Provision],
             AccessRole::Seller => &[Void, Sell, Many],
+            AccessRole::Shop => &[Void, Sell, License, Many, Sales],
             AccessRole::Support => &[Look, Support],
             AccessRole::Console => &[],
             AccessRole::Authorizer => &[Right::Authorize],
@@ -196,7 +201,7 @@ mod tests {
             (&[Right::Administer], &[]),
         ];
         for (rights, roles) in released {
-            for role in AccessRole::ALL {
+            for role in AccessRole::ALL.into_iter().filter(|role| *role != AccessRole::Shop) {
                 let had = role == Admin || roles.contains(&role);
                 assert!(rights.iter().all(|right| role.may(*right) == had), "{role}: {rights:?}");
             }

@@ -4,7 +4,7 @@ use super::nonces::Nonces;
 use crate::entropy::Entropy;
 use bytes::{Bytes, BytesMut};
 use events::envelope::verdict::VERDICT_BYTES;
-use events::envelope::{RequestDigest, SessionKeys, VerdictBody};
+use events::envelope::{RequestDigest, SessionKeys, VerdictBody, VerdictTrailer};
 use std::sync::Arc;
 
 /// How many verdicts share a buffer. A buffer is freed when the last of them is sent.
@@ -23,15 +23,18 @@ impl Sealer {
         Sealer { nonces: Nonces::new(entropy), room: BytesMut::new(), shared: 0 }
     }
 
-    /// As [`Sealer::verdict`], with the words of its notice.
-    pub fn verdict_with_words(
+    /// As [`Sealer::verdict`], with a trailer unless that is empty.
+    pub fn verdict_with(
         &mut self,
         keys: &SessionKeys,
         request: &RequestDigest,
         verdict: &VerdictBody,
-        words: &str,
+        trailer: &VerdictTrailer,
     ) -> Bytes {
-        keys.seal_verdict_with_words(request, self.nonces.draw(), verdict, words).into()
+        match trailer.is_empty() {
+            true => self.verdict(keys, request, verdict),
+            false => keys.seal_verdict_with(request, self.nonces.draw(), verdict, trailer).into(),
+        }
     }
 
     /// Seals a verdict under a fresh random nonce (protocol.md rule 11).

@@ -3,7 +3,7 @@
 use events::envelope::{Directive, HeartbeatStatus, VerdictBody};
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Factors, Legitimacy};
 use projector::DirectiveView;
 use projector::outcome::{HeartbeatOutcome, HeartbeatStatus as Judged};
 
@@ -24,25 +24,21 @@ pub fn verdict(index: LogIndex, stamp: Timestamp, outcome: &HeartbeatOutcome) ->
         status,
         legitimacy: outcome.legitimacy,
         asks: Factors::NONE,
-        interval_millis: match outcome.directive {
-            // It reports that it obeyed with the next heartbeat, and gets the case for its screen.
-            Some(directive) if directive.kind == OperationKind::Revoke => outcome.interval_millis,
-            _ => interval_millis(outcome.legitimacy, outcome.interval_millis),
-        },
+        interval_millis: interval_millis(outcome.legitimacy, outcome.interval_millis),
         lease: outcome.license.as_ref().map_or(0, |license| license.lease),
         directive: outcome.directive.map(directive),
         notice: None,
     })
 }
 
-/// A revoked terminal may be reinstated, so it keeps sending heartbeats, but seldom.
-const REVOKED_MILLIS_MIN: u32 = 900_000;
+/// A revoked terminal keeps sending heartbeats, and learns within this time that it was reinstated.
+const REVOKED_MILLIS_MAX: u32 = 60_000;
 
 /// How long a device of this legitimacy waits between heartbeats, where all others wait for `granted`.
 #[must_use]
 pub fn interval_millis(legitimacy: Legitimacy, granted: u32) -> u32 {
     match legitimacy {
-        Legitimacy::Revoked => granted.max(REVOKED_MILLIS_MIN),
+        Legitimacy::Revoked => granted.min(REVOKED_MILLIS_MAX),
         Legitimacy::Provisioned
         | Legitimacy::Legitimate
         | Legitimacy::Suspect
@@ -60,17 +56,16 @@ pub fn directive(view: DirectiveView) -> Directive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use events::vocabulary::shared::DirectiveId;
 
     #[test]
-    fn a_revoked_terminal_sends_heartbeats_seldom_once_it_obeyed() {
-        let revoked = HeartbeatOutcome { legitimacy: Legitimacy::Revoked, ..HeartbeatOutcome::usual(60_000) };
-        let id = DirectiveId { generation: 1, index: 5, ordinal: 0 };
-        let order = DirectiveView { id, kind: OperationKind::Revoke, expires: Timestamp::ZERO };
-        let told = HeartbeatOutcome { directive: Some(order), ..revoked.clone() };
-        let interval = |outcome| verdict(9, Timestamp::from_millis(5), &outcome).unwrap().interval_millis;
-        let usual = interval(HeartbeatOutcome::usual(60_000));
-        assert_eq!((interval(told), interval(revoked), usual), (60_000, 900_000, 60_000));
+    fn a_revoked_terminal_asks_at_least_once_a_minute() {
+        let interval = |legitimacy, granted| {
+            let outcome = HeartbeatOutcome { legitimacy, ..HeartbeatOutcome::usual(granted) };
+            verdict(9, Timestamp::from_millis(5), &outcome).unwrap().interval_millis
+        };
+        assert_eq!(interval(Legitimacy::Revoked, 5_000), 5_000);
+        assert_eq!(interval(Legitimacy::Revoked, 300_000), 60_000);
+        assert_eq!(interval(Legitimacy::Legitimate, 300_000), 300_000);
     }
 
     #[test]

@@ -49,6 +49,8 @@ event_kinds! {
     LicenseSuspended = "license.suspended",
     LicenseExpired = "license.expired",
     LicenseMoved = "license.moved",
+    CodeVoided = "code.voided",
+    CodeRestored = "code.restored",
     UpdateRunning = "update.running",
     UpdatePaused = "update.paused",
     UpdateAborted = "update.aborted",
@@ -112,6 +114,8 @@ impl EventKind {
             },
             Change::LicenseMoved(_) => EventKind::LicenseMoved,
             Change::LicenseActivated { .. } => EventKind::LicenseActivated,
+            Change::Code { is_void: true, .. } => EventKind::CodeVoided,
+            Change::Code { is_void: false, .. } => EventKind::CodeRestored,
             Change::Update { standing, .. } => match standing {
                 RolloutStanding::Running => EventKind::UpdateRunning,
                 RolloutStanding::Paused => EventKind::UpdatePaused,
@@ -134,6 +138,12 @@ impl EventKind {
             Change::SourceBanned { .. } => EventKind::SourceBanned,
             Change::SourceUnbanned { .. } => EventKind::SourceUnbanned,
         }
+    }
+
+    /// Whether a webhook without a filter gets it. Receivers that were written for a release do not know the others.
+    #[must_use]
+    pub const fn is_default(self) -> bool {
+        !matches!(self, EventKind::CodeVoided | EventKind::CodeRestored)
     }
 
     /// Whether a filter matches: a whole name, or `noun.*`.

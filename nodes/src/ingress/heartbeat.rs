@@ -22,10 +22,11 @@ use super::sessions::{CachedSession, Session, Sessions};
 use super::settle::EventWaiter;
 use super::verified_heartbeat::VerifiedHeartbeat;
 use super::{AdmissionOutput, Patience};
+use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use decision::{Decision, Place, decide};
 use events::batch::EncodedEvent;
-use events::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody};
+use events::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
 use events::ids::{DeviceId, LogIndex, Slot};
 use events::limits::SPOOL_BODIES_MAX;
 use events::vocabulary::rejection::RejectionReason;
@@ -364,7 +365,7 @@ impl Heartbeats {
             self.context.charge(heartbeat.received.source_id(), RejectionReason::Replayed, None);
         }
         self.context.counters.verdicts.add(1);
-        admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict, None));
+        admitted.answers.push(self.answer_from_state(heartbeat, verdict));
     }
 
     fn answer_again(
@@ -380,7 +381,13 @@ impl Heartbeats {
         }
         self.context.counters.retries.add(1);
         self.context.counters.verdicts.add(1);
-        admitted.answers.push(heartbeat.answer(&mut self.sealer, verdict, None));
+        admitted.answers.push(self.answer_from_state(heartbeat, verdict));
+    }
+
+    fn answer_from_state(&mut self, heartbeat: VerifiedHeartbeat, verdict: &VerdictBody) -> Outgoing {
+        let (slot, epoch) = (heartbeat.session.slot, heartbeat.heard.epoch);
+        let service = self.context.projector.read(|fold| fold.service_notice(slot, epoch));
+        heartbeat.answer(&mut self.sealer, verdict, &VerdictTrailer { words: None, service })
     }
 }
 

@@ -1,12 +1,13 @@
-//! Hello: answered with a ticket, stateless and unlogged (protocol.md rule 1).
+//! Hello: answered with a ticket, stateless and unlogged (protocol.md rule 1). A status request also gets the
+//! device's status.
 
 use super::context::IngressContext;
 use super::inbound_message::InboundMessage;
 use crate::bus::Outgoing;
 use bytes::Bytes;
 use events::envelope::ticket::parse_hello;
-use events::envelope::{RestoreNotice, Ticket};
-use events::ids::{Generation, LogIndex};
+use events::envelope::{DeviceStatus, RestoreNotice, Ticket};
+use events::ids::{DeviceId, Generation, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use std::sync::Arc;
@@ -34,11 +35,30 @@ impl Hellos {
         self.context.counters.tickets.add(1);
         let moment = self.context.projector.read(|fold| (fold.generation(), fold.applied(), fold.stamp()));
         let (generation, ticket) = (moment.0, self.ticket(moment));
-        let answer = match RestoreNotice::is_wanted(&header, generation) {
-            true => self.notice(generation).append_to(&ticket).into(),
-            false => ticket,
+        let answer = if DeviceStatus::is_requested(&header) {
+            self.with_status(&ticket, &header.device, &received.payload).unwrap_or(ticket)
+        } else if RestoreNotice::is_wanted(&header, generation) {
+            self.notice(generation).append_to(&ticket).into()
+        } else {
+            ticket
         };
         Some(Outgoing::to(received.inbox, answer))
+    }
+
+    /// An unknown device gets an answer of the same length under a decoy key (protocol.md rule 16).
+    fn with_status(&self, ticket: &[u8], device: &DeviceId, request: &[u8]) -> Option<Bytes> {
+        let known = self.context.projector.read(|fold| {
+            let view = fold.device(fold.slot_of(device)?)?;
+            let status = DeviceStatus {
+                may_rekey: fold.judge_code(view.slot(), None).is_ok(),
+                interval_millis: view.interval_millis(),
+                service: view.service().notice(),
+            };
+            Some((view.pre_shared_key(), status))
+        });
+        let (wrapped, status) = known.unzip();
+        let key = self.context.pre_shared_key(device, wrapped.as_ref()).ok()?;
+        Some(status.unwrap_or_default().append_to(ticket, &key, request, self.context.random()).into())
     }
 
     fn notice(&mut self, generation: Generation) -> RestoreNotice {

@@ -293,10 +293,11 @@ impl ResumeWaiter {
     /// The agent's abilities, if they differ from those that the log knows. This happens once per version.
     fn abilities(&self, context: &IngressContext) -> Option<Event> {
         let VerifiedResume { head, body } = &self.verified;
-        let abilities = head.offered.abilities();
+        let abilities = head.offered.logged_abilities();
         let is_news = |fold: &Projector| {
             let known = fold.device(self.slot).and_then(|device| device.epoch_view(head.from_epoch));
-            fold.policies().is_some() && known.is_some_and(|known| known.abilities != abilities)
+            (fold.policies().is_some() || fold.has_level(12))
+                && known.is_some_and(|known| known.abilities != abilities)
         };
         let (device, boot, signed_ticket) = (head.device, body.boot, false);
         context

@@ -101,8 +101,8 @@ impl Answers {
         let moment = Moment { index: outcomes.index, stamp: outcomes.stamp };
         let as_events = events.iter().filter_map(EventWaiter::heartbeat);
         let slots = rows.iter().chain(as_events).map(|heartbeat| heartbeat.session.slot);
-        let with_held_license = self.context.projector.read(|fold| fold.with_held_license(slots));
-        let mut sealing = AnswerPass::new(&self.context, moment, with_held_license);
+        let unlicensed = self.context.projector.read(|fold| fold.without_active_license(slots));
+        let mut sealing = AnswerPass::new(&self.context, moment, unlicensed);
         for (row, outcome) in rows.into_iter().zip(outcomes.heartbeats.iter()) {
             sealing.heartbeat(row, outcome);
             sealing.hand_on(BURST_MAX).await;
@@ -141,12 +141,12 @@ struct AnswerPass<'a> {
     sealer: Sealer,
     burst: Vec<Outgoing>,
     again: Vec<VerifiedHeartbeat>,
-    /// Devices of the batch whose license automation suspended.
-    with_held_license: BTreeSet<Slot>,
+    /// Devices of the batch that have no active license.
+    unlicensed: BTreeSet<Slot>,
 }
 
 impl<'a> AnswerPass<'a> {
-    fn new(context: &'a Arc<IngressContext>, moment: Moment, with_held_license: BTreeSet<Slot>) -> Self {
+    fn new(context: &'a Arc<IngressContext>, moment: Moment, unlicensed: BTreeSet<Slot>) -> Self {
         let sealer = Sealer::new(Arc::clone(&context.entropy));
         AnswerPass {
             context,
@@ -155,7 +155,7 @@ impl<'a> AnswerPass<'a> {
             sealer,
             burst: Vec::new(),
             again: Vec::new(),
-            with_held_license,
+            unlicensed,
         }
     }
 
@@ -168,11 +168,11 @@ impl<'a> AnswerPass<'a> {
             self.heartbeat(companion, outcome);
         }
         if let Some(mut verdict) = verdict(self.moment.index, self.moment.stamp, outcome) {
-            let words = self.context.complete(&mut verdict, &heartbeat, &self.with_held_license);
+            let trailer = self.context.complete(&mut verdict, &heartbeat, &self.unlicensed);
             self.context.counters.verdicts.add(1);
             let waited = self.now_millis.saturating_sub(heartbeat.received.arrived_millis);
             self.context.projector.measures().note_verdict(waited);
-            return self.burst.push(heartbeat.answer(&mut self.sealer, &verdict, words.as_deref()));
+            return self.burst.push(heartbeat.answer(&mut self.sealer, &verdict, &trailer));
         }
         // It was new when this node judged it, and another node answered it meanwhile. Nobody is charged for this
         // race.

@@ -6,7 +6,7 @@ use super::sessions::Session;
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use events::batch::HeartbeatRow;
-use events::envelope::{Header, RequestDigest, VerdictBody};
+use events::envelope::{Header, RequestDigest, VerdictBody, VerdictTrailer};
 use events::ids::{Epoch, Sequence, Slot};
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::{Event, HeartbeatObserved, SpoolDrained};
@@ -94,15 +94,16 @@ impl VerifiedHeartbeat {
         }
     }
 
-    /// Seals the verdict, with the words of its notice if it has some.
     #[must_use]
-    pub fn answer(mut self, sealer: &mut Sealer, verdict: &VerdictBody, words: Option<&str>) -> Outgoing {
+    pub fn answer(
+        mut self,
+        sealer: &mut Sealer,
+        verdict: &VerdictBody,
+        trailer: &VerdictTrailer,
+    ) -> Outgoing {
         let span = self.received.trace.as_mut().map(|trace| trace.verdict());
         let _entered = span.as_ref().map(tracing::Span::enter);
-        let sealed = match words {
-            Some(words) => sealer.verdict_with_words(&self.session.keys, &self.request, verdict, words),
-            None => sealer.verdict(&self.session.keys, &self.request, verdict),
-        };
+        let sealed = sealer.verdict_with(&self.session.keys, &self.request, verdict, trailer);
         Outgoing::to(self.received.inbox, sealed)
     }
 }

@@ -118,6 +118,7 @@ fn subject(change: &Change) -> Option<String> {
         | Change::OperationHeld { subject, .. }
         | Change::FlagNotified { subject, .. } => subject.name(),
         Change::License { license, .. } | Change::LicenseActivated { license, .. } => license.to_string(),
+        Change::Code { code, .. } => code.to_string(),
         Change::LicenseMoved(done) => done.license.to_string(),
         Change::Update { rollout, .. } | Change::UpdateStalled { rollout, .. } => rollout.to_string(),
         Change::SourceBanned { source, .. } | Change::SourceUnbanned { source, .. } => source.to_string(),

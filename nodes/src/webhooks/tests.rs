@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 
 fn change() -> Change {
     let device = DeviceId::from_bytes([1; 16]);
-    Change::Legitimacy { device, from: Legitimacy::Provisioned, to: Legitimacy::Legitimate }
+    Change::Legitimacy { device, from: Legitimacy::Provisioned, to: Legitimacy::Legitimate, stolen: false }
 }
 
 /// Takes one request and returns its text.

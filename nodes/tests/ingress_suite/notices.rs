@@ -5,12 +5,16 @@ use crate::update::roll_out_version;
 use crate::world::World;
 use events::case_notice::CaseNotice;
 use events::envelope::verdict::VERDICT_BYTES;
-use events::envelope::{RequestDigest, VerdictBody};
+use events::envelope::{DeviceStatus, RequestDigest, VerdictBody};
+use events::ids::DeviceId;
+use events::service::ServiceReason;
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS};
+use events::vocabulary::challenge::extensions::READS_SERVICE_NOTICES;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use events::vocabulary::{Event, OperationOrdered, PoliciesAdopted, ScenariosAdopted};
+use events::vocabulary::{DeviceMarkedStolen, Event, OperationOrdered, PoliciesAdopted, ScenariosAdopted};
+use nodes::bus::subject::UpKind;
 use projector::WantOperation;
 
 const RESTARTS: &str = "[scenario.restarts]\nstatus = \"stable\"\nsays = \"{device} started {count} times\"\non = \"resumed\"\n\
@@ -89,7 +93,7 @@ async fn a_verdict_has_the_words_of_a_rule_only_for_an_agent_that_says_it_reads_
         let _ = noticed(&world, &terminal, &mut live).await;
         let message = terminal.seal_heartbeat(&mut live);
         let answer = terminal.send_heartbeat(&world, 0, &message).await;
-        assert_eq!(live.keys.verdict_words(&RequestDigest::of(&message), &answer).as_deref(), words);
+        assert_eq!(live.keys.verdict_trailer(&RequestDigest::of(&message), &answer).words.as_deref(), words);
         assert_eq!(answer.len() == VERDICT_BYTES, words.is_none());
     }
 }
@@ -107,4 +111,52 @@ async fn the_offer_of_an_update_does_not_keep_the_case_from_the_screen() {
         notices += u8::from(verdict.notice.is_some());
     }
     assert_eq!((offers, notices), (2, 2));
+}
+
+#[tokio::test]
+async fn only_agents_that_read_service_notices_get_one() {
+    for extensions in [0, READS_SERVICE_NOTICES] {
+        let mut world = World::new().await;
+        let mut terminal = world.burn();
+        terminal.offered = terminal.offered.with_extensions(extensions);
+        let mut live = terminal.activate(&mut world).await;
+        world.commit(&[
+            DeviceMarkedStolen { device: terminal.id, by: "kim".into(), reason: "gone".into() }.into()
+        ]);
+        let message = terminal.seal_heartbeat(&mut live);
+        // The second one is a retry after a lost verdict.
+        for _ in 0..2 {
+            let answer = terminal.send_heartbeat(&world, 0, &message).await;
+            let notice = live.keys.verdict_trailer(&RequestDigest::of(&message), &answer).service;
+            assert_eq!(
+                notice.map(|notice| notice.reason),
+                (extensions != 0).then_some(ServiceReason::Stolen)
+            );
+            assert_eq!(answer.len() == VERDICT_BYTES, extensions == 0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_status_request_writes_nothing_and_tells_a_stranger_nothing() {
+    let mut world = World::new().await;
+    let (licensed, new) = (world.burn(), world.burn());
+    let _live = licensed.activate(&mut world).await;
+    let applied = || world.nodes[0].fold.read(|fold| fold.applied());
+    let (before, mut lengths) = (applied(), Vec::new());
+    for (device, key, may_rekey) in [
+        (licensed.id, &licensed, Some(true)),
+        (new.id, &new, Some(false)),
+        (licensed.id, &new, None),
+        (DeviceId::from_bytes([9; 16]), &new, None),
+    ] {
+        let request = DeviceStatus::request(device, new.offered, 7);
+        let answer =
+            world.ask_node(0, UpKind::Hello, &new.source, &device.to_string(), request.clone()).await;
+        let opened = DeviceStatus::open(&key.seed.pre_shared_key(), &request, &answer);
+        assert_eq!(opened.map(|(_, status)| status.may_rekey), may_rekey);
+        lengths.push(answer.len());
+    }
+    lengths.dedup();
+    assert_eq!((lengths.len(), applied()), (1, before));
 }

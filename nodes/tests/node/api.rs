@@ -92,6 +92,7 @@ async fn codes_are_issued_once_and_voided_and_never_returned() {
         codes: vec![plain()],
         count: None,
         reference: None,
+        top_up: None,
     };
     let first: Done = served.done("/v1/codes", &issue).await;
     let second: Done = served.done("/v1/codes", &issue).await;

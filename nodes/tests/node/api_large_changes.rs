@@ -27,7 +27,7 @@ fn revoke(devices: &[DeviceId], reason: &str) -> Value {
     json!({ "devices": devices, "order": { "kind": "revoke", "by": "kim", "reason": reason } })
 }
 
-async fn post(
+pub(crate) async fn post(
     served: &Served,
     token: &str,
     path: &str,

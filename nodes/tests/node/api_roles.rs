@@ -5,13 +5,30 @@ use nodes::config::{AccessRole, Job, Right};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
+/// What `Right::Sales` opens.
+const FOR_SHOPS: [(&str, &str); 11] = [
+    ("get", "/v1/licenses"),
+    ("get", "/v1/licenses/{id}"),
+    ("get", "/v1/sales"),
+    ("get", "/v1/codes"),
+    ("get", "/v1/code-batches/{id}"),
+    ("get", "/v1/resellers"),
+    ("get", "/v1/openapi.json"),
+    ("post", "/v1/codes/find"),
+    ("post", "/v1/codes/reference"),
+    ("post", "/v1/licenses/{id}/reference"),
+    ("post", "/v1/references"),
+];
+
 /// What an operation needs; none is for those that are open to all.
 fn needed(method: &str, path: &str) -> Option<Right> {
     Some(match (method, path) {
         ("get", "/health/live" | "/health/api" | "/health/ready") => return None,
-        ("get", "/metrics" | "/v1/status" | "/v1/openapi.json" | "/v1/lots" | "/v1/codes" | "/v1/charts") => {
-            Right::Look
-        }
+        (
+            "get",
+            "/metrics" | "/v1/status" | "/v1/openapi.json" | "/v1/lots" | "/v1/codes" | "/v1/charts"
+            | "/v1/resellers",
+        ) => Right::Look,
         ("get", "/v1/large-changes" | "/v1/large-changes/{id}") => Right::Read,
         // And the right that the change needed.
         ("post", path) if path.starts_with("/v1/large-changes/") => Right::Identify,
@@ -33,11 +50,15 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ("get", "/v1/me") => Right::Identify,
         // And the role `console`, once the body is read.
         ("post", "/v1/accounts") => Right::Identify,
-        ("get", "/v1/audit" | "/v1/logins") => Right::Read,
+        ("get", "/v1/audit" | "/v1/logins" | "/v1/access" | "/v1/code-batches/{id}") => Right::Read,
         ("post", "/v1/logins/revoke" | "/v1/logins/restore") => Right::Administer,
-        ("post", "/v1/devices/{id}/operations" | "/v1/cases/decide" | "/v1/sources/{id}/unban") => {
-            Right::Assist
-        }
+        (
+            "post",
+            "/v1/devices/{id}/operations"
+            | "/v1/cases/decide"
+            | "/v1/sources/{id}/unban"
+            | "/v1/devices/{id}/stolen",
+        ) => Right::Assist,
         (
             "post",
             "/v1/flags/{id}/clear"
@@ -54,12 +75,17 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             | "/v1/licenses/{id}/resume"
             | "/v1/licenses/{id}/reissue"
             | "/v1/licenses/{id}/cancel"
+            | "/v1/licenses/{id}/plan"
+            | "/v1/licenses/{id}/pause"
+            | "/v1/licenses/{id}/top-up"
+            | "/v1/licenses/{id}/convert-to-code"
+            | "/v1/licenses/{id}/undo"
             | "/v1/license-changes"
             | "/v1/codes/replace"
             | "/v1/sales/void",
         ) => Right::License,
         ("post", "/v1/codes") => Right::Sell,
-        ("post", "/v1/codes/void" | "/v1/codes/void-many") => Right::Void,
+        ("post", "/v1/codes/void" | "/v1/codes/void-many" | "/v1/codes/restore") => Right::Void,
         (
             "post",
             "/v1/codes/find" | "/v1/policies/check" | "/v1/scenarios/check" | "/v1/scenarios/back-test",
@@ -79,6 +105,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "/v1/operations"
             | "/v1/operations/held/release"
             | "/v1/operations/held/drop"
+            | "/v1/devices/{id}/found"
             | "/v1/breaker/reset"
             | "/v1/breaker/trip"
             | "/v1/policies"
@@ -150,7 +177,8 @@ async fn every_operation_of_the_document_is_refused_to_every_role_without_its_ri
             for role in AccessRole::ALL {
                 let token = if role == AccessRole::Admin { TOKEN.to_owned() } else { token_of(role) };
                 let refused = status(method, path, Some(&token)).await == StatusCode::FORBIDDEN;
-                let may = needed.is_none_or(|right| role.may(right));
+                let may = needed.is_none_or(|right| role.may(right))
+                    || role == AccessRole::Shop && FOR_SHOPS.contains(&(method, path));
                 assert_eq!(refused, !may, "{method} {path}: {role}");
             }
             for job in Job::ALL {
@@ -208,5 +236,5 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 53, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 61, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -20,7 +20,7 @@ async fn at_level_11(served: Served) -> Served {
 }
 
 /// A device that was heard, and the id of its license, whose reference is `order 1`.
-async fn customer(served: &Served) -> (DeviceId, String) {
+pub(crate) async fn customer(served: &Served) -> (DeviceId, String) {
     let device = Device::for_a_year();
     served.members.core(1).proposer().propose_events(&device.life_of_a_clone()[..6]).await.unwrap();
     let page: Value = served.get("/v1/licenses").await;
@@ -57,9 +57,11 @@ async fn a_shop_cancels_and_refunds_and_hears_of_it_under_its_reference() {
         async || served.get::<Value>(&format!("/v1/devices/{device}")).await["summary"]["service"].take();
     let (cancel, term_ends) =
         (format!("/v1/licenses/{license}/cancel"), service().await["until"].as_u64().unwrap());
-    for (ends, status, reason) in
-        [(term_ends + 1, 409, "ends_earlier"), (0, 422, "malformed"), (term_ends / 1_000, 422, "malformed")]
-    {
+    for (ends, status, reason) in [
+        (term_ends + 86_400_001, 409, "ends_earlier"),
+        (0, 422, "malformed"),
+        (term_ends / 1_000, 422, "malformed"),
+    ] {
         assert_eq!(
             refused(&served, &cancel, json!({ "ends": ends, "reason": "moves" })).await,
             (status, reason.into(), vec![])

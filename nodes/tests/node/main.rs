@@ -24,6 +24,7 @@ mod api_roles;
 mod api_rules;
 mod api_shop;
 mod api_story;
+mod api_subscriptions;
 mod api_updates;
 mod automation;
 mod checkpoints;

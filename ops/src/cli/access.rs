@@ -9,7 +9,7 @@ use control::output::{Column, counted, table};
 use control::times::{self, TimeRole};
 use events::ids::DeviceId;
 use events::time::Timestamp;
-use nodes::api::shapes::{AuditPage, Done, LoginList, SwitchLogin};
+use nodes::api::shapes::{AccessList, AuditPage, CallerAccess, Done, LoginList, SwitchLogin};
 use projector::view::{AuditEntry, LoginView};
 
 #[derive(Subcommand)]
@@ -19,7 +19,11 @@ pub(crate) enum AccessCommand {
     /// List who did what, the latest first
     Changes(ChangesArguments),
     /// List the names that made changes, and those that are revoked
-    List,
+    List {
+        /// List who has access, with which roles: the configured tokens and certificates, and everybody who made a change
+        #[arg(long)]
+        roles: bool,
+    },
     /// Refuse a person, token or certificate at once, and end its sessions and streams
     Revoke(LoginArguments),
     /// Let a revoked name log in again
@@ -59,7 +63,11 @@ pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
             format!("{} ({}) has the rights {}", own.name, own.role, own.rights.join(", "))
         }),
         AccessCommand::Changes(arguments) => changes(global, arguments).await,
-        AccessCommand::List => {
+        AccessCommand::List { roles: true } => {
+            let list: AccessList = global.api()?.get("/v1/access").await?;
+            global.print(&list, |list| table(&list.callers, CALLERS) + NOT_LISTED)
+        }
+        AccessCommand::List { roles: false } => {
             let list: LoginList = global.api()?.get("/v1/logins").await?;
             global.print(&list, |list| table(&list.logins, LOGINS))
         }
@@ -117,3 +125,15 @@ const LOGINS: &[Column<LoginView>] = &[
         stamp => stamp.to_string(),
     }),
 ];
+
+const CALLERS: &[Column<CallerAccess>] = &[
+    ("name", |caller| caller.name.clone()),
+    ("kind", |caller| caller.kind.clone()),
+    ("role or jobs", |caller| if caller.role.is_empty() { "-".to_owned() } else { caller.role.clone() }),
+    ("known from", |caller| if caller.is_configured { "configuration" } else { "audit log" }.to_owned()),
+    ("login", |caller| if caller.is_revoked { "revoked" } else { "allowed" }.to_owned()),
+    ("last change", |caller| super::device::when(caller.last_change)),
+];
+
+const NOT_LISTED: &str =
+    "People of a login provider, and certificates that name their own role, appear after their first change.";

@@ -1,30 +1,32 @@
 //! `muster code`: activation codes.
 
+mod batches;
 mod sale;
 mod unsent;
 
-use super::Global;
 use super::answer::fields;
 use super::interrupt::Interrupt;
 use super::license::state_text;
 use super::lists::Consent;
+use super::{Global, Signature};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use control::api::confirmation::Confirmation;
 use control::api::uploads::register_codes;
 use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, refusal_of, usage};
-use control::listing::pages;
-use control::output::{Table, counted};
+use control::output::{counted, say};
 use control::times::{self, Unit};
+use control::views::sales;
+use events::ids::{CodeBatchId, LicenseId};
 use events::license::code::{ActivationCode, CodeError};
 use events::text::trim;
 use events::vocabulary::license::Plan;
 use nodes::api::shapes::{
-    CodeFate, CodeFound, CodePage, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone,
+    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, UseCode,
     VoidCode, VoidCodes,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
-use provisioning::codes::{IssuedCodes, SaleTerms, VoidOrder, read_void_list};
+use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
@@ -37,27 +39,50 @@ const CODE_BYTES_MAX: u64 = 1_024;
 #[derive(Subcommand)]
 pub(crate) enum CodeCommand {
     Issue(IssueArguments),
-    /// List issues of codes: how many codes were issued, used and voided
-    Show,
+    /// List code batches: how many codes were issued, used and voided
+    Show {
+        /// Only the batches of this reseller
+        #[arg(long, value_name = "NAME")]
+        reseller: Option<String>,
+    },
+    /// List resellers: how many of their codes were issued, used and voided
+    Resellers,
     /// Show what happened to a code: type it, or give it on standard input; on the command line it would stay in the
     /// shell's history
     Find,
-    /// List the codes with a reference, and what became of each. Without a reference it is `show`
+    /// List the codes of an order or a batch, and what became of each. Without either it is `show`
     List {
         /// The whole reference of an order or a customer
         #[arg(long, value_name = "TEXT")]
         reference: Option<String>,
+        /// The batch (cba_…)
+        #[arg(long, value_name = "BATCH", conflicts_with = "reference")]
+        batch: Option<CodeBatchId>,
+    },
+    /// Make a void code valid again: type it, or give it on standard input. A code that replaced it becomes void
+    Restore {
+        /// The code's id (lic_…) instead of its text
+        #[arg(long, value_name = "ID")]
+        id: Option<LicenseId>,
+        #[command(flatten)]
+        signature: Signature,
     },
     Replace(sale::ReplaceArguments),
-    /// Void codes that must not be redeemed any more: those of a list, or all that an order bought
+    /// Void codes that must not be redeemed any more: those of a list, an order or a batch
     Void {
         /// CSV file (mode 0600) with the columns code,reason
-        #[arg(long, value_name = "FILE", required_unless_present = "reference")]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["reference", "id", "batch"])]
         list: Option<PathBuf>,
         /// The whole reference of an order: its unused codes become void, and its licenses end now
         #[arg(long, value_name = "TEXT", conflicts_with = "list", requires = "reason")]
         reference: Option<String>,
-        /// Why the order is voided; the log keeps it
+        /// The id of an unused code (lic_…), as `muster code list` shows it; may be given again
+        #[arg(long, value_name = "ID", conflicts_with_all = ["list", "reference"], requires = "reason")]
+        id: Vec<LicenseId>,
+        /// All unused codes of this batch (cba_…)
+        #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "reference", "id"], requires = "reason")]
+        batch: Option<CodeBatchId>,
+        /// Why they are voided; the log keeps it
         #[arg(long, value_name = "TEXT", conflicts_with = "list")]
         reason: Option<String>,
         #[command(flatten)]
@@ -100,9 +125,15 @@ pub(crate) struct IssueArguments {
     /// Lifetime of a license token, in hours [default: 72]
     #[arg(long, value_name = "HOURS", value_parser = super::span(Unit::Hours))]
     lease_hours: Option<u64>,
-    /// Do not warn of a term of a hundred years or more
+    /// Do not warn of a term of 25 years or more
     #[arg(long)]
     far_off: bool,
+    /// Issue top-up codes: typed at a terminal that has a license, they add their term to it
+    #[arg(long, conflicts_with = "resume")]
+    top_up: bool,
+    /// The top-up codes extend only licenses that have the same plan
+    #[arg(long, requires = "top_up")]
+    same_plan: bool,
     /// Who sells them [default: direct]
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
@@ -157,18 +188,28 @@ fn usual() -> SaleTerms {
 pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
     match command {
         CodeCommand::Issue(arguments) => issue(global, arguments).await,
-        CodeCommand::Show | CodeCommand::List { reference: None } => {
-            let batches = pages::all::<CodePage>(&global.api()?, "/v1/codes", &[]).await?;
-            global.print(&CodePage { batches, next: None }, human_list)
-        }
+        CodeCommand::Show { reseller } => batches::list(global, reseller).await,
+        CodeCommand::Resellers => batches::resellers(global).await,
         CodeCommand::Find => find(global).await,
-        CodeCommand::List { reference: Some(reference) } => sale::list(global, reference).await,
+        CodeCommand::List { reference: Some(reference), .. } => sale::list(global, reference).await,
+        CodeCommand::List { batch: Some(batch), .. } => sale::list_batch(global, batch).await,
+        CodeCommand::List { .. } => batches::list(global, None).await,
+        CodeCommand::Restore { id, signature } => {
+            let done: Done = global.api()?.post("/v1/codes/restore", &code_or_id(id, signature)?).await?;
+            global.print(&done, |done| match done.duplicate {
+                true => "the code is valid; this was already so, and nothing changed".to_owned(),
+                false => format!("the code is valid again; done at log index {}", done.index),
+            })
+        }
         CodeCommand::Replace(arguments) => sale::replace(global, arguments).await,
         CodeCommand::Void { list: Some(list), consent, .. } => void(global, &list, consent).await,
         CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
             sale::void(global, reference, reason, consent).await
         }
-        CodeCommand::Void { .. } => Err(usage("give --list, or --reference and --reason")),
+        CodeCommand::Void { id, batch, reason: Some(reason), consent, .. } => {
+            super::license::change_list::void_codes(global, (id, batch), consent, reason).await
+        }
+        CodeCommand::Void { .. } => Err(usage("give --list, or --reason with --reference, --id or --batch")),
         CodeCommand::Reference { list, consent } => {
             super::naming::refer_to_codes(global, &list, consent).await
         }
@@ -180,6 +221,9 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         let end = super::now().plus_millis(seconds.saturating_mul(1_000));
         times::plausible(end, super::now(), arguments.far_off).map_err(usage)?;
     }
+    if arguments.top_up && arguments.term_days == Some(0) {
+        return Err(usage("--term-days is 0, expected the time that a top-up code adds"));
+    }
     let (api, interrupt) = (global.api()?, Interrupt::watch_write()?);
     if let Some(out) = arguments.out.as_ref().filter(|out| out.exists())
         && let Some(unsent) = UnsentNote::read(out)?
@@ -190,7 +234,8 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         (Some(file), _, _) => (as_sold(file, &arguments)?, file.clone()),
         (None, Some(count), Some(out)) => {
             let issued = IssuedCodes::issue(arguments.sold(&usual()), count, &mut EntropyRng(&OsEntropy));
-            let codes = issued.map_err(usage)?;
+            let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
+            let codes = IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
             // The codes are on disk before the cluster knows them, so that a valid code is never lost.
             codes.write_csv_for(out, arguments.spreadsheet)?;
             (codes, out.clone())
@@ -208,7 +253,11 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let done = done.context(unsent.what_to_do)?;
     UnsentNote::remove(&file);
     let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);
-    let valid = format!("valid since log index {index}\n{}", term_text(&codes.sold.plan));
+    let adds = codes.top_up.map(|_| {
+        format!("\neach adds {} to the license of its terminal", sales::term_text(&codes.sold.plan))
+    });
+    let valid =
+        format!("valid since log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
     let text = format!("{count} codes of {batch} in {}; {valid}", file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
 }
@@ -260,7 +309,7 @@ struct VoidResult {
 }
 
 impl VoidResult {
-    fn of(line: usize, index: u64, RowDone { duplicate, refused }: RowDone) -> Self {
+    fn of(line: usize, index: u64, RowDone { duplicate, refused, .. }: RowDone) -> Self {
         let done = refused.is_none().then_some(Done { index, duplicate, warning: None });
         VoidResult {
             line,
@@ -270,7 +319,15 @@ impl VoidResult {
     }
 }
 
-async fn find(global: &Global) -> Result<()> {
+/// A request for the code with this id, or else for the one on standard input.
+pub(super) fn code_or_id(code_id: Option<LicenseId>, Signature { reason, by }: Signature) -> Result<UseCode> {
+    Ok(UseCode { code: code_id.is_none().then(read_code).transpose()?, code_id, by: Some(by), reason })
+}
+
+fn read_code() -> Result<PlainCode> {
+    if std::io::stdin().is_terminal() {
+        say("Type the code:");
+    }
     let mut text = Zeroizing::new(Vec::with_capacity(CODE_BYTES_MAX as usize));
     let mut input = std::io::stdin().lock().take(CODE_BYTES_MAX);
     // Whoever types ends with the line; a file may begin with an empty one.
@@ -281,7 +338,11 @@ async fn find(global: &Global) -> Result<()> {
     let text = events::text::decode(&text).map_err(usage)?;
     let line = text.lines().find(|line| !trim(line).is_empty()).unwrap_or_default();
     let code: ActivationCode = line.parse().map_err(|why: CodeError| usage(why))?;
-    let code = PlainCode(Zeroizing::new(code.to_string()));
+    Ok(PlainCode(Zeroizing::new(code.to_string())))
+}
+
+async fn find(global: &Global) -> Result<()> {
+    let code = read_code()?;
     let found: CodeFound = global.api()?.look_up("/v1/codes/find", &FindCode { code }).await?;
     global.print(&found, |found| {
         let CodeFound { fate, batch, plan, reseller, reference, license } = found;
@@ -304,7 +365,7 @@ async fn void(global: &Global, list: &Path, consent: Consent) -> Result<()> {
     let api = global.api()?;
     let orders = read_void_list(list)?;
     let count = counted(orders.len(), "code");
-    let question = Some(format!("{} lists {count}. Void each, for ever?", list.display()));
+    let question = Some(format!("{} lists {count}. Void each?", list.display()));
     let mut results = Vec::with_capacity(orders.len());
     let mut has_lists = true;
     let send = async |some: &[VoidOrder]| {
@@ -375,22 +436,4 @@ fn human_voided(results: &[VoidResult]) -> String {
     let mut lines = vec![format!("{} codes are void; {before} of them were void before", done.len())];
     lines.extend(super::lists::by_reason(refused));
     lines.join("\n")
-}
-
-fn human_list(list: &CodePage) -> String {
-    let mut table = Table::with_head(&["issue", "plan", "reseller", "issued", "used", "void", "term"]);
-    for batch in &list.batches {
-        table.row([
-            batch.batch.to_string(),
-            batch.plan.name.clone(),
-            batch.reseller.clone(),
-            batch.issued.to_string(),
-            batch.used.to_string(),
-            batch.void.to_string(),
-            Some(batch.plan.term_seconds)
-                .filter(|term| *term > 0)
-                .map_or("no end".to_owned(), times::in_words),
-        ]);
-    }
-    table.to_string()
 }

@@ -1,6 +1,7 @@
 //! `muster device`: a device's identity, its state, and the reasons.
 
 mod orders;
+mod theft;
 
 use super::Global;
 use super::naming::LabelArguments;
@@ -14,12 +15,14 @@ use control::offline::story::device_story;
 use control::offline::{Fold, Moment, open_logs, read_keyring};
 use control::output::{Column, Table, counted, joined, or_dash};
 use control::views::holders::proof_of;
+use control::views::sales::{entitlements_text, license_status};
+use control::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes::api::shapes::{DeviceDetail, DevicePage, Story};
 use orders::{ChallengeArguments, OrderArguments, TimedOrderArguments};
-use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, StoryLine};
+use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, Service, ServiceReason, StoryLine};
 use serde::de::DeserializeOwned;
 use std::path::PathBuf;
 
@@ -49,6 +52,8 @@ pub(crate) enum DeviceCommand {
     /// The terminal answers by itself, within a heartbeat or two; `code` is for its customer to type. `muster device explain`
     /// shows what each terminal with this identity has proven.
     Challenge(ChallengeArguments),
+    MarkStolen(theft::StolenArguments),
+    MarkFound(theft::FoundArguments),
     Label(LabelArguments),
 }
 
@@ -93,6 +98,9 @@ pub(crate) struct ListArguments {
     /// Only devices that may play, or only those that may not
     #[arg(long, value_name = "true|false")]
     may_play: Option<bool>,
+    /// Only devices that may not play for this reason, such as expired, paused or stolen
+    #[arg(long, value_name = "REASON")]
+    reason: Option<ServiceReason>,
     /// Order by this [default: imported]
     #[arg(long, value_name = "FIELD", value_parser = ["imported", "changed", "last_heard", "firmware"])]
     order: Option<String>,
@@ -142,6 +150,8 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
         DeviceCommand::Rekey(arguments) => orders::timed(global, OperationKind::Rekey, arguments).await,
         DeviceCommand::Notify(arguments) => orders::timed(global, OperationKind::Notify, arguments).await,
         DeviceCommand::Challenge(arguments) => orders::challenge(global, arguments).await,
+        DeviceCommand::MarkStolen(arguments) => theft::mark_stolen(global, arguments).await,
+        DeviceCommand::MarkFound(arguments) => theft::mark_found(global, arguments).await,
         DeviceCommand::Label(arguments) => super::naming::label(global, arguments).await,
     }
 }
@@ -189,6 +199,7 @@ impl ListArguments {
             self.firmware.map(|version| ("firmware", version.to_string())),
             self.firmware_below.map(|version| ("firmware_below", version.to_string())),
             self.may_play.map(|may| ("may_play", may.to_string())),
+            self.reason.map(|reason| ("reason", reason.to_string())),
             self.order.clone().map(|order| ("order", order)),
         ];
         conditions.into_iter().flatten().chain(self.changed.conditions()).collect()
@@ -203,6 +214,7 @@ const COLUMNS: &[Column<DeviceSummary>] = &[
     ("heartbeats", |device| device.heartbeats.to_string()),
     ("last heard", |device| when(device.last_heard)),
     ("flags", |device| device.flags.len().to_string()),
+    ("service", |device| service_text(device.service.as_ref())),
 ];
 
 pub(super) fn human_detail(detail: &DeviceDetail) -> String {
@@ -225,12 +237,18 @@ pub(super) fn human_detail(detail: &DeviceDetail) -> String {
         summary.boot_count,
         summary.firmware,
     );
+    if let Some(service @ Service { action, until, .. }) = &summary.service {
+        let until = until.map(|until| format!(" until {until}")).unwrap_or_default();
+        let action = action.map(|action| format!("; the customer's next step: {action}")).unwrap_or_default();
+        text.push_str(&format!("service       {}{until}{action}\n", service_text(Some(service))));
+    }
     match &detail.license {
         Some(license) => text.push_str(&format!(
-            "license       {} {:?}, plan {}, from {}, ends {}\n",
+            "license       {} {}, plan {} ({}), from {}, ends {}\n",
             license.license,
-            license.state,
+            license_status(license),
             license.plan.name,
+            entitlements_text(&license.plan.entitlements),
             license.reseller,
             when(license.expires)
         )),
@@ -278,7 +296,8 @@ pub(super) fn human_present(story: &Story) -> String {
 
 /// The state of a device, what to do next, and the most important facts.
 pub(super) fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> String {
-    let Explanation { sentence, next_step, offline_since, refusals, holders, update, usage } = explanation;
+    let Explanation { sentence, next_step, offline_since, refusals, holders, update, usage, .. } =
+        explanation;
     let mut text = format!("{} is {sentence}\n", summary.device);
     let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
     next_step.iter().for_each(|step| say("next step", step.clone()));

@@ -24,13 +24,13 @@ pub(crate) struct EnrolArguments {
     /// The person's name: a to z, 0 to 9 and `-`
     #[arg(long, value_name = "NAME")]
     name: String,
-    /// The role: viewer, operator, admin, factory, seller, support, console for `muster console --serve`, or authorizer
+    /// The role: viewer, operator, admin, factory, shop, seller, support, console for `muster console --serve`, or authorizer
     #[arg(long, value_name = "ROLE", value_parser = parse_role)]
     role: AccessRole,
     /// The last day of the certificate, such as 2027-06-30 or 90d
     #[arg(long, value_name = "TIME")]
     until: String,
-    /// Do not warn of an end that is a hundred years away or more
+    /// Do not warn of an end that is 25 years away or more
     #[arg(long)]
     far_off: bool,
     /// Folder for `operator.pem`, `operator.key`, `ca.pem` and `context.json`; older certificates in it are renamed

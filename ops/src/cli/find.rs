@@ -7,7 +7,7 @@ use clap::Args;
 use control::api::Api;
 use control::exit::{CHECK_FAILED, answered};
 use control::output::{Format, or_dash, table};
-use control::views::search::{found_by, license_text, only_device, search};
+use control::views::search::{found_by, license_text, only_device, search, service_text};
 use nodes::api::shapes::{SearchAnswer, SearchResult};
 
 /// Find a device, a license or a source by what a customer reads out.
@@ -62,6 +62,9 @@ fn human_table(found: &[SearchResult]) -> String {
             ("found by", |found| found_by(found).to_owned()),
             ("device", |found| or_dash(found.device.as_ref().map(|device| device.device))),
             ("stands", |found| or_dash(found.device.as_ref().map(|device| device.legitimacy))),
+            ("service", |found| {
+                service_text(found.device.as_ref().and_then(|device| device.service.as_ref()))
+            }),
             ("label", |found| or_dash(found.device.as_ref().and_then(|device| device.label.as_ref()))),
             ("license", |found| or_dash(found.license.as_ref().map(license_text))),
             ("reference", |found| or_dash(found.license.as_ref().and_then(|it| it.reference.as_ref()))),

@@ -1,6 +1,8 @@
 //! `muster license`: licenses after they were redeemed.
 
-mod change_list;
+pub(super) mod change_list;
+mod renew;
+mod subscription;
 
 use super::device::when;
 use super::interrupt::Interrupt;
@@ -10,19 +12,21 @@ use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::exit::{REFUSED, code_of, coded, usage};
-use control::listing::Listing;
+use control::exit::{REFUSED, coded, usage};
+use control::listing::{Listing, pages};
 use control::output::{Column, counted};
 use control::times::{self, Unit};
-use events::ids::{CodeBatchId, DeviceId, LicenseId, LogIndex};
+use control::views::sales::{entitlements_text, license_status};
+use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use nodes::api::shapes::{
-    CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, ReissueLicense, RenewLicense,
-    SwitchLicense, TokenLeft, TransferLicense,
+    CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, ReissueLicense, SwitchLicense,
+    TokenLeft, TransferLicense,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
-use projector::view::{LicenseMove, LicenseState, LicenseView};
+use projector::view::{LicenseMove, LicenseState, LicenseView, PlanChange};
 use provisioning::codes::{IssuedCodes, SaleTerms, read_codes};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -43,12 +47,16 @@ pub(crate) enum LicenseCommand {
     },
     Transfer(TransferArguments),
     /// Set a later end date; an expired license becomes active again, and a cancellation is undone
-    Renew(RenewArguments),
+    Renew(renew::RenewArguments),
+    ChangePlan(subscription::PlanArguments),
+    TopUp(subscription::TopUpArguments),
+    Pause(subscription::PauseArguments),
     Cancel(CancelArguments),
     /// Issue no license tokens until the license is resumed
     Suspend(SwitchArguments),
-    /// End a suspension
+    /// End a suspension, or end a pause early
     Resume(SwitchArguments),
+    Undo(subscription::UndoArguments),
     Reissue(ReissueArguments),
     Reference(LicenseReferenceArguments),
     Change(change_list::ChangeArguments),
@@ -86,7 +94,7 @@ pub(crate) struct ListArguments {
 
 /// Move a license to another device, after an exchange of hardware
 ///
-/// The new device activates with the same code. The old one loses the license, keeps its identity, and does not count as an
+/// The new device plays by itself. The old one loses the license, keeps its identity, and does not count as an
 /// attacker if it uses the code again. Its license token stays valid offline until the lease ends.
 #[derive(Args)]
 pub(crate) struct TransferArguments {
@@ -102,37 +110,9 @@ pub(crate) struct TransferArguments {
     signature: Signature,
 }
 
-#[derive(Args)]
-pub(crate) struct RenewArguments {
-    /// The license's id (lic_…)
-    license: LicenseId,
-    #[command(flatten)]
-    end: End,
-    /// Do not warn of an end that is a hundred years away or more
-    #[arg(long)]
-    far_off: bool,
-    #[command(flatten)]
-    signature: Signature,
-}
-
-#[derive(Args)]
-#[group(required = true, multiple = false)]
-pub(crate) struct End {
-    /// Days after its present end, or after now if it has ended; those of several people add up. To repeat a failed
-    /// command, give the time in its error message with --until
-    #[arg(long, value_name = "DAYS", value_parser = super::span(Unit::Days))]
-    days: Option<u64>,
-    /// The new end: a day or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
-    #[arg(long, value_name = "TIME")]
-    until: Option<String>,
-    /// Without end
-    #[arg(long)]
-    endless: bool,
-}
-
 /// End a license on a date, or now
 ///
-/// The terminal stops then, and can redeem another code afterwards. `muster license renew` undoes it.
+/// The terminal stops then, and can redeem another code afterwards. `muster license undo` takes it back.
 #[derive(Args)]
 pub(crate) struct CancelArguments {
     /// The license's id (lic_…)
@@ -143,6 +123,10 @@ pub(crate) struct CancelArguments {
     /// End it at once
     #[arg(long, conflicts_with = "on")]
     now: bool,
+    /// With --now: turn the remaining paid time into a new code, and write it to this file (CSV, mode 0600). If the file exists,
+    /// its code is sent again
+    #[arg(long, value_name = "FILE", conflicts_with = "on")]
+    keep_code: Option<PathBuf>,
     #[command(flatten)]
     signature: Signature,
 }
@@ -184,7 +168,11 @@ pub(crate) async fn run(global: &Global, command: LicenseCommand) -> Result<()> 
             global.show(&api.get(&format!("/v1/licenses/{id}")).await?, human_license)
         }
         LicenseCommand::Transfer(arguments) => transfer(global, &api, arguments).await,
-        LicenseCommand::Renew(arguments) => renew(global, &api, arguments).await,
+        LicenseCommand::Renew(arguments) => renew::run(global, &api, arguments).await,
+        LicenseCommand::ChangePlan(arguments) => subscription::change_plan(global, &api, arguments).await,
+        LicenseCommand::TopUp(arguments) => subscription::top_up(global, &api, arguments).await,
+        LicenseCommand::Pause(arguments) => subscription::pause(global, &api, arguments).await,
+        LicenseCommand::Undo(arguments) => subscription::undo(global, &api, arguments).await,
         LicenseCommand::Cancel(arguments) => cancel(global, &api, arguments).await,
         LicenseCommand::Change(arguments) => change_list::run(global, &api, arguments).await,
         LicenseCommand::Suspend(arguments) => switch(global, &api, "suspend", arguments).await,
@@ -242,10 +230,8 @@ async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> R
     let Signature { reason, by } = signature;
     let request = TransferLicense { from, to, by: Some(by), reason };
     let done = change(api, license, "transfer", &request).await?;
-    global.print(&done, |done| {
-        let how = "it activates with the same code, or without one when its agent starts again";
-        human_done(done, &format!("{license} goes from {from} to {to}; {how}"))
-    })
+    let how = "if that is switched on, it plays within a heartbeat; an agent before 0.2.0 needs a restart, or the same code";
+    report(global, &done, &format!("{license} goes from {from} to {to}; {how}"))
 }
 
 /// The device that gives the license to `to`: the present owner or, if that is `to` already, the one before. None if `to`
@@ -260,107 +246,46 @@ fn owner_before(license: &LicenseView, to: DeviceId) -> Option<DeviceId> {
     })
 }
 
-async fn renew(global: &Global, api: &Api, arguments: RenewArguments) -> Result<()> {
-    let RenewArguments { license, end, far_off, signature: Signature { reason, by } } = arguments;
-    let request = |expires| RenewLicense { expires, by: Some(by.clone()), reason: reason.clone() };
-    let done = match (end.days, &end.until) {
-        (Some(seconds), _) => {
-            let now = super::now();
-            let checked = |end: Timestamp| {
-                times::plausible(end, now, far_off).map_err(|why| {
-                    usage(format!("--days: {why}; a day such as 2027-12-31 goes with --until"))
-                })
-            };
-            let millis = seconds.saturating_mul(1_000);
-            // Checks the number of days before it contacts the cluster.
-            checked(now.plus_millis(millis))?;
-            extend(api, license, millis, |end| checked(end).map(request)).await?
-        }
-        (None, Some(text)) => change(api, license, "renew", &request(super::until(text, far_off)?)).await?,
-        (None, None) => change(api, license, "renew", &request(Timestamp::ZERO)).await?,
-    };
-    let ends = when(done.license.expires);
-    global.print(&done, |done| human_done(done, &format!("{license} ends {ends}")))
-}
-
-/// Adds time to a license. If somebody else changes it meanwhile, the time is added to what that left.
-async fn extend(
-    api: &Api,
-    license: LicenseId,
-    mut millis: u64,
-    request_for: impl Fn(Timestamp) -> Result<RenewLicense>,
-) -> Result<LicenseDone> {
-    let (interrupt, path) = (Interrupt::watch_write()?, format!("/v1/licenses/{license}"));
-    loop {
-        let read = interrupt.or_result_of(show(api, license)).await?;
-        let (since, from) = (last_change(&read), read.expires.max(super::now()));
-        let request = request_for(from.plus_millis(millis))?;
-        let write = async {
-            let is_changed = || async { Ok(last_change(&show(api, license).await?) > since) };
-            let done = api.post_unless_changed(&format!("{path}/renew"), &request, since, is_changed).await?;
-            let Some(mut done): Option<LicenseDone> = done else { return Ok(None) };
-            if !has_moved(&done) {
-                // The node may have answered before it applied the entry.
-                done.license = api.get_where(&path, &[("min_index", done.index.to_string())]).await?;
-            }
-            Ok(Some(done))
-        };
-        let done = interrupt.or_result_of(write).await.map_err(|error| match code_of(&error) {
-            REFUSED => error,
-            // A repeated command would count the days from the new end.
-            _ => error.context(format!(
-                "the days may have been added, which `muster license show` tells; to repeat this, give `--until {}` instead \
-                 of --days",
-                request.expires
-            )),
-        })?;
-        let Some(done) = done else { continue };
-        millis = millis.saturating_sub(added_millis(&done, from));
-        if millis == 0 {
-            return Ok(LicenseDone { duplicate: !has_moved(&done), ..done });
-        }
-    }
-}
-
-fn last_change(license: &LicenseView) -> LogIndex {
-    license.moves.last().map_or(license.created, |last| last.index)
-}
-
-/// The time that this renewal added to a license that ended at `from` when it was read. That is less than was asked for if a
-/// cluster of an earlier version let another renewal come between.
-fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
-    let mut before = from;
-    for moved in &done.license.moves {
-        match moved.what {
-            LicenseMove::Renewed { expires } if moved.index == done.index => {
-                return expires.millis_since(before);
-            }
-            // What came before a cancellation does not count any more.
-            LicenseMove::Renewed { .. } if moved.cancelled => before = from,
-            LicenseMove::Renewed { expires } => before = before.max(expires),
-            _ => {}
-        }
-    }
-    0
-}
-
 async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Result<()> {
-    let CancelArguments { license, on, signature: Signature { reason, by }, .. } = arguments;
+    let CancelArguments { license, on, keep_code, signature, .. } = arguments;
+    if let Some(out) = keep_code {
+        let what = format!("{license} has ended, and the code in {} has its remaining time", out.display());
+        return with_new_code(
+            global,
+            api,
+            "convert-to-code",
+            ReissueArguments { license, out, signature },
+            &what,
+        )
+        .await;
+    }
+    let Signature { reason, by } = signature;
     let ends = on.map(|text| times::end(&text, super::now(), false)).transpose();
     let ends = ends.map_err(|why| usage(format!("--on: {why}")))?;
     let done = change(api, license, "cancel", &CancelLicense { ends, by: Some(by), reason }).await?;
     let verb = if done.license.state == LicenseState::Expired { "ended" } else { "ends" };
-    global.print(&done, |done| human_done(done, &format!("{license} {verb} {}", when(done.license.expires))))
+    let paid = done.license.paid_until().map(|paid| match paid {
+        Timestamp::ZERO => "; it had no end".to_owned(),
+        paid => format!("; it was paid for until {paid}"),
+    });
+    let way_back =
+        format!(", which `muster license cancel {license} --now --keep-code FILE` keeps as a new code");
+    let paid = paid.map(|paid| paid + &way_back).unwrap_or_default();
+    report(global, &done, &format!("{license} {verb} {}{paid}", when(done.license.expires)))
 }
 
 async fn switch(global: &Global, api: &Api, verb: &str, arguments: SwitchArguments) -> Result<()> {
     let SwitchArguments { license, signature: Signature { reason, by } } = arguments;
     let request = SwitchLicense { by: Some(by), reason };
     let done = change(api, license, verb, &request).await?;
-    global.print(&done, |done| human_done(done, &format!("{license} is {}", state_text(done.license.state))))
+    report(
+        global,
+        &done,
+        &format!("{license} is {}, and ends {}", state_text(done.license.state), when(done.license.expires)),
+    )
 }
 
-/// The output of a reissue. The code itself is only in the file.
+/// The output of a change that makes a code. The code itself is only in the file.
 #[derive(Serialize)]
 struct ReissueOutput {
     #[serde(flatten)]
@@ -369,20 +294,35 @@ struct ReissueOutput {
 }
 
 async fn reissue(global: &Global, api: &Api, arguments: ReissueArguments) -> Result<()> {
+    let what = format!("the code in {} activates {} from now on", arguments.out.display(), arguments.license);
+    with_new_code(global, api, "reissue", arguments, &what).await
+}
+
+async fn with_new_code(
+    global: &Global,
+    api: &Api,
+    verb: &str,
+    arguments: ReissueArguments,
+    what: &str,
+) -> Result<()> {
     let ReissueArguments { license, out, signature: Signature { reason, by } } = arguments;
-    let LicenseView { plan, reseller, .. } = show(api, license).await?;
+    let current = show(api, license).await?;
+    let term_seconds = match (verb, current.paid_until().unwrap_or(current.expires)) {
+        ("reissue", _) => current.plan.term_seconds,
+        (_, paid) => paid.millis_since(current.paused_until.unwrap_or_else(super::now)) / 1_000,
+    };
+    let (plan, reseller) = (Plan { term_seconds, ..current.plan }, current.reseller);
     let interrupt = Interrupt::watch_write()?;
     let code = code_in(&out, SaleTerms { plan, reseller })?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
     let request = ReissueLicense { code: Some(code), by: Some(by), reason };
-    let done = interrupt.or_result_of(change(api, license, "reissue", &request)).await.map_err(|error| {
+    let done = interrupt.or_result_of(change(api, license, verb, &request)).await.map_err(|error| {
         error.context(format!(
-            "the code in {} may not be valid yet; give the same --out to try again",
+            "the code in {} may not be valid yet; give the same file to try again",
             out.display()
         ))
     })?;
-    let what = format!("the code in {} activates {license} from now on", out.display());
-    global.print(&ReissueOutput { done, file: out }, |output| human_done(&output.done, &what))
+    global.print(&ReissueOutput { done, file: out }, |output| human_done(&output.done, what))
 }
 
 /// The code is on disk before the cluster knows it, so that a valid code is never lost.
@@ -411,6 +351,11 @@ pub(super) fn state_text(state: LicenseState) -> &'static str {
     }
 }
 
+fn report(global: &Global, done: &LicenseDone, what: &str) -> Result<()> {
+    pages::warn(done.warning.as_deref());
+    global.print(done, |done| human_done(done, what))
+}
+
 fn human_done(done: &LicenseDone, what: &str) -> String {
     let said = match done.duplicate {
         true => format!("{what}; this was already so, and nothing changed"),
@@ -429,7 +374,7 @@ fn human_done(done: &LicenseDone, what: &str) -> String {
 
 const COLUMNS: &[Column<LicenseView>] = &[
     ("license", |license| license.license.to_string()),
-    ("state", |license| state_text(license.state).to_owned()),
+    ("state", |license| license_status(license).to_owned()),
     ("plan", |license| license.plan.name.clone()),
     ("device", |license| license.device.to_string()),
     ("ends", |license| when(license.expires)),
@@ -440,31 +385,30 @@ fn human_license(license: &LicenseView) -> String {
     let mut text = format!(
         "{}  {}\n\
          plan          {}, sold by {} in {}\n\
+         entitlements  {}\n\
          device        {}\n\
          created       {} at log index {}; {} given\n\
          ends          {}\n",
         license.license,
-        state_text(license.state),
+        license_status(license),
         license.plan.name,
         license.reseller,
         license.batch,
+        entitlements_text(&license.plan.entitlements),
         license.device,
         when(license.created_at),
         license.created,
         counted(license.leases, "lease"),
         when(license.expires),
     );
+    let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
+    license.paid_until().into_iter().for_each(|paid| say("paid until", when(paid)));
+    license.paused_until.into_iter().for_each(|until| say("paused until", when(until)));
+    if let Some(PlanChange { name, entitlements, starts }) = &license.next_plan {
+        say("next plan", format!("{name} ({}) from {starts}", entitlements_text(entitlements)));
+    }
     for done in &license.moves {
-        let what = match done.what {
-            LicenseMove::Transferred { from, to } => format!("transferred from {from} to {to}"),
-            LicenseMove::Renewed { expires } if done.cancelled => {
-                format!("cancelled as of {}", when(expires))
-            }
-            LicenseMove::Renewed { expires } => format!("renewed, ends {}", when(expires)),
-            LicenseMove::Suspended => "suspended".to_owned(),
-            LicenseMove::Resumed => "resumed".to_owned(),
-            LicenseMove::Reissued { .. } => "reissued".to_owned(),
-        };
+        let what = done.summary();
         let (stamp, index, by, reason) = (when(done.stamp), done.index, &done.by, &done.reason);
         text.push_str(&format!("{stamp}  log index {index}: {what} by {by}: {reason}\n"));
     }

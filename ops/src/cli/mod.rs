@@ -44,6 +44,7 @@ mod simulate;
 mod source;
 mod station;
 mod terminal;
+mod token;
 mod top;
 mod update;
 mod value_parsers;

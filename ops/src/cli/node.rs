@@ -7,10 +7,8 @@ use clap::{Args, Subcommand};
 use control::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
 use control::files::read_node_config;
 use control::output::{joined, name_of};
-use control::random::random_text;
 use nodes::api::shapes::{NotReadyReason, Readiness, TroubleView};
-use nodes::config::{NodeConfig, TokenDigest};
-use nodes::entropy::OsEntropy;
+use nodes::config::NodeConfig;
 use nodes::node::NodeError;
 use nodes::storage::error::StorageError;
 use reqwest::tls::TlsInfo;
@@ -65,7 +63,7 @@ pub(crate) enum NodeCommand {
     /// Print the OpenAPI 3.1 document of the operators' API
     Openapi,
     /// Create a bearer token, and its digest for a node's configuration
-    Token,
+    Token(super::token::TokenArguments),
 }
 
 pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()> {
@@ -83,7 +81,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
             let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
             control::output::line(&document.context("encoding the document")?)
         }
-        (Some(NodeCommand::Token), _) => token(global),
+        (Some(NodeCommand::Token(arguments)), _) => super::token::run(global, arguments),
         (None, Some(RunArguments { config: path, check })) => {
             control::tls::install_provider();
             let config = read_node_config(&path)?;
@@ -172,16 +170,6 @@ fn reachable(listen: SocketAddr) -> SocketAddr {
         IpAddr::V6(ip) if ip.is_unspecified() => SocketAddr::new(Ipv6Addr::LOCALHOST.into(), listen.port()),
         _ => listen,
     }
-}
-
-fn token(global: &Global) -> Result<()> {
-    let token = random_text(&OsEntropy, 32);
-    let (token, sha256) = (token.as_str(), TokenDigest::of(&token).to_string());
-    let text = format!(
-        "token   {token}\nGive it to the client; the node's configuration gets only the digest:\n\n\
-         [[api.tokens]]\nname = \"…\"\nrole = \"viewer\"\nsha256 = \"{sha256}\""
-    );
-    global.answer(fields! { token, sha256 }, &text)
 }
 
 #[cfg(test)]

@@ -120,7 +120,7 @@ pub(crate) struct CertifyArguments {
     /// The last day or time at which it may burn, such as 2027-12-31 or 90d
     #[arg(long, value_name = "TIME")]
     until: String,
-    /// Do not warn of an end that is a hundred years away or more
+    /// Do not warn of an end that is 25 years away or more
     #[arg(long)]
     far_off: bool,
     /// Register it in the cluster at once

@@ -4,7 +4,7 @@
 use super::form::Form;
 use super::pages::cases::SHOWN;
 use super::pages::parts::address;
-use super::{Console, Notice, Shared, license_actions};
+use super::{Console, Notice, Shared, license_actions, sale_actions};
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -12,7 +12,7 @@ use axum::response::Redirect;
 use control::exit::{REFUSED, code_of};
 use control::views::cases::undecided_items;
 use control::views::scenarios::{adopted_at, in_force};
-use events::ids::{DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
+use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use nodes::api::shapes::{
     DeviceLabel, Done, DropHeld, HeldStepsAnswer, LabelUnits, OrderAnswer, RefusedStep, ReleaseHeld,
     UpdateDone,
@@ -39,8 +39,19 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "license-reissue" => license_actions::change(&console, &form, "reissue").await,
         "license-fetch" => license_actions::fetch(&console, &form).await,
         "license-reference" => license_actions::reference(&console, &form).await,
-        "code-replace" => license_actions::replace_code(&console, &form).await,
-        "sale-void" => license_actions::void_sale(&console, &form).await,
+        "license-plan" => license_actions::change(&console, &form, "plan").await,
+        "license-top-up" => license_actions::change(&console, &form, "top-up").await,
+        "license-pause" => license_actions::change(&console, &form, "pause").await,
+        "license-undo" => license_actions::change(&console, &form, "undo").await,
+        "license-end" => license_actions::end_now(&console, &form).await,
+        "stolen" => license_actions::mark_stolen(&console, &form).await,
+        "found" => license_actions::mark_found(&console, &form).await,
+        "code-apply" => license_actions::apply_code(&console, &form).await,
+        "code-replace" => sale_actions::replace_code(&console, &form).await,
+        "code-void" => sale_actions::void_code(&console, &form).await,
+        "code-restore" => sale_actions::restore_code(&console, &form).await,
+        "sale-void" => sale_actions::void_order(&console, &form).await,
+        "selection" => sale_actions::change_selection(&console, &form).await,
         "decide" => decide(&console, &form).await.map(Notice::from),
         "held" => held(&console, &form).await.map(Notice::from),
         "update" => update(&console, &form).await.map(Notice::from),
@@ -70,6 +81,12 @@ fn back(what: &str, form: &Form, is_done: bool) -> String {
     if let Ok(code) = form.get("sale").parse::<LicenseId>() {
         return format!("/sale/{code}");
     }
+    if let Ok(batch) = form.get("batch").parse::<CodeBatchId>() {
+        return format!("/batch/{batch}");
+    }
+    if let Ok(code) = form.get("code_id").parse::<LicenseId>() {
+        return format!("/code/{code}");
+    }
     match (what, form.get("form").parse::<FlagId>()) {
         (_, Ok(flag)) if !is_done => format!("/flag/{flag}"),
         ("decide" | "held", _) => "/cases".to_owned(),
@@ -95,9 +112,9 @@ async fn order(console: &Console, form: &Form) -> Result<String> {
     }
     let done: OrderAnswer = console.api.post(&format!("/v1/devices/{device}/operations"), &body).await?;
     Ok(match done.directive {
-        Some(_) => format!("The order is stored: {kind}. The device obeys with its next heartbeat."),
+        Some(_) => format!("The command is stored: {kind}. The device obeys with its next heartbeat."),
         None if kind == "challenge" => "The device is asked for proof with its next heartbeat.".to_owned(),
-        None => format!("Done: {kind}, at log index {}.", done.index),
+        None => format!("Done: {kind}."),
     })
 }
 

@@ -1,44 +1,96 @@
-//! Handles the forms about licenses, codes and orders.
+//! Handles the forms about one license, and about stolen devices.
 
 use super::actions::{device, signature};
 use super::form::Form;
 use super::{Console, Notice};
 use anyhow::{Context as _, Result};
-use control::output::counted;
 use control::times;
+use control::views::sales::{entitlements_text, license_status};
 use control::views::search::{only_device, search};
 use events::ids::{DeviceId, LicenseId};
-use nodes::api::shapes::{
-    CodeReplacement, DeviceDetail, Done, LicenseDone, ReferToLicense, SaleDone, SearchAnswer,
-};
+use events::time::Timestamp;
+use nodes::api::shapes::{DeviceDetail, Done, LicenseDone, ReferToLicense, SearchAnswer, StolenDone};
+use projector::view::LicenseView;
 use serde_json::{Value, json};
 
-const NEW_CODE: &str =
-    "The old code has ended. Read this one to the customer, or send it. It is shown only once";
+pub(super) const NEW_CODE: &str = "Read this one to the customer, or send it. It is shown only once";
 
 /// `what` is the end of the route in the API.
 pub(super) async fn change(console: &Console, form: &Form, what: &str) -> Result<Notice> {
-    let mut body = signature(console, form);
-    let until = || times::end(form.get("until"), times::now(), true);
+    let (mut body, now) = (signature(console, form), times::now());
+    let given = |name| Some(form.get(name)).filter(|text| !text.is_empty());
+    let date = match what {
+        "renew" => Some(("expires", times::end(form.get("until"), now, true)?)),
+        "cancel" => Some(("ends", times::end(form.get("until"), now, true)?)),
+        "pause" => Some(("until", times::start(form.get("until"), now, true)?)),
+        "plan" => {
+            given("starts").map(|day| times::start(day, now, true)).transpose()?.map(|day| ("starts", day))
+        }
+        _ => None,
+    };
+    date.into_iter().for_each(|(field, time)| body[field] = json!(time));
     match what {
         "transfer" => {
-            body["from"] = json!(device(form)?);
-            body["to"] = json!(meant(console, form.get("to")).await?);
+            (body["from"], body["to"]) = (json!(device(form)?), json!(meant(console, form.get("to")).await?))
         }
-        "renew" => body["expires"] = json!(until()?),
-        "cancel" => body["ends"] = json!(until()?),
+        "plan" => {
+            let names = |list: &str| {
+                json!(Vec::from_iter(list.split(',').map(str::trim).filter(|name| !name.is_empty())))
+            };
+            (body["name"], body["entitlements"]) =
+                (json!(form.get("plan")), given("entitlements").map(names).into());
+        }
+        "top-up" => (body["code"], body["code_id"]) = (json!(given("code")), json!(given("code_id"))),
+        "undo" => {
+            body["change"] = json!(form.get("change").parse::<u64>().context("the form names no change")?)
+        }
         _ => {}
     }
-    post(console, form.get("license").parse()?, what, &body).await
+    let mut notice = post(console, form.get("license").parse()?, what, &body).await?;
+    notice.warnings.extend(date.and_then(|(_, time)| times::far_off_warning(time, now)));
+    Ok(notice)
+}
+
+pub(super) async fn end_now(console: &Console, form: &Form) -> Result<Notice> {
+    let what = if form.get("rest") == "code" { "convert-to-code" } else { "cancel" };
+    post(console, form.get("license").parse()?, what, &signature(console, form)).await
+}
+
+/// From the page of a code, which names the device.
+pub(super) async fn apply_code(console: &Console, form: &Form) -> Result<Notice> {
+    let license = license_of(console, meant(console, form.get("to")).await?).await?;
+    let mut body = signature(console, form);
+    body["code_id"] = json!(form.get("code_id"));
+    post(console, license, "top-up", &body).await
+}
+
+pub(super) async fn mark_stolen(console: &Console, form: &Form) -> Result<Notice> {
+    let mut body = signature(console, form);
+    if !form.get("to").is_empty() {
+        body["to"] = json!(meant(console, form.get("to")).await?);
+    }
+    let done: StolenDone = console.api.post(&format!("/v1/devices/{}/stolen", device(form)?), &body).await?;
+    let moved = done.transfer.map(|moved| format!(" Its license belongs to {} now.", moved.license.device));
+    Ok(format!("The device is marked as stolen.{}", moved.unwrap_or_default()).into())
+}
+
+pub(super) async fn mark_found(console: &Console, form: &Form) -> Result<Notice> {
+    let _: Done =
+        console.api.post(&format!("/v1/devices/{}/found", device(form)?), &signature(console, form)).await?;
+    Ok("The stolen mark is lifted.".to_owned().into())
+}
+
+async fn license_of(console: &Console, device: DeviceId) -> Result<LicenseId> {
+    let detail: DeviceDetail = console.api.get(&format!("/v1/devices/{device}")).await?;
+    detail.summary.license.context("that device has no license")
 }
 
 /// Moves the license of another device to that of the form.
 pub(super) async fn fetch(console: &Console, form: &Form) -> Result<Notice> {
     let from = meant(console, form.get("from")).await?;
-    let other: DeviceDetail = console.api.get(&format!("/v1/devices/{from}")).await?;
     let mut body = signature(console, form);
     (body["from"], body["to"]) = (json!(from), json!(device(form)?));
-    post(console, other.summary.license.context("that device has no license")?, "transfer", &body).await
+    post(console, license_of(console, from).await?, "transfer", &body).await
 }
 
 async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -> Result<Notice> {
@@ -49,15 +101,36 @@ async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -
             token.until
         )
     });
-    let text = match what {
-        "reissue" => NEW_CODE.to_owned(),
-        "transfer" => format!("The license belongs to {} now.{still}", done.license.device),
-        "suspend" => format!("The license is suspended.{still}"),
-        "renew" => format!("The license is valid until {}.", done.license.expires),
-        "cancel" => format!("The license is cancelled. It ends {}.", done.license.expires),
-        _ => "The license is active again.".to_owned(),
+    let LicenseView { plan, expires, device, .. } = &done.license;
+    let end =
+        if *expires == Timestamp::ZERO { "It has no end.".to_owned() } else { format!("It ends {expires}.") };
+    let text = match (what, &done.license.next_plan, done.license.paused_until) {
+        ("reissue", ..) => format!("The old code has ended. {NEW_CODE}"),
+        ("convert-to-code", ..) => {
+            format!("The license has ended, and a new code has its remaining time. {NEW_CODE}")
+        }
+        ("transfer", ..) => format!("The license belongs to {device} now.{still}"),
+        ("suspend", ..) => format!("The license is suspended.{still}"),
+        ("renew" | "top-up", ..) if *expires != Timestamp::ZERO => {
+            format!("The license is valid until {expires}.")
+        }
+        ("cancel", ..) => format!("The license is cancelled. {end}{still}"),
+        ("plan", Some(next), _) => format!("The plan changes to {} at {}.", next.name, next.starts),
+        ("plan", None, _) => format!(
+            "The plan is {} now, with the entitlements: {}.",
+            plan.name,
+            entitlements_text(&plan.entitlements)
+        ),
+        ("pause", _, Some(until)) => format!("The license is paused until {until}. {end}"),
+        ("undo", ..) => format!(
+            "The change is undone. The license is {}, with the plan {}. {end}",
+            license_status(&done.license),
+            plan.name
+        ),
+        ("resume", ..) => format!("The license is active again. {end}"),
+        _ => format!("The license is {}. {end}", license_status(&done.license)),
     };
-    Ok(Notice { code: done.code, ..text.into() })
+    Ok(Notice { code: done.code, warnings: Vec::from_iter(done.warning), ..text.into() })
 }
 
 /// The device that a person named by its id, its label or anything else that is only its own. A part of a name is not
@@ -81,20 +154,4 @@ pub(super) async fn reference(console: &Console, form: &Form) -> Result<Notice> 
     let body = ReferToLicense { reference, by: Some(console.by.clone()) };
     let _: Done = console.api.post(&format!("/v1/licenses/{license}/reference"), &body).await?;
     Ok("The reference is saved.".to_owned().into())
-}
-
-/// Another code in the place of one that nobody redeemed.
-pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notice> {
-    let mut body = signature(console, form);
-    body["license"] = json!(form.get("license"));
-    let done: CodeReplacement = console.api.post("/v1/codes/replace", &body).await?;
-    Ok(Notice { code: done.code, ..NEW_CODE.to_owned().into() })
-}
-
-pub(super) async fn void_sale(console: &Console, form: &Form) -> Result<Notice> {
-    let mut body = signature(console, form);
-    body["reference"] = json!(form.get("reference"));
-    let done: SaleDone = console.api.post("/v1/sales/void", &body).await?;
-    let (codes, licenses) = (counted(done.codes, "code"), counted(done.licenses, "license"));
-    Ok(format!("The order is void: {codes} and {licenses} have ended.").into())
 }

@@ -15,6 +15,7 @@ mod large_change_actions;
 mod license_actions;
 mod live;
 mod pages;
+mod sale_actions;
 mod start_rollout;
 mod team;
 
@@ -56,6 +57,8 @@ pub struct Console {
 struct Notice {
     text: String,
     is_error: bool,
+    /// A consequence that the person may not have meant.
+    warnings: Vec<String>,
     /// A new activation code, which nobody can read again.
     code: Option<nodes::api::shapes::PlainCode>,
     /// The form that was refused, so that its page shows again what was typed.
@@ -64,7 +67,7 @@ struct Notice {
 
 impl From<String> for Notice {
     fn from(text: String) -> Self {
-        Notice { text, is_error: false, code: None, refused: None }
+        Notice { text, is_error: false, warnings: Vec::new(), code: None, refused: None }
     }
 }
 
@@ -122,7 +125,13 @@ impl Console {
             .route("/device/{id}", get(pages::device::show))
             .route("/changes", get(pages::changes::show))
             .route("/logins", get(pages::logins::show).post(pages::logins::switch))
-            .route("/sale/{id}", get(pages::sale::show))
+            .route("/sales", get(pages::sales::show))
+            .route("/sales.csv", get(pages::sales::export))
+            .route("/sale/{id}", get(pages::sale::order))
+            .route("/sale/{id}/codes.csv", get(pages::sale::export_order))
+            .route("/batch/{id}", get(pages::sale::batch))
+            .route("/batch/{id}/codes.csv", get(pages::sale::export_batch))
+            .route("/code/{id}", get(pages::code::show))
             .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
             .route("/report", get(pages::report::show))
             .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))

@@ -31,7 +31,8 @@ impl Step<'_> {
             return answer;
         }
         let seen = self.take_seen(&event.device, &event.boot);
-        let brings_code = event.code.is_some();
+        // Anybody can buy a top-up code, so it proves no ownership.
+        let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
         let license = self.state.records.get(slot).and_then(|record| record.license);
         let usage_flags = self.state.answerable_usage_flags(slot);
         let (place, outcome) = match self.state.place_of(slot, &event.boot) {
@@ -128,11 +129,12 @@ impl Step<'_> {
     fn activate(
         &mut self,
         slot: Slot,
-        event: DeviceActivated,
+        mut event: DeviceActivated,
         transcript: [u8; 32],
         seen: Option<&AbilitiesSeen>,
     ) -> Outcome {
         let demanded = self.state.root_is_demanded(slot, event.code.as_ref(), &event.boot);
+        let is_top_up = event.code.take_if(|code| self.top_up_at_terminal(slot, *code)).is_some();
         self.prove(slot, &event, seen.is_some_and(|seen| seen.signed_ticket));
         let source = self.source(&event.source);
         let redeemed = event.code.and_then(|code| self.redeem(slot, &code, source));
@@ -145,7 +147,7 @@ impl Step<'_> {
         let kind = if event.code.is_some() { SignalKind::Activated } else { SignalKind::Rekeyed };
         let record = self.state.records.get(slot);
         let first = !self.beside && record.is_some_and(|record| record.session.all().next().is_none());
-        self.signal(Signal {
+        let signal = Signal {
             source: Some(event.source.clone()),
             minutes: record.map(|record| minutes_between(record.factory.burned_at, self.now)),
             first,
@@ -153,7 +155,11 @@ impl Step<'_> {
             boot_count,
             mismatched: !event.mismatched.is_empty(),
             ..Signal::of_device(kind, event.device)
-        });
+        };
+        // A customer may type a dozen cards in a row.
+        if !is_top_up {
+            self.signal(signal);
+        }
         self.compare_parts(slot, &event, first);
         let Some(record) = self.state.stored.records.get_mut(slot) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
@@ -162,7 +168,7 @@ impl Step<'_> {
         // An activation with or without a code satisfies the demand of a restore. Only a re-key delays further
         // re-keys.
         record.incidents.rekeyed_in = self.state.stored.generation;
-        if event.code.is_none() {
+        if event.code.is_none() && !is_top_up {
             record.incidents.rekeyed_at = self.now;
         }
         let link = Link {
@@ -212,11 +218,16 @@ impl Step<'_> {
             leases: 0,
             source,
             floor: Default::default(),
+            subscription: Default::default(),
         });
         Index::recount(&mut self.state.index.licenses, None, LicenseState::Active);
         self.state.timers.set(expires, Timer::LicenseExpires, slot);
         self.state.codes.get_mut(at)?.status = CodeStatus::Used(license);
         self.state.records.get_mut(slot)?.license = Some(license);
+        if self.state.has_level(12) {
+            // A restricted device gets no token with this grant.
+            self.refresh_token(license);
+        }
         let row = self.state.rows.get_mut(slot)?;
         row.set(marks::LICENSED, true);
         if row.legitimacy == Legitimacy::Provisioned {

@@ -11,7 +11,9 @@ impl WorkingState {
         let holder = |license: u32| self.device_at(self.licenses.get(license)?.slot);
         let of_license = |id: &LicenseId| Vec::from_iter(self.license_by_id(id).and_then(holder));
         let of_code = |digest: &CodeDigest| match self.code(digest)?.status {
-            CodeStatus::Used(license) | CodeStatus::Replaced(license) => holder(license),
+            CodeStatus::Used(license) | CodeStatus::Replaced(license) | CodeStatus::ToppedUp(license) => {
+                holder(license)
+            }
             CodeStatus::Unused | CodeStatus::Void => None,
         };
         let flagged = |flag: Option<u32>| match flag.and_then(|flag| self.subject_of(flag)) {
@@ -34,6 +36,13 @@ impl WorkingState {
             Event::LicenseResumed(event) => of_license(&event.license),
             Event::LicenseReissued(event) => of_license(&event.license),
             Event::LicenseCancelled(event) => of_license(&event.license),
+            Event::PlanChanged(event) => of_license(&event.license),
+            Event::LicenseToppedUp(event) => of_license(&event.license),
+            Event::LicensePaused(event) => of_license(&event.license),
+            Event::LicenseConvertedToCode(event) => of_license(&event.license),
+            Event::LicenseChangeUndone(event) => of_license(&event.license),
+            Event::DeviceMarkedStolen(event) => vec![event.device],
+            Event::StolenMarkLifted(event) => vec![event.device],
             Event::SaleVoided(event) => event.codes.iter().filter_map(of_code).collect(),
             Event::ReferenceSet(event) => event.codes.iter().filter_map(of_code).collect(),
             Event::FlagCleared(event) => of_flag(&event.flag),

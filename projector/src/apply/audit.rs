@@ -128,6 +128,17 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         Event::LicenseSuspended(event) => (event.license.to_string(), &event.reason),
         Event::LicenseResumed(event) => (event.license.to_string(), &event.reason),
         Event::LicenseReissued(event) => (event.license.to_string(), &event.reason),
+        Event::PlanChanged(event) => (event.license.to_string(), &event.reason),
+        Event::LicenseToppedUp(event) => (event.license.to_string(), &event.reason),
+        Event::LicensePaused(event) => (event.license.to_string(), &event.reason),
+        Event::LicenseConvertedToCode(event) => (event.license.to_string(), &event.reason),
+        Event::LicenseChangeUndone(event) => (event.license.to_string(), &event.reason),
+        Event::CodeRestored(event) => (none(), &event.reason),
+        Event::DeviceMarkedStolen(event) => (none(), &event.reason),
+        Event::StolenMarkLifted(event) => (none(), &event.reason),
+        Event::TopUpCodesIssued(event) => {
+            (format!("{} in {}", event.codes.codes.len(), event.codes.batch), "")
+        }
         Event::ChallengeOrdered(event) => (none(), &event.reason),
         Event::FlagCleared(event) => (event.flag.to_string(), &event.reason),
         Event::FlagConfirmed(event) => (event.flag.to_string(), &event.reason),

@@ -3,19 +3,25 @@
 //! A token is valid offline until its lease ends. So the next verdict brings one that ends with the license, and if an older
 //! token may outlive the license, the device is told at that end to delete it.
 
+use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
+use super::pause::shifted;
 use super::step::Step;
 use super::working_state::WorkingState;
 use crate::state::license::{CodeStatus, LicenseChange};
 use crate::state::story::HistoryEvent;
+use crate::state::subscription::{ChangeDetail, ends_before};
 use crate::state::timers::Timer;
-use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
-use events::ids::{LicenseId, Slot};
+use crate::vocabulary::{CodeKind, DirectiveView, LicenseMove, LicenseState};
+use events::ids::{CodeBatchId, LicenseId, Slot};
 use events::limits::{BATCH_EVENTS_MAX, CODES_PER_EVENT_MAX};
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
-use events::vocabulary::{LicenseCancelled, OperationOrdered, SaleVoided};
+use events::vocabulary::{
+    CodesIssued, LicenseCancelled, LicenseConvertedToCode, OperationOrdered, SaleVoided,
+};
 use std::ops::Range;
 
 /// The ordinals of an entry's recalls follow those of its events. Further recalls wait for the next entry.
@@ -24,27 +30,39 @@ const RECALL_ORDINALS: Range<u16> = BATCH_EVENTS_MAX as u16..2 * BATCH_EVENTS_MA
 impl WorkingState {
     /// The cancellation of a license, unless it was renewed since.
     pub(crate) fn cancellation(&self, at: u32) -> Option<&LicenseChange> {
-        let moves = self.index.moves_of.get(&self.id_of_license(at)?)?;
-        let mut moves = moves.iter().rev().filter_map(|&at| self.moves.get(at));
-        let last_end = moves.find(|done| matches!(done.what, LicenseMove::Renewed { .. }))?;
-        last_end.cancelled_from.map(|_| last_end)
+        self.last_new_end(at).filter(|change| change.cancelled_from.is_some())
     }
 
-    /// Until when a token from before the cancellation may be valid.
+    /// The end that the customer has paid for, which a cancellation does not change. Zero is without end.
+    pub(crate) fn paid_until(&self, at: u32) -> Timestamp {
+        let Some(license) = self.licenses.get(at) else { return Timestamp::ZERO };
+        let former = self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from);
+        former.filter(|_| !license.subscription.is_repaid).unwrap_or(license.expires)
+    }
+
+    /// Until when a token from before the cancellation may be valid. An undo or a refund shortens a license in the same way.
     pub(crate) fn token_before_cancellation_ends(&self, at: u32) -> Option<Timestamp> {
-        let (cancellation, batch) = (self.cancellation(at)?, self.batch_of(self.licenses.get(at)?)?);
-        let lease_ends = cancellation.stamp.plus_millis(u64::from(batch.plan.lease_seconds) * 1_000);
-        let term_ends = cancellation.cancelled_from.filter(|end| *end != Timestamp::ZERO);
+        let (change, batch) = (self.last_new_end(at)?, self.batch_of(self.licenses.get(at)?)?);
+        let shortened_from = || {
+            let (before, end) = (change.before?, change.new_end()?);
+            Some(before.expires).filter(|former| ends_before(end, *former))
+        };
+        let lease_ends = change.stamp.plus_millis(u64::from(batch.plan.lease_seconds) * 1_000);
+        let term_ends =
+            Some(change.cancelled_from.or_else(shortened_from)?).filter(|end| *end != Timestamp::ZERO);
         Some(term_ends.map_or(lease_ends, |end| end.min(lease_ends)))
+    }
+
+    fn last_new_end(&self, at: u32) -> Option<&LicenseChange> {
+        self.changes_of(at).rfind(|change| change.new_end().is_some())
     }
 }
 
 impl Step<'_> {
     pub(crate) fn license_cancelled(&mut self, event: &LicenseCancelled) -> Outcome {
-        match self.state.license_by_id(&event.license) {
-            Some(at) => self.cancel(at, event.ends.max(self.now), &event.by, &event.reason),
-            None => Outcome::Declined(Decline::UnknownLicense),
-        }
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.cancel(edit, event.ends.max(step.now), ChangeDetail::None)
+        })
     }
 
     /// The fold looks at each code, so one that was redeemed a moment ago does not escape.
@@ -56,38 +74,117 @@ impl Step<'_> {
         let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
         let mut outcome = Outcome::Duplicate;
         for code in codes {
-            let done = match self.state.codes.get(code).map(|code| code.status) {
+            let edit = |at| self.state.edit(at, &event.by, &event.reason);
+            let is_done = match self.state.codes.get(code).map(|code| code.status) {
                 Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
-                    self.cancel(at, self.now, &event.by, &event.reason)
+                    edit(at).is_some_and(|edit| self.refund(&edit).is_ok())
                 }
-                Some(CodeStatus::Unused | CodeStatus::Void) | None => self.void(code),
+                Some(CodeStatus::ToppedUp(at)) => {
+                    edit(at).map(|edit| self.refund_top_up(&edit, code)).is_some()
+                }
+                Some(CodeStatus::Unused | CodeStatus::Void) | None => {
+                    self.void(code, None, &event.reason) == Outcome::Accepted
+                }
             };
-            if done == Outcome::Accepted {
-                outcome = done;
+            if is_done {
+                outcome = Outcome::Accepted;
             }
         }
         outcome
     }
 
-    fn cancel(&mut self, at: u32, ends: Timestamp, by: &str, reason: &str) -> Outcome {
-        let (Some(&license), Some(id)) = (self.state.licenses.get(at), self.state.id_of_license(at)) else {
-            return Outcome::Declined(Decline::UnknownLicense);
-        };
+    pub(crate) fn license_converted(&mut self, event: &LicenseConvertedToCode) -> Outcome {
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            let (state, license, detail) =
+                (&*step.state, edit.license, ChangeDetail::ConvertedTo(event.code));
+            if state.code(&event.code).is_some() {
+                let is_repeated =
+                    license.has_ended() && state.changes_of(edit.at).any(|change| change.detail == detail);
+                return Err(if is_repeated {
+                    Outcome::Duplicate
+                } else {
+                    Outcome::Declined(Decline::CodeConflict)
+                });
+            }
+            // The new code would not be suspended.
+            if license.is_withheld() {
+                return Err(Outcome::Declined(Decline::LicenseSuspended));
+            }
+            let term_seconds = match state.paid_until(edit.at) {
+                Timestamp::ZERO => 0,
+                paid => match paid.millis_since(license.subscription.paused_until.max(step.now)) {
+                    0 => return Err(Outcome::Declined(Decline::NoPaidTime)),
+                    left => left.div_ceil(1_000),
+                },
+            };
+            let (plan, batch) = state
+                .plan_of(&license)
+                .zip(state.batch_of(&license))
+                .ok_or(Outcome::Declined(Decline::UnknownCode))?;
+            let reference = state.references.get(license.code).unwrap_or_default().to_owned();
+            let remainder = CodesIssued {
+                batch: CodeBatchId::from_bytes(std::array::from_fn(|at| event.code.as_bytes()[at])),
+                plan: Plan { term_seconds, ..plan.clone() },
+                reseller: batch.reseller.clone(),
+                codes: vec![event.code],
+            };
+            if let declined @ Outcome::Declined(_) = step.codes_issued(remainder, CodeKind::Remainder) {
+                return Err(declined);
+            }
+            if let Some(code) = step.state.code_at(&event.code) {
+                step.refer(code, &reference);
+            }
+            step.repay(edit, detail)
+        })
+    }
+
+    fn refund(&mut self, edit: &LicenseEdit<'_>) -> Result<(), Outcome> {
+        if !self.state.has_level(12) {
+            return self.cancel(edit, self.now, ChangeDetail::None);
+        }
+        match ends_before(self.now, self.state.paid_until(edit.at)) {
+            true => self.repay(edit, ChangeDetail::Refund),
+            false => Err(Outcome::Duplicate),
+        }
+    }
+
+    /// Ends a license that has paid time left, so that no renewal counts from that time.
+    fn repay(&mut self, edit: &LicenseEdit<'_>, detail: ChangeDetail) -> Result<(), Outcome> {
+        match edit.license.has_ended() {
+            true => self.move_end(edit, (edit.license.expires, Some(self.state.paid_until(edit.at))), detail),
+            false => self.cancel(edit, self.now, detail)?,
+        }
+        self.change_subscription(edit.at, |subscription| subscription.is_repaid = true);
+        Ok(())
+    }
+
+    fn cancel(
+        &mut self,
+        edit: &LicenseEdit<'_>,
+        ends: Timestamp,
+        detail: ChangeDetail,
+    ) -> Result<(), Outcome> {
+        let LicenseEdit { at, id, license, .. } = *edit;
         let cancelled_from = self.state.cancellation(at).and_then(|earlier| earlier.cancelled_from);
         if license.has_ended() || cancelled_from.is_some() && license.expires == ends {
-            return Outcome::Duplicate;
+            return Err(Outcome::Duplicate);
         }
         if license.expires != Timestamp::ZERO && license.expires < ends {
-            return Outcome::Declined(Decline::EndsEarlier);
+            return Err(Outcome::Declined(Decline::EndsEarlier));
         }
         self.end_at(at, id, ends);
-        let cancelled_from = cancelled_from.or(Some(license.expires));
-        self.record_move(id, LicenseMove::Renewed { expires: ends }, cancelled_from, by, reason);
+        let mut paid = cancelled_from.unwrap_or(license.expires);
+        // The part of a pause that does not take place was never paid for.
+        if license.subscription.paused_until > ends {
+            paid = shifted(paid, license.subscription.paused_until, ends);
+            self.change_subscription(at, |subscription| subscription.paused_until = ends);
+        }
+        self.record_move(edit, LicenseMove::Renewed { expires: ends }, Some(paid), detail);
         match ends > self.now {
-            true => self.state.timers.set(ends, Timer::LicenseExpires, license.slot),
+            true => self.set_license_timers(at),
             false => self.end_license(at),
         }
-        Outcome::Accepted
+        Ok(())
     }
 
     fn end_at(&mut self, at: u32, id: LicenseId, ends: Timestamp) {
@@ -112,13 +209,13 @@ impl Step<'_> {
     pub(crate) fn withdraw_recall(&mut self, slot: Slot) {
         let license = self.state.records.get(slot).and_then(|record| record.license);
         let has_ended = self.state.license_at(slot).is_some_and(|license| license.has_ended());
-        if has_ended && license.is_some_and(|at| self.state.cancellation(at).is_some()) {
+        if has_ended && license.is_some_and(|at| self.state.token_before_cancellation_ends(at).is_some()) {
             self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
         }
     }
 
     /// Comes after the entry's events, since a device obeys only directives with ascending ids.
-    pub(crate) fn recall_cancelled(&mut self) {
+    pub(crate) fn recall_tokens(&mut self) {
         let mut ordinals = RECALL_ORDINALS;
         for at in std::mem::take(&mut self.recalls) {
             let Some((slot, order)) = self.recall_of(at) else { continue };
@@ -135,10 +232,21 @@ impl Step<'_> {
 
     /// None if the license was renewed or replaced meanwhile, or its token is recalled already.
     fn recall_of(&self, at: u32) -> Option<(Slot, OperationOrdered)> {
-        let license = self.state.licenses.get(at).filter(|license| license.has_ended())?;
+        let license = self.state.licenses.get(at)?;
         let record = self.state.records.get(license.slot).filter(|record| record.license == Some(at))?;
-        let (kind, expires) = (OperationKind::SuspendLicense, self.state.token_before_cancellation_ends(at)?);
-        let LicenseChange { by, reason, .. } = self.state.cancellation(at)?;
+        let (expires, LicenseChange { by, reason, .. }) = match license.state {
+            LicenseState::Active => return None,
+            LicenseState::Suspended => {
+                let lease_millis = u64::from(self.state.batch_of(license)?.plan.lease_seconds) * 1_000;
+                let suspension =
+                    self.state.changes_of(at).next_back().filter(|last| last.index == self.index);
+                (self.now.plus_millis(lease_millis), suspension.filter(|_| self.state.has_level(12))?)
+            }
+            LicenseState::Expired => {
+                (self.state.token_before_cancellation_ends(at)?, self.state.last_new_end(at)?)
+            }
+        };
+        let kind = OperationKind::SuspendLicense;
         let cause = Cause::Operator { name: by.clone(), reason: reason.clone() };
         let is_open =
             record.directives.iter().any(|open| (open.view.kind, open.view.expires) == (kind, expires));

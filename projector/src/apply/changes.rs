@@ -1,6 +1,7 @@
 //! Changes of the state by one entry, for live watchers. A watcher that misses some reads the state.
 
-use crate::state::license::LicenseChange;
+use crate::state::license::{LicenseChange, license_id};
+use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{
     BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseState, RolloutStanding,
@@ -8,6 +9,7 @@ use crate::vocabulary::{
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Settlement;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
@@ -22,6 +24,9 @@ pub enum Change {
         device: DeviceId,
         from: Legitimacy,
         to: Legitimacy,
+        /// It is revoked because it was reported stolen.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        stolen: bool,
     },
     FlagRaised {
         flag: FlagId,
@@ -172,6 +177,19 @@ pub enum Change {
         by: String,
         reason: String,
     },
+    /// A code was voided or restored. Released clients cannot read this change, so only webhooks that name it get it.
+    Code {
+        /// The id of the license that it would create.
+        code: LicenseId,
+        batch: CodeBatchId,
+        reseller: String,
+        is_void: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        replaced_by: Option<LicenseId>,
+        reason: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reference: Option<String>,
+    },
 }
 
 impl Change {
@@ -202,12 +220,88 @@ pub struct LicenseMoveView {
     /// In events: the reference that the license has when this is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
+    /// What it was, where `what` does not say: `plan_changed`, `topped_up`, `top_up_refunded`, `paused`, `pause_ended`,
+    /// `moved_by_pause`, `refunded` or `converted_to_code`. Later versions may add more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
+    pub operation: Option<LicenseOperation>,
+    /// Of `plan_changed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Box<PlanChange>>,
+    /// Of `paused`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<Timestamp>,
+    /// The id of the top-up code, or of the code that has the remaining time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<LicenseId>,
+    /// The `index` of the change that this one takes back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undoes: Option<LogIndex>,
+}
+
+/// The kinds of license changes that the closed list `LicenseMove` lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LicenseOperation {
+    PlanChanged,
+    ToppedUp,
+    TopUpRefunded,
+    Paused,
+    PauseEnded,
+    MovedByPause,
+    Refunded,
+    ConvertedToCode,
+    /// An operation of a later version.
+    #[serde(other)]
+    Other,
+}
+
+/// Another plan for a license.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct PlanChange {
+    pub name: String,
+    pub entitlements: Vec<String>,
+    pub starts: Timestamp,
+}
+
+impl PlanChange {
+    pub(crate) fn of(plan: &Plan, starts: Timestamp) -> Self {
+        PlanChange { name: plan.name.clone(), entitlements: plan.entitlements.clone(), starts }
+    }
 }
 
 impl From<&LicenseChange> for LicenseMoveView {
     fn from(change: &LicenseChange) -> Self {
-        let LicenseChange { index, stamp, license, what, by, reason, cancelled_from } = change.clone();
-        let cancelled = cancelled_from.is_some();
-        LicenseMoveView { index, stamp, license, what, by, reason, cancelled, reference: None }
+        let LicenseChange { index, stamp, license, what, by, reason, cancelled_from, detail, undoes, .. } =
+            change.clone();
+        let (operation, plan, paused_until) = match &detail {
+            ChangeDetail::None => (None, None, None),
+            ChangeDetail::Plan { plan, starts } => {
+                (Some(LicenseOperation::PlanChanged), Some(Box::new(PlanChange::of(plan, *starts))), None)
+            }
+            ChangeDetail::Pause { until } => (Some(LicenseOperation::Paused), None, Some(*until)),
+            ChangeDetail::TopUp(_) => (Some(LicenseOperation::ToppedUp), None, None),
+            ChangeDetail::TopUpRefund(_) => (Some(LicenseOperation::TopUpRefunded), None, None),
+            ChangeDetail::PauseEnd => (Some(LicenseOperation::PauseEnded), None, None),
+            ChangeDetail::PauseShift => (Some(LicenseOperation::MovedByPause), None, None),
+            ChangeDetail::Refund => (Some(LicenseOperation::Refunded), None, None),
+            ChangeDetail::ConvertedTo(_) => (Some(LicenseOperation::ConvertedToCode), None, None),
+        };
+        LicenseMoveView {
+            index,
+            stamp,
+            license,
+            what,
+            by,
+            reason,
+            cancelled: cancelled_from.is_some(),
+            reference: None,
+            operation,
+            plan,
+            paused_until,
+            code: detail.code().map(|code| license_id(&code)),
+            undoes,
+        }
     }
 }

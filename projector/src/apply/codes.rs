@@ -1,24 +1,50 @@
-//! Activation codes: issued, replaced and voided.
+//! Activation codes: issued, replaced, voided and restored.
 
+use super::changes::Change;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
-use crate::state::license::{Code, CodeBatch, CodeStatus};
+use super::working_state::WorkingState;
+use crate::state::license::{Code, CodeBatch, CodeStatus, license_id};
+use crate::state::subscription::VoidedCode;
+use crate::text::clip;
+use crate::vocabulary::CodeKind;
 use events::limits::CODES_PER_EVENT_MAX;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{CodeReplaced, CodeVoided, CodesIssued};
+use events::vocabulary::{CodeReplaced, CodeRestored, CodeVoided, CodesIssued};
 
 const NAME_BYTES_MAX: usize = 64;
 const ENTITLEMENTS_MAX: usize = 32;
 
+impl WorkingState {
+    /// Whether a void code can be restored, and the code that then becomes void in its place.
+    pub(crate) fn restoration(&self, at: u32) -> Result<Option<u32>, Outcome> {
+        let status = |code: u32| self.codes.get(code).map(|code| code.status);
+        let record =
+            self.index.voided.get(&at).and_then(|record| self.additions.code_history.voided.get(*record));
+        match (status(at), record.filter(|record| record.is_restorable)) {
+            (Some(CodeStatus::Unused), _) => Err(Outcome::Duplicate),
+            (Some(CodeStatus::Void), Some(record)) => match record.replaced_by.map(status) {
+                None | Some(Some(CodeStatus::Unused)) => Ok(record.replaced_by),
+                Some(Some(CodeStatus::Void)) => Err(Outcome::Declined(Decline::NothingToUndo)),
+                Some(_) => Err(Outcome::Declined(Decline::CodeUsed)),
+            },
+            (Some(CodeStatus::Void | CodeStatus::Replaced(_)), _) => {
+                Err(Outcome::Declined(Decline::NothingToUndo))
+            }
+            _ => Err(Outcome::Declined(Decline::CodeUsed)),
+        }
+    }
+}
+
 impl Step<'_> {
     /// Idempotent code by code; a conflict changes nothing.
-    pub(crate) fn codes_issued(&mut self, event: CodesIssued) -> Outcome {
+    pub(crate) fn codes_issued(&mut self, event: CodesIssued, kind: CodeKind) -> Outcome {
         if !is_well_formed(&event) {
             return Outcome::Declined(Decline::Malformed);
         }
         let known = self.state.index.code_batches.get(&event.batch).copied();
         if let Some(batch) = known.and_then(|at| self.state.code_batches.get(at))
-            && (batch.plan != event.plan || batch.reseller != event.reseller)
+            && (batch.plan != event.plan || batch.reseller != event.reseller || batch.kind != kind)
         {
             return Outcome::Declined(Decline::CodeConflict);
         }
@@ -26,7 +52,7 @@ impl Step<'_> {
         if event.codes.iter().filter_map(issued_in).any(|batch| Some(batch) != known) {
             return Outcome::Declined(Decline::CodeConflict);
         }
-        let at = known.unwrap_or_else(|| self.open_batch(&event));
+        let at = known.unwrap_or_else(|| self.open_batch(&event, kind));
         let mut added = 0;
         for digest in event.codes {
             if self.state.code_at(&digest).is_none() {
@@ -44,7 +70,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    fn open_batch(&mut self, event: &CodesIssued) -> u32 {
+    fn open_batch(&mut self, event: &CodesIssued, kind: CodeKind) -> u32 {
         let batch = CodeBatch {
             batch: event.batch,
             plan: event.plan.clone(),
@@ -52,6 +78,7 @@ impl Step<'_> {
             issued: 0,
             used: 0,
             void: 0,
+            kind,
         };
         let at = self.state.code_batches.push(batch);
         self.state.index.code_batches.insert(event.batch, at);
@@ -59,7 +86,9 @@ impl Step<'_> {
     }
 
     pub(crate) fn code_voided(&mut self, event: &CodeVoided) -> Outcome {
-        self.state.code_at(&event.code).map_or(Outcome::Declined(Decline::UnknownCode), |at| self.void(at))
+        self.state
+            .code_at(&event.code)
+            .map_or(Outcome::Declined(Decline::UnknownCode), |at| self.void(at, None, &event.reason))
     }
 
     pub(crate) fn code_replaced(&mut self, event: &CodeReplaced) -> Outcome {
@@ -75,7 +104,7 @@ impl Step<'_> {
             }
             (CodeStatus::Unused, Some(_)) => return Outcome::Declined(Decline::CodeConflict),
             (CodeStatus::Void, _) => return Outcome::Declined(Decline::CodeVoid),
-            (CodeStatus::Used(_) | CodeStatus::Replaced(_), _) => {
+            (CodeStatus::Used(_) | CodeStatus::Replaced(_) | CodeStatus::ToppedUp(_), _) => {
                 return Outcome::Declined(Decline::CodeUsed);
             }
         }
@@ -86,32 +115,97 @@ impl Step<'_> {
         }
         let reference = self.state.references.get(at).unwrap_or_default().to_owned();
         self.refer(new, &reference);
-        self.void(at)
+        self.void(at, Some(new), &event.reason)
     }
 
-    pub(crate) fn void(&mut self, at: u32) -> Outcome {
-        let Some(code) = self.state.codes.get_mut(at) else { return Outcome::Declined(Decline::UnknownCode) };
-        match code.status {
-            CodeStatus::Void | CodeStatus::Replaced(_) => Outcome::Duplicate,
-            CodeStatus::Used(_) => Outcome::Declined(Decline::CodeUsed),
-            CodeStatus::Unused => {
-                code.status = CodeStatus::Void;
-                let batch = code.batch;
-                if let Some(batch) = self.state.code_batches.get_mut(batch) {
-                    batch.void += 1;
-                }
+    pub(crate) fn code_restored(&mut self, event: &CodeRestored) -> Outcome {
+        let Some(at) = self.state.code_at(&event.code) else {
+            return Outcome::Declined(Decline::UnknownCode);
+        };
+        match self.state.restoration(at) {
+            Ok(replacement) => {
+                replacement.into_iter().for_each(|code| self.void_for_good(code, &event.reason))
+            }
+            Err(outcome) => return outcome,
+        }
+        self.set_code_status(at, CodeStatus::Unused);
+        self.report_code(at, None, &event.reason);
+        Outcome::Accepted
+    }
+
+    pub(crate) fn void(&mut self, at: u32, replaced_by: Option<u32>, reason: &str) -> Outcome {
+        match self.state.codes.get(at).map(|code| code.status) {
+            None => Outcome::Declined(Decline::UnknownCode),
+            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => Outcome::Duplicate,
+            Some(CodeStatus::Used(_) | CodeStatus::ToppedUp(_)) => Outcome::Declined(Decline::CodeUsed),
+            Some(CodeStatus::Unused) => {
+                self.record_void(
+                    VoidedCode { index: self.index, code: at, replaced_by, is_restorable: true },
+                    reason,
+                );
                 Outcome::Accepted
             }
         }
     }
+
+    /// For a code whose value went elsewhere.
+    pub(crate) fn void_for_good(&mut self, code: u32, reason: &str) {
+        self.record_void(
+            VoidedCode { index: self.index, code, replaced_by: None, is_restorable: false },
+            reason,
+        );
+    }
+
+    fn record_void(&mut self, voided: VoidedCode, reason: &str) {
+        self.set_code_status(voided.code, CodeStatus::Void);
+        if self.state.has_level(12) {
+            let record = self.state.additions.code_history.voided.push(voided);
+            self.state.index.voided.insert(voided.code, record);
+            self.report_code(voided.code, voided.replaced_by, reason);
+        }
+    }
+
+    /// Keeps the counts of its batch.
+    pub(crate) fn set_code_status(&mut self, at: u32, to: CodeStatus) {
+        let Some(code) = self.state.codes.get_mut(at) else { return };
+        let (from, batch) = (std::mem::replace(&mut code.status, to), code.batch);
+        let Some(batch) = self.state.code_batches.get_mut(batch) else { return };
+        for (status, step) in [(from, -1), (to, 1)] {
+            let count = match status {
+                CodeStatus::Unused => continue,
+                CodeStatus::Void => &mut batch.void,
+                CodeStatus::Used(_) | CodeStatus::Replaced(_) | CodeStatus::ToppedUp(_) => &mut batch.used,
+            };
+            *count = count.saturating_add_signed(step);
+        }
+    }
+
+    fn report_code(&mut self, at: u32, replaced_by: Option<u32>, reason: &str) {
+        let Some(&Code { digest, batch, status }) = self.state.codes.get(at) else { return };
+        let Some(batch) = self.state.code_batches.get(batch) else { return };
+        self.changed(Change::Code {
+            code: license_id(&digest),
+            batch: batch.batch,
+            reseller: batch.reseller.clone(),
+            is_void: status == CodeStatus::Void,
+            replaced_by: replaced_by
+                .and_then(|code| self.state.code_digest_at(code))
+                .map(|code| license_id(&code)),
+            reason: clip(reason),
+            reference: None,
+        });
+    }
 }
 
 fn is_well_formed(event: &CodesIssued) -> bool {
-    let Plan { name, entitlements, .. } = &event.plan;
     event.codes.len() <= CODES_PER_EVENT_MAX
-        && name.len() <= NAME_BYTES_MAX
         && event.reseller.len() <= NAME_BYTES_MAX
+        && is_valid_plan(&event.plan)
+}
+
+pub(super) fn is_valid_plan(Plan { name, entitlements, lease_seconds, .. }: &Plan) -> bool {
+    name.len() <= NAME_BYTES_MAX
         && entitlements.len() <= ENTITLEMENTS_MAX
         && entitlements.iter().all(|entitlement| entitlement.len() <= NAME_BYTES_MAX)
-        && event.plan.lease_seconds > 0
+        && *lease_seconds > 0
 }

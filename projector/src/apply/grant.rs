@@ -17,7 +17,7 @@ impl WorkingState {
     pub(crate) fn lease_as_given(&self, slot: Slot, lease: u32, given: Timestamp) -> Option<LicenseGrant> {
         let license = self.license_at(slot)?;
         let code = self.codes.get(license.code)?;
-        let plan = self.code_batches.get(code.batch)?.plan.clone();
+        let plan = self.plan_of(license)?.clone();
         if license.state != LicenseState::Active || lease == 0 {
             return None;
         }

@@ -5,6 +5,7 @@ use crate::state::large_change::HOUR_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// In ascending order of precedence.
@@ -22,6 +23,8 @@ struct Terms {
     /// When it ends, and how long after the request; none for no end.
     end: Option<(Timestamp, u64)>,
     to: Option<DeviceId>,
+    /// A digest of the name and the entitlements.
+    plan: Option<[u8; 32]>,
 }
 
 /// Each list of events comes with the time at which it was requested.
@@ -45,18 +48,23 @@ impl Terms {
             (Some(one), Some(other)) => one.0 == other.0 || one.1.abs_diff(other.1) < HOUR_MILLIS / 60,
             (one, other) => one.is_none() && other.is_none(),
         };
-        is_same_end && self.to == other.to
+        is_same_end && self.to == other.to && self.plan == other.plan
     }
 }
 
 fn subject_and_terms(event: &Event, asked: Timestamp) -> ((u16, Vec<u8>), Terms) {
-    let ending = |end: Timestamp| Terms { end: Some((end, end.millis_since(asked))), to: None };
+    let ending = |end: Timestamp| Terms { end: Some((end, end.millis_since(asked))), ..Terms::default() };
     let lasting = |end: Timestamp| if end == Timestamp::ZERO { Terms::default() } else { ending(end) };
     let (subject, terms) = match event {
         Event::LicenseCancelled(event) => (event.license.to_string(), ending(event.ends)),
         Event::LicenseRenewed(event) => (event.license.to_string(), lasting(event.expires)),
+        Event::LicensePaused(event) => (event.license.to_string(), ending(event.until)),
+        Event::PlanChanged(event) => {
+            let plan = Sha256::digest(format!("{:?}", (&event.name, &event.entitlements))).into();
+            (event.license.to_string(), Terms { plan: Some(plan), ..lasting(event.starts) })
+        }
         Event::LicenseTransferred(event) => {
-            (event.license.to_string(), Terms { end: None, to: Some(event.to) })
+            (event.license.to_string(), Terms { to: Some(event.to), ..Terms::default() })
         }
         Event::SourceBanned(event) => (event.source.to_string(), lasting(event.until)),
         Event::OperationOrdered(event) => {

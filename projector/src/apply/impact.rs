@@ -1,18 +1,21 @@
 //! Whom a write hits, before it is applied. An event that takes something away has an arm here, and its words in the API's
-//! guard. What gives service back is not counted, so that nobody waits for it.
+//! guard. What gives service is only recorded, so that nobody waits for it.
 
+use super::license_undo::Reversal;
 use super::working_state::WorkingState;
 use crate::rules::policy::takes;
 use crate::state::breaker::Breaker;
 use crate::state::large_change::{Harm, Hits, NAMED_MAX};
 use crate::state::license::CodeStatus;
 use crate::state::row::Row;
+use crate::state::subscription::{ends_before, loses_entitlements};
 use crate::state::update::Rollout;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{CodeDigest, DeviceId, LicenseId, Slot, SourceId, StationId};
 use events::time::Timestamp;
 use events::update::SignedOffer;
+use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{Event, OperationOrdered, SourceBanned, UpdatePushed};
 use std::collections::BTreeSet;
@@ -47,7 +50,7 @@ impl WorkingState {
         };
         for (slot, harm) in terminals {
             hits.add(harm, 1);
-            hits.licensed += u32::from(self.rows.get(slot).is_some_and(Row::is_licensed));
+            hits.licensed += u32::from(!harm.is_gift() && self.rows.get(slot).is_some_and(Row::is_licensed));
         }
         for code in codes.into_iter().filter_map(|digest| self.code(digest)) {
             hits.add(Harm::CodeVoided, u32::from(code.status == CodeStatus::Unused));
@@ -85,6 +88,10 @@ impl WorkingState {
                         Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
                             targets.terminals.extend(self.hit_by_end(at, Timestamp::ZERO));
                         }
+                        Some(CodeStatus::ToppedUp(at)) => {
+                            let hit = self.hit_by_end(at, Timestamp::ZERO);
+                            targets.terminals.extend(hit.map(|(slot, _)| (slot, Harm::LosesServiceLater)));
+                        }
                         _ => _ = targets.codes.insert(digest),
                     }
                 }
@@ -120,7 +127,57 @@ impl WorkingState {
             Event::UpdateCreated(event) => self.add_rollout(&event.offer, |_| true, targets),
             Event::UpdatePlanned(event) => self.add_rollout(&event.offer, |_| true, targets),
             Event::UpdatePushed(event) => self.add_phase(event, targets),
+            Event::DeviceMarkedStolen(event) => {
+                targets.terminals.extend(self.hit(&event.device, Harm::LosesService))
+            }
+            _ if self.has_level(12) => targets.terminals.extend(self.hit_in_subscription(event)),
             _ => {}
+        }
+    }
+
+    fn hit_in_subscription(&self, event: &Event) -> Option<(Slot, Harm)> {
+        let license = |id| self.license_by_id(id).and_then(|at| Some((at, self.licenses.get(at)?)));
+        let plan_change = |from: &Plan, to: &[String]| match loses_entitlements(&from.entitlements, to) {
+            true => Harm::LosesEntitlements,
+            false => Harm::Upgraded,
+        };
+        match event {
+            Event::LicensePaused(event) => self.hit_by_license(&event.license),
+            Event::LicenseConvertedToCode(event) => {
+                self.hit_by_end(license(&event.license)?.0, Timestamp::ZERO)
+            }
+            Event::LicenseRenewed(event) => {
+                let (_, license) = license(&event.license)?;
+                ends_before(license.expires, event.expires).then_some((license.slot, Harm::Extended))
+            }
+            Event::LicenseResumed(event) => {
+                let (_, license) = license(&event.license)?;
+                (license.state == LicenseState::Suspended).then_some((license.slot, Harm::Resumed))
+            }
+            Event::PlanChanged(event) => {
+                let (_, license) = license(&event.license).filter(|(_, license)| !license.has_ended())?;
+                let plan = self.plan_of(license)?;
+                let differs = (&plan.name, &plan.entitlements) != (&event.name, &event.entitlements);
+                differs.then(|| (license.slot, plan_change(plan, &event.entitlements)))
+            }
+            Event::LicenseChangeUndone(event) => {
+                let (at, license) = license(&event.license)?;
+                let Reversal { from, to, .. } = self.reversal(at, event.change).ok()?;
+                let harm = match (from.state, to.state) {
+                    (LicenseState::Expired, _) => return None,
+                    (LicenseState::Active, LicenseState::Suspended) | (_, LicenseState::Expired) => {
+                        Harm::LosesService
+                    }
+                    (LicenseState::Suspended, LicenseState::Active) => return None,
+                    _ if ends_before(to.expires, from.expires) => Harm::LosesServiceLater,
+                    _ => plan_change(
+                        self.plan_of(license)?,
+                        &self.plan_with(license, to.subscription)?.entitlements,
+                    ),
+                };
+                (!harm.is_gift()).then_some((license.slot, harm))
+            }
+            _ => None,
         }
     }
 
@@ -165,9 +222,10 @@ impl WorkingState {
         (license.expires == Timestamp::ZERO || ends < license.expires).then_some((license.slot, harm))
     }
 
-    /// Whether the device's license is active, or only automation suspended it for a while.
+    /// Whether the device's license is active or paused, or only automation suspended it for a while.
     fn serves_or_will(&self, slot: Slot) -> bool {
-        self.license_at(slot).is_some_and(|license| license.state == LicenseState::Active)
+        self.license_at(slot)
+            .is_some_and(|license| license.state == LicenseState::Active || license.is_paused())
             || self.records.get(slot).is_some_and(|record| record.incidents.license_held_by.is_some())
     }
 

@@ -113,6 +113,9 @@ impl WorkingState {
         boot: &BootId,
     ) -> Result<(), RejectionReason> {
         self.judge_code(slot, code)?;
+        if code.is_some_and(|code| self.extended_by(slot, code).is_some()) && !self.may_top_up(slot, boot) {
+            return Err(RejectionReason::CodeRefused);
+        }
         let answers_usage_flag = code.is_some() && !self.answerable_usage_flags(slot).is_empty();
         if self.redeems(code)
             || self.rekey_is_demanded(slot)
@@ -190,19 +193,24 @@ impl WorkingState {
             return may.then_some(()).ok_or(RejectionReason::NotLicensed);
         };
         match self.code(digest).map(|code| code.status) {
+            // What a thief types must not count against the owner of a code.
+            Some(_) if record.incidents.theft.is_some() => Err(RejectionReason::NotLicensed),
             Some(CodeStatus::Used(at)) if Some(at) == record.license => Ok(()),
             Some(CodeStatus::Unused)
-                if may_redeem(row.legitimacy) && license.is_none_or(|l| l.has_ended()) =>
+                if may_redeem(row.legitimacy)
+                    && (license.is_none_or(|l| l.has_ended())
+                        || self.extended_by(slot, digest).is_some()) =>
             {
                 Ok(())
             }
-            // The former device of a transferred license, and the former code of a reissued one: neither a guess nor
-            // a stolen code.
-            Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) if self.was_its_own(slot, at) => {
+            // The former device of a transferred license, the former code of a reissued one, and a top-up that is typed
+            // again: neither a guess nor a stolen code.
+            Some(CodeStatus::Used(at) | CodeStatus::Replaced(at) | CodeStatus::ToppedUp(at))
+                if self.was_its_own(slot, at) =>
+            {
                 Err(RejectionReason::NotLicensed)
             }
-            Some(CodeStatus::Unused | CodeStatus::Used(_) | CodeStatus::Void | CodeStatus::Replaced(_))
-            | None => Err(RejectionReason::CodeRefused),
+            Some(_) | None => Err(RejectionReason::CodeRefused),
         }
     }
 }

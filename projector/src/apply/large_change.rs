@@ -184,7 +184,7 @@ impl Step<'_> {
             return self.decline_rest(decline);
         }
         // An undo names the parts of a list that took nothing away.
-        if hits.count() > 0 || self.guarded.list.is_some() {
+        if hits.total() > 0 || self.guarded.list.is_some() {
             self.guarded.admitted = Some(Admitted::Alone(Box::new(self.new_change(write, hits))));
         }
         Outcome::Accepted

@@ -1,17 +1,17 @@
 //! Changes of a license by people: transfer, renewal, suspension and its end, reissue. Each is idempotent by its
 //! content, and recorded with who did it and why.
 
-use super::changes::Change;
 use super::judgement::may_redeem;
+use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use super::working_state::WorkingState;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::Record;
-use crate::state::license::{Code, CodeStatus, LicenseChange};
+use crate::state::license::{Code, CodeStatus};
 use crate::state::row::marks;
 use crate::state::story::HistoryEvent;
-use crate::state::timers::Timer;
-use crate::text::clip;
+use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeDigest, LicenseId, Slot};
 use events::time::Timestamp;
@@ -23,47 +23,78 @@ use events::vocabulary::{
 /// Applied, or else the outcome: refused or a duplicate.
 type MoveResult = Result<(), Outcome>;
 
+impl WorkingState {
+    /// A revoked or retired device, or one with another license, gets none.
+    pub(crate) fn may_take(&self, slot: Slot) -> MoveResult {
+        if self.theft(slot).is_some() {
+            return Err(Outcome::Declined(Decline::DeviceStolen));
+        }
+        if !self.legitimacy_at(slot).is_some_and(may_redeem) {
+            return Err(Outcome::Declined(Decline::NotApplicable));
+        }
+        if self.license_at(slot).is_some_and(|other| !other.has_ended()) {
+            return Err(Outcome::Declined(Decline::DeviceLicensed));
+        }
+        Ok(())
+    }
+}
+
 impl Step<'_> {
     /// The former device keeps its identity and history, but has no license any more.
     pub(crate) fn license_transferred(&mut self, event: &LicenseTransferred) -> Outcome {
-        let what = LicenseMove::Transferred { from: event.from, to: event.to };
-        let moved = self.transfer(event);
-        self.close_move(moved, event.license, what, &event.by, &event.reason)
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.transfer(edit, event)?;
+            step.record_plain(edit, LicenseMove::Transferred { from: event.from, to: event.to })
+        })
     }
 
     pub(crate) fn license_renewed(&mut self, event: &LicenseRenewed) -> Outcome {
-        let what = LicenseMove::Renewed { expires: event.expires };
-        let moved = self.renew(event);
-        self.close_move(moved, event.license, what, &event.by, &event.reason)
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.renew(edit, event.expires)?;
+            step.record_plain(edit, LicenseMove::Renewed { expires: event.expires })
+        })
     }
 
+    /// A paused license stays suspended, and its paid time runs again.
     pub(crate) fn license_suspended(&mut self, event: &LicenseSuspended) -> Outcome {
-        let moved = self.switch_license(&event.license, LicenseState::Suspended);
-        if moved.is_ok() {
-            self.signal_suspension(&event.license);
-        }
-        self.close_move(moved, event.license, LicenseMove::Suspended, &event.by, &event.reason)
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            match edit.license.is_paused() {
+                true => step.cut_pause(edit),
+                false => step.switch_license(edit, LicenseState::Suspended)?,
+            }
+            step.signal_suspension(&event.license);
+            step.record_plain(edit, LicenseMove::Suspended)
+        })
     }
 
     pub(crate) fn license_resumed(&mut self, event: &LicenseResumed) -> Outcome {
-        let moved = self.switch_license(&event.license, LicenseState::Active);
-        if moved.is_ok() {
-            self.leave_owner_alone(&event.license);
-        }
-        self.close_move(moved, event.license, LicenseMove::Resumed, &event.by, &event.reason)
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.switch_license(edit, LicenseState::Active)?;
+            // The end of a pause says nothing about the device, so automation gets no cool-down.
+            if edit.license.is_paused() {
+                step.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::PauseEnd);
+                step.cut_pause(edit);
+                return Ok(());
+            }
+            step.leave_owner_alone(&event.license);
+            step.record_plain(edit, LicenseMove::Resumed)
+        })
     }
 
     pub(crate) fn license_reissued(&mut self, event: &LicenseReissued) -> Outcome {
-        let moved = self.reissue(&event.license, event.code);
-        let what = LicenseMove::Reissued { code: event.code };
-        self.close_move(moved, event.license, what, &event.by, &event.reason)
+        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
+            step.reissue(edit, event.code)?;
+            step.record_plain(edit, LicenseMove::Reissued { code: event.code })
+        })
     }
 
-    fn transfer(&mut self, event: &LicenseTransferred) -> MoveResult {
-        let at = self.license_at(&event.license)?;
+    fn transfer(
+        &mut self,
+        &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
+        event: &LicenseTransferred,
+    ) -> MoveResult {
         let from = self.slot_of_device(&event.from)?;
         let to = self.slot_of_device(&event.to)?;
-        let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
         if license.slot == to && self.state.index.owned_before(&event.license, &event.from) {
             return Err(Outcome::Duplicate);
         }
@@ -73,31 +104,30 @@ impl Step<'_> {
         if license.has_ended() {
             return Err(Outcome::Declined(Decline::LicenseEnded));
         }
-        self.may_take(to)?;
+        self.state.may_take(to)?;
         self.withdraw_recall(to);
         if self.let_license_go(from) {
             // Automation suspended it because of the former device.
             self.set_license_state(at, LicenseState::Active);
         }
         self.take_license(from, event.license, event.to);
+        self.skip_leases_of(to, at);
         self.give_license(to, at, event.license, event.from);
-        self.state.timers.set(license.expires, Timer::LicenseExpires, to);
+        self.set_license_timers(at);
         self.signal(Signal::of_device(SignalKind::LicenseMoved, event.to));
         Ok(())
     }
 
-    /// A revoked or retired device, or one with another license, gets none.
-    fn may_take(&self, slot: Slot) -> MoveResult {
-        let legitimacy = self.state.legitimacy_at(slot);
-        if !legitimacy.is_some_and(may_redeem) {
-            return Err(Outcome::Declined(Decline::NotApplicable));
+    /// An agent ignores the announcement of a lease with the counter of its present token, even if that is of another license.
+    fn skip_leases_of(&mut self, slot: Slot, at: u32) {
+        let former = self
+            .state
+            .license_at(slot)
+            .filter(|_| self.state.has_level(12))
+            .map_or(0, |license| license.leases);
+        if let Some(license) = self.state.licenses.get_mut(at) {
+            license.leases = license.leases.max(former);
         }
-        let other = self.state.records.get(slot).and_then(|record| record.license);
-        let other = other.and_then(|at| self.state.licenses.get(at));
-        if other.is_some_and(|other| !other.has_ended()) {
-            return Err(Outcome::Declined(Decline::DeviceLicensed));
-        }
-        Ok(())
     }
 
     fn take_license(&mut self, slot: Slot, license: LicenseId, to: events::ids::DeviceId) {
@@ -133,38 +163,37 @@ impl Step<'_> {
         }
     }
 
-    fn renew(&mut self, event: &LicenseRenewed) -> MoveResult {
-        let at = self.license_at(&event.license)?;
-        let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
-        if license.expires == event.expires && !license.has_ended() && self.state.cancellation(at).is_none() {
+    fn renew(&mut self, edit: &LicenseEdit<'_>, expires: Timestamp) -> MoveResult {
+        let license = edit.license;
+        if license.expires == expires && !license.has_ended() && self.state.cancellation(edit.at).is_none() {
             return Err(Outcome::Duplicate);
         }
         let endless = Timestamp::ZERO;
-        if event.expires != endless && event.expires <= self.now {
+        if expires != endless && expires <= self.now {
             return Err(Outcome::Declined(Decline::Malformed));
         }
-        if event.expires != endless && (license.expires == endless || event.expires < license.expires) {
+        if expires != endless && (license.expires == endless || expires < license.expires) {
             return Err(Outcome::Declined(Decline::EndsLater));
         }
+        self.extend(edit, expires)
+    }
+
+    /// Sets a later end, which the caller records. A license that has ended is active again.
+    pub(super) fn extend(
+        &mut self,
+        &LicenseEdit { at, id, license, .. }: &LicenseEdit<'_>,
+        expires: Timestamp,
+    ) -> MoveResult {
         let slot = license.slot;
-        let owns = self.state.records.get(slot).and_then(|record| record.license) == Some(at);
-        if !owns {
-            self.may_take(slot)?;
+        if !self.state.is_on_its_device(at) {
+            self.state.may_take(slot)?;
         }
-        self.withdraw_recall(slot);
+        self.return_to_device(at, slot);
         if let Some(license) = self.state.licenses.get_mut(at) {
-            license.expires = event.expires;
+            (license.expires, license.subscription.is_repaid) = (expires, false);
         }
-        if let Some((row, record)) = self.state.device_mut(slot) {
-            record.license = Some(at);
-            // The device's token ends with the former term, so the next verdict brings another.
-            row.lease_due = Timestamp::ZERO;
-        }
-        self.state.timers.set(event.expires, Timer::LicenseExpires, slot);
-        self.add_history(
-            slot,
-            HistoryEvent::LicenseRenewed { license: event.license, expires: event.expires },
-        );
+        self.set_license_timers(at);
+        self.add_history(slot, HistoryEvent::LicenseRenewed { license: id, expires });
         if license.has_ended() {
             self.set_license_state(at, LicenseState::Active);
         }
@@ -172,10 +201,30 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Makes a license that has ended active again. The caller sets its end.
+    pub(super) fn reopen(&mut self, at: u32) {
+        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
+        self.return_to_device(at, slot);
+        self.set_license_state(at, LicenseState::Active);
+        self.admit(slot);
+    }
+
+    fn return_to_device(&mut self, at: u32, slot: Slot) {
+        self.withdraw_recall(slot);
+        self.skip_leases_of(slot, at);
+        if let Some(record) = self.state.records.get_mut(slot) {
+            record.license = Some(at);
+        }
+        // The device's token ends with the former term.
+        self.refresh_token(at);
+    }
+
     /// Suspends a license, or ends its suspension, however it was suspended.
-    fn switch_license(&mut self, id: &LicenseId, to: LicenseState) -> MoveResult {
-        let at = self.license_at(id)?;
-        let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
+    fn switch_license(
+        &mut self,
+        &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
+        to: LicenseState,
+    ) -> MoveResult {
         if license.has_ended() {
             return Err(Outcome::Declined(Decline::LicenseEnded));
         }
@@ -184,18 +233,25 @@ impl Step<'_> {
             let is_taken_over = to == LicenseState::Suspended && self.let_license_go(license.slot);
             return is_taken_over.then_some(()).ok_or(Outcome::Duplicate);
         }
-        if to == LicenseState::Active {
-            self.withdraw(license.slot, |kind| kind == OperationKind::SuspendLicense);
+        match to {
+            LicenseState::Active => self.activate_license(at),
+            LicenseState::Suspended | LicenseState::Expired => self.set_license_state(at, to),
         }
-        self.set_license_state(at, to);
         Ok(())
+    }
+
+    /// Ends a suspension or a pause.
+    pub(super) fn activate_license(&mut self, at: u32) {
+        let Some(slot) = self.state.licenses.get(at).map(|license| license.slot) else { return };
+        self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        self.set_license_state(at, LicenseState::Active);
     }
 
     /// Whoever ended the suspension of a license, its case is over, and the next verdict brings a new token.
     pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
         // Before the first adoption the fold judges as earlier levels did.
-        if self.state.has_policies()
+        if (self.state.has_policies() || self.state.has_level(12))
             && let Some(row) = self.state.rows.get_mut(slot)
         {
             row.lease_due = Timestamp::ZERO;
@@ -226,9 +282,11 @@ impl Step<'_> {
     }
 
     /// The new code counts as used by this license at once, so that nobody else can redeem it.
-    fn reissue(&mut self, id: &LicenseId, digest: CodeDigest) -> MoveResult {
-        let at = self.license_at(id)?;
-        let license = *self.state.licenses.get(at).ok_or(Outcome::Declined(Decline::UnknownLicense))?;
+    fn reissue(
+        &mut self,
+        &LicenseEdit { at, id, license, .. }: &LicenseEdit<'_>,
+        digest: CodeDigest,
+    ) -> MoveResult {
         if let Some(known) = self.state.code(&digest) {
             let same = known.status == CodeStatus::Used(at);
             return Err(if same { Outcome::Duplicate } else { Outcome::Declined(Decline::CodeConflict) });
@@ -244,47 +302,18 @@ impl Step<'_> {
         let batch = code.batch;
         let new = self.state.codes.push(Code { digest, batch, status: CodeStatus::Used(at) });
         self.state.index.add_code(&self.state.stored.codes, new);
+        *self.state.index.reissued.entry(batch).or_default() += 1;
         if let Some(batch) = self.state.code_batches.get_mut(batch) {
             batch.issued += 1;
             batch.used += 1;
         }
-        self.add_history(license.slot, HistoryEvent::LicenseReissued { license: *id });
+        self.add_history(license.slot, HistoryEvent::LicenseReissued { license: id });
         Ok(())
     }
 
-    /// Records what was done, by whom and why.
-    fn close_move(
-        &mut self,
-        moved: MoveResult,
-        license: LicenseId,
-        what: LicenseMove,
-        by: &str,
-        reason: &str,
-    ) -> Outcome {
-        if let Err(outcome) = moved {
-            return outcome;
-        }
-        self.record_move(license, what, None, by, reason);
-        Outcome::Accepted
-    }
-
-    pub(crate) fn record_move(
-        &mut self,
-        license: LicenseId,
-        what: LicenseMove,
-        cancelled_from: Option<Timestamp>,
-        by: &str,
-        reason: &str,
-    ) {
-        let (index, stamp, by, reason) = (self.index, self.now, clip(by), clip(reason));
-        let change = LicenseChange { index, stamp, license, what, by, reason, cancelled_from };
-        let at = self.state.moves.push(change.clone());
-        self.state.index.add_move(at, &change);
-        self.changed(Change::LicenseMoved((&change).into()));
-    }
-
-    fn license_at(&self, id: &LicenseId) -> Result<u32, Outcome> {
-        self.state.license_by_id(id).ok_or(Outcome::Declined(Decline::UnknownLicense))
+    fn record_plain(&mut self, edit: &LicenseEdit<'_>, what: LicenseMove) -> MoveResult {
+        self.record_move(edit, what, None, ChangeDetail::None);
+        Ok(())
     }
 
     fn slot_of_device(&self, device: &events::ids::DeviceId) -> Result<Slot, Outcome> {

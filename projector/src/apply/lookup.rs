@@ -54,7 +54,7 @@ impl WorkingState {
         let code = self.code_at(&code_of(license))?;
         let at = match self.codes.get(code)?.status {
             CodeStatus::Used(at) | CodeStatus::Replaced(at) => at,
-            CodeStatus::Unused | CodeStatus::Void => return None,
+            CodeStatus::Unused | CodeStatus::Void | CodeStatus::ToppedUp(_) => return None,
         };
         // A license is named by its first code only.
         self.licenses.get(at).filter(|license| license.code == code).map(|_| at)

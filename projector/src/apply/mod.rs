@@ -36,6 +36,8 @@ mod large_change;
 mod last_changes;
 mod lease_floor;
 mod license;
+mod license_edit;
+pub(crate) mod license_undo;
 pub(crate) mod lookup;
 mod members;
 mod naming;
@@ -43,6 +45,8 @@ pub(crate) mod notes;
 mod operation;
 mod origin;
 pub mod outcome;
+mod pause;
+mod plan;
 pub(crate) mod projector;
 mod reaction;
 mod recall;
@@ -57,7 +61,9 @@ mod signals;
 mod spool;
 mod steering;
 pub(crate) mod step;
+mod theft;
 mod time;
+mod top_up;
 pub(crate) mod trial;
 mod update;
 pub(crate) mod usage;
@@ -65,6 +71,7 @@ mod usage_challenge;
 pub(crate) mod working_state;
 
 use crate::state::level::VERSION;
+use crate::vocabulary::CodeKind;
 use audit::AttributedWrite;
 use effects::{AppliedEntry, WantOperation};
 use events::batch::{BatchError, access, split_stamp};
@@ -125,7 +132,7 @@ pub(crate) fn entry(
     if let Some(write) = write {
         step.record_write(write, &events);
     }
-    step.recall_cancelled();
+    step.recall_tokens();
     step.judge_signals();
     if step.state.has_level(11) {
         step.state.additions.log_times.note(index, step.now);
@@ -184,7 +191,16 @@ impl Step<'_> {
             Event::DeviceProvisioned(event) => self.device_provisioned(event),
             Event::SecretsRewrapped(event) => self.secrets_rewrapped(event),
             Event::UnitsLabelled(event) => self.units_labelled(&event),
-            Event::CodesIssued(event) => self.codes_issued(event),
+            Event::CodesIssued(event) => self.codes_issued(event, CodeKind::Activation),
+            Event::TopUpCodesIssued(event) => self.top_up_codes_issued(event),
+            Event::CodeRestored(event) => self.code_restored(&event),
+            Event::PlanChanged(event) => self.plan_changed(event),
+            Event::LicenseToppedUp(event) => self.license_topped_up(&event),
+            Event::LicensePaused(event) => self.license_paused(&event),
+            Event::LicenseConvertedToCode(event) => self.license_converted(&event),
+            Event::LicenseChangeUndone(event) => self.license_change_undone(&event),
+            Event::DeviceMarkedStolen(event) => self.device_marked_stolen(ordinal, event),
+            Event::StolenMarkLifted(event) => self.stolen_mark_lifted(ordinal, event),
             Event::CodeVoided(event) => self.code_voided(&event),
             Event::CodeReplaced(event) => self.code_replaced(&event),
             Event::SaleVoided(event) => self.sale_voided(&event),

@@ -265,7 +265,7 @@ impl WorkingState {
                 }
             }
             Change::SourceUnbanned { source, .. } => Some(Note::Unbanned { source: source.clone() }),
-            Change::LicenseMoved(LicenseMoveView { license, what, .. }) => {
+            Change::LicenseMoved(LicenseMoveView { license, what, operation: None, .. }) => {
                 let to = match what {
                     LicenseMove::Suspended => LicenseState::Suspended,
                     LicenseMove::Resumed => LicenseState::Active,

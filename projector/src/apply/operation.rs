@@ -6,6 +6,7 @@ use super::effects::{Effect, Notice};
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
+use crate::state::license::License;
 use crate::state::order::{Order, OrderResult};
 use crate::state::row::marks;
 use crate::state::story::HistoryEvent;
@@ -95,10 +96,15 @@ impl Step<'_> {
                 return Err(Decline::Malformed);
             }
             OperationKind::Revoke => !matches!(legitimacy, Legitimacy::Revoked | Legitimacy::Retired),
+            OperationKind::Reinstate if self.state.theft(slot).is_some() => {
+                return Err(Decline::DeviceStolen);
+            }
             OperationKind::Reinstate => {
                 let bound =
                     matches!(legitimacy, Legitimacy::Suspect | Legitimacy::Restricted | Legitimacy::Revoked);
-                bound || self.license_is(slot, LicenseState::Suspended) || self.state.others_are_bound(slot)
+                bound
+                    || self.state.license_at(slot).is_some_and(License::is_withheld)
+                    || self.state.others_are_bound(slot)
             }
             OperationKind::SuspendLicense => {
                 let held_by =
@@ -234,23 +240,26 @@ impl Step<'_> {
 
     /// A person reinstated the device: all findings are closed, and automation ignores the device for a while.
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
-        self.withdraw(slot, |kind| {
-            let binding = [
-                OperationKind::Restrict,
-                OperationKind::Revoke,
-                OperationKind::SuspendLicense,
-                OperationKind::Throttle,
-            ];
-            binding.contains(&kind)
+        let is_withheld = |step: &Self| step.state.license_at(slot).is_some_and(License::is_withheld);
+        // The token of a license that was moved, paused or cancelled must still be deleted.
+        self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(12));
+        let license = self.state.records.get(slot).and_then(|record| record.license);
+        if let Some(at) = license.filter(|_| is_withheld(self)) {
+            self.set_license_state(at, LicenseState::Active);
+        }
+    }
+
+    /// The part of a reinstatement that concerns the device.
+    pub(super) fn readmit(&mut self, slot: Slot, cause: &Cause, withdraws_recalls: bool) {
+        self.withdraw(slot, |kind| match kind {
+            OperationKind::Restrict | OperationKind::Revoke | OperationKind::Throttle => true,
+            OperationKind::SuspendLicense => withdraws_recalls,
+            _ => false,
         });
         self.end_throttle(slot);
         self.forgive_others(slot);
         self.close_case(slot, cause);
         self.unbind(slot);
-        let license = self.state.records.get(slot).and_then(|record| record.license);
-        if let Some(at) = license.filter(|_| self.license_is(slot, LicenseState::Suspended)) {
-            self.set_license_state(at, LicenseState::Active);
-        }
     }
 
     fn close_case(&mut self, slot: Slot, cause: &Cause) {
@@ -275,7 +284,7 @@ impl Step<'_> {
     }
 
     /// Cancels directives of these kinds, since a newer order says the opposite.
-    pub(crate) fn withdraw(&mut self, slot: Slot, kinds: fn(OperationKind) -> bool) {
+    pub(crate) fn withdraw(&mut self, slot: Slot, kinds: impl Fn(OperationKind) -> bool) {
         let Some(record) = self.state.records.get(slot) else { return };
         let void: Vec<_> =
             record.directives.iter().map(|d| d.view).filter(|d| kinds(d.kind)).map(|d| d.id).collect();

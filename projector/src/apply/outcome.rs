@@ -171,6 +171,18 @@ pub enum Decline {
         "your earlier request for the same terminals still waits for a second person, and has other terms"
     )]
     ContradictsWaiting,
+    #[error("the device was reported stolen")]
+    DeviceStolen,
+    #[error("the license is suspended")]
+    LicenseSuspended,
+    #[error("the license is cancelled")]
+    LicenseCancelled,
+    #[error("the license has no end, so there is nothing to extend")]
+    LicenseEndless,
+    #[error("no paid time is left")]
+    NoPaidTime,
+    #[error("the license was changed again after that change")]
+    ChangedSince,
 }
 
 /// A granted session, with everything that the answer needs.

@@ -84,8 +84,9 @@ impl Step<'_> {
         }
         for entry in &event.entries {
             let Some(code) = self.state.code(&entry.code).copied() else { continue };
-            if self.state.slot_of(&entry.device).is_none() {
-                continue;
+            let Some(slot) = self.state.slot_of(&entry.device) else { continue };
+            if code.status == CodeStatus::Unused {
+                self.remember_typed_code(slot, &entry.code);
             }
             if self.state.has_level(11) {
                 let (source, device, count) = (entry.source.clone(), Some(entry.device), entry.count);
@@ -95,7 +96,7 @@ impl Step<'_> {
                 );
             }
             let trouble = match code.status {
-                CodeStatus::Used(_) => CodeTrouble::Used,
+                CodeStatus::Used(_) | CodeStatus::ToppedUp(_) => CodeTrouble::Used,
                 CodeStatus::Void | CodeStatus::Replaced(_) => CodeTrouble::Void,
                 CodeStatus::Unused => CodeTrouble::NotNow,
             };

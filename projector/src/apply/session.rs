@@ -13,7 +13,7 @@ use crate::vocabulary::SessionStart;
 use events::ids::{DeviceId, Epoch, LogIndex, Slot};
 use events::vocabulary::SessionResumed;
 use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 
 /// What the grant takes over from the resumed epoch.
 struct Resumption {
@@ -170,6 +170,10 @@ impl Step<'_> {
         let Some(answer) = self.state.grant(slot, &link) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
+        if link.lease > 0 && self.state.has_level(12) {
+            // This token replaces a recalled one, and the recall would delete it instead.
+            self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
+        }
         if let Some((row, record)) = self.state.device_mut(slot) {
             row.next_epoch = link.epoch + 1;
             record.session.grant(link);

@@ -124,7 +124,7 @@ impl WorkingState {
             if let Some(batch) = batch.and_then(|at| self.code_batches.get(at)) {
                 signal.batch = Some(batch.batch);
                 signal.reseller = Some(batch.reseller.clone());
-                signal.plan = Some(batch.plan.name.clone());
+                signal.plan = license.and_then(|license| self.plan_of(license)).map(|plan| plan.name.clone());
             }
         }
     }

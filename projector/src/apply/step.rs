@@ -34,7 +34,7 @@ pub(crate) struct Step<'a> {
     pub signals: Vec<Signal>,
     /// Decisions of people, for folds that keep signals.
     pub noted: Vec<Note>,
-    /// Cancelled licenses that ended, whose tokens are recalled at the end.
+    /// Licenses that ended early or were paused, whose tokens are recalled at the end.
     pub recalls: Vec<u32>,
     /// What the batch's key says about its events.
     pub keyed: RequestStatus,
@@ -106,7 +106,8 @@ impl<'a> Step<'a> {
             }
             self.add_history(slot, HistoryEvent::Legitimacy { from, to });
             if let Some(device) = self.state.device_at(slot) {
-                self.changed(Change::Legitimacy { device, from, to });
+                let stolen = self.state.theft(slot).is_some();
+                self.changed(Change::Legitimacy { device, from, to, stolen });
             }
         }
     }
@@ -136,6 +137,9 @@ impl<'a> Step<'a> {
         let Some(license) = self.state.licenses.get_mut(at) else { return };
         let from = std::mem::replace(&mut license.state, to);
         let (code, slot) = (license.code, license.slot);
+        if to != LicenseState::Suspended {
+            license.subscription.paused_until = Timestamp::ZERO;
+        }
         if from == to {
             return;
         }

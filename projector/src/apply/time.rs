@@ -25,6 +25,10 @@ impl Step<'_> {
                 Timer::LicenseExpires => self.expire_license(slot),
                 Timer::HandsOffEnds => reconsider = true,
                 Timer::MoveSettles => self.settle_move(slot),
+                Timer::SubscriptionChanges => {
+                    self.end_pause_when_due(slot);
+                    self.start_plan_when_due(slot);
+                }
             }
         }
         for ban in self.state.bans.pass_time(self.now) {

@@ -210,6 +210,7 @@ impl Step<'_> {
                     issued: 0,
                     used: 0,
                     void: 0,
+                    kind: Default::default(),
                 });
                 self.state.index.code_batches.insert(batch, at);
                 at
@@ -221,6 +222,7 @@ impl Step<'_> {
         self.state.index.add_code(&self.state.stored.codes, code);
         self.state.licenses.push(License {
             floor: Default::default(),
+            subscription: Default::default(),
             code,
             slot,
             state: LicenseState::Active,

@@ -9,6 +9,7 @@ use crate::state::index::Index;
 use crate::state::license::CodeStatus;
 use crate::state::row::{NO_SOURCE, Row, marks};
 use crate::state::session::{FORKS_KEPT, Link, OTHER_BRANCHES_KEPT, SUPERSEDED_KEPT, Standing};
+use crate::state::subscription::Subscription;
 use crate::state::update::UpdateResult;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
@@ -175,6 +176,10 @@ fn check_standing(state: &WorkingState, slot: Slot, row: &Row, record: &Record) 
     let source_known = row.source == NO_SOURCE || state.sources.get(row.source).is_some();
     let rules = [
         (by_order, "a device is restricted or revoked by an order only"),
+        (
+            record.incidents.theft.is_none() || row.legitimacy == Legitimacy::Revoked,
+            "a stolen device is revoked",
+        ),
         (!overlooked, "a proven clone is not in good standing"),
         (owned, "a device's license names the device"),
         (activated, "a legitimate device owns a license, a provisioned one none"),
@@ -213,6 +218,17 @@ fn check_licenses(state: &WorkingState) -> Result<(), Violation> {
         if !owner.is_some_and(|owner| owner.license == Some(at) || ended) {
             return Err(Violation::License { license: at, rule: "its device owns it until it ended" });
         }
+        let Subscription { plan, next_plan, .. } = license.subscription;
+        let has_plans =
+            [plan, next_plan].into_iter().all(|change| change.is_none() || state.plan_in(change).is_some());
+        let rules = [
+            (
+                !license.is_paused() || license.state == LicenseState::Suspended,
+                "a paused license is suspended",
+            ),
+            (has_plans, "its plans are those of plan changes"),
+        ];
+        first_broken(&rules).map_err(|rule| Violation::License { license: at, rule })?;
     }
     let mut counts = vec![(0, 0, 0); state.code_batches.len()];
     for (at, code) in state.codes.numbered() {
@@ -223,6 +239,12 @@ fn check_licenses(state: &WorkingState) -> Result<(), Violation> {
         match code.status {
             CodeStatus::Unused => {}
             CodeStatus::Void => *void += 1,
+            CodeStatus::ToppedUp(license) => {
+                *used += 1;
+                if state.licenses.get(license).is_none() {
+                    return Err(Violation::Code { code: at, rule: "the license that it extended exists" });
+                }
+            }
             CodeStatus::Used(license) => {
                 *used += 1;
                 if state.code_in_use(license) != Some(at) {

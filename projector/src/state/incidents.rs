@@ -3,6 +3,7 @@
 use super::holder::Contest;
 use super::level::Since;
 use super::rare_list::RareList;
+use super::subscription::Theft;
 use super::update::UpdateAttempt;
 use super::usage::UsageRecord;
 use events::ids::Generation;
@@ -38,6 +39,8 @@ pub(crate) struct Incidents {
     /// What authorizers reported, one record for each kind.
     #[serde(with = "Since::<12>")]
     pub usage: RareList<UsageRecord>,
+    #[serde(with = "Since::<12>")]
+    pub theft: Option<Box<Theft>>,
 }
 
 /// A longer heartbeat interval for a while.
@@ -91,6 +94,7 @@ static NONE: Incidents = Incidents {
     contest: LazyBox::EMPTY,
     differing_parts: 0,
     usage: RareList::EMPTY,
+    theft: None,
 };
 
 impl EmptyValue for Incidents {

@@ -33,6 +33,10 @@ pub(crate) struct Index {
     pub labels: NameIndex,
     pub references: NameIndex,
     pub code_batches: BTreeMap<CodeBatchId, u32>,
+    /// How many codes of each batch were reissued. The stored counts include the additional codes.
+    pub reissued: BTreeMap<u32, u32>,
+    /// For each code that was voided since level 12, its last record.
+    pub voided: BTreeMap<u32, u32>,
     pub sources: BTreeMap<SourceId, u32>,
     /// How many devices connected from each network last.
     pub addresses: BTreeMap<Network, u32>,
@@ -97,6 +101,12 @@ impl Index {
         }
         index.code_batches.extend(state.code_batches.numbered().map(|(at, batch)| (batch.batch, at)));
         index.sources.extend(state.sources.numbered().map(|(at, source)| (source.name.clone(), at)));
+        for code in state.codes.iter().filter(|code| matches!(code.status, CodeStatus::Replaced(_))) {
+            *index.reissued.entry(code.batch).or_default() += 1;
+        }
+        index
+            .voided
+            .extend(state.additions.code_history.voided.numbered().map(|(at, voided)| (voided.code, at)));
         for license in state.licenses.iter() {
             *index.licenses.entry(license.state).or_default() += 1;
         }
@@ -226,7 +236,7 @@ impl State {
             Some(CodeStatus::Used(license) | CodeStatus::Replaced(license)) => {
                 self.licenses.get(license).map_or(code, |license| license.code)
             }
-            Some(CodeStatus::Unused | CodeStatus::Void) | None => code,
+            Some(CodeStatus::Unused | CodeStatus::Void | CodeStatus::ToppedUp(_)) | None => code,
         }
     }
 }

@@ -44,6 +44,18 @@ pub(crate) enum Harm {
     CodeVoided,
     /// A unit of a station's quota can no longer be imported.
     UnitRefused,
+    /// Since level 12.
+    LosesEntitlements,
+    /// This and the following ones give service. They are recorded, and need no confirmation or approval.
+    Extended,
+    Resumed,
+    Upgraded,
+}
+
+impl Harm {
+    pub(crate) const fn is_gift(self) -> bool {
+        matches!(self, Harm::Extended | Harm::Resumed | Harm::Upgraded)
+    }
 }
 
 /// How many a write hits.
@@ -61,7 +73,13 @@ pub(crate) struct Hits {
 }
 
 impl Hits {
+    /// Without gifts: what counts toward confirmations and limits.
     pub(crate) fn count(&self) -> u32 {
+        let harms = self.harms.iter().filter(|(harm, _)| !harm.is_gift());
+        harms.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    }
+
+    pub(crate) fn total(&self) -> u32 {
         self.harms.values().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
@@ -133,7 +151,7 @@ impl LargeChange {
 
     /// Small writes are kept only to be counted. One that was held is shown, whatever its size.
     pub(crate) fn is_large(&self) -> bool {
-        self.hits.count() > FEW || self.entries.is_empty() || self.confirmed.is_some()
+        self.hits.total() > FEW || self.entries.is_empty() || self.confirmed.is_some()
     }
 
     pub(crate) fn stop_waiting(&mut self, standing: LargeChangeStanding) {
@@ -198,13 +216,19 @@ impl LargeChanges {
             }
         }
         self.all.retain(|change| change.due().is_some() || change.is_large());
-        let mut surplus =
-            self.all.iter().filter(|change| change.due().is_none()).count().saturating_sub(KEPT);
-        self.all.retain(|change| {
-            let is_dropped = surplus > 0 && change.due().is_none();
-            surplus -= usize::from(is_dropped);
-            !is_dropped
-        });
+        // Each kind has its own places, so that billing runs do not push out what took service away.
+        for is_gift in [false, true] {
+            let is_of_kind = |change: &LargeChange| {
+                change.due().is_none() && (change.hits.count() == 0 && change.hits.total() > 0) == is_gift
+            };
+            let mut surplus =
+                self.all.iter().filter(|change| is_of_kind(change)).count().saturating_sub(KEPT);
+            self.all.retain(|change| {
+                let is_dropped = surplus > 0 && is_of_kind(change);
+                surplus -= usize::from(is_dropped);
+                !is_dropped
+            });
+        }
         self.next_due = self.all.iter().filter_map(LargeChange::due).min();
     }
 }

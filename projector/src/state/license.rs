@@ -3,8 +3,9 @@
 //! Invariant: a license and the code that created it name each other, and so do a license and its device.
 
 use super::level::Since;
+use super::subscription::{ChangeDetail, Subscription, Terms};
 use super::usage::LeaseFloor;
-use crate::vocabulary::{LicenseMove, LicenseState};
+use crate::vocabulary::{CodeKind, LicenseMove, LicenseState};
 use events::ids::{CodeBatchId, CodeDigest, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
@@ -19,6 +20,8 @@ pub(crate) struct CodeBatch {
     pub issued: u32,
     pub used: u32,
     pub void: u32,
+    #[serde(with = "Since::<12>")]
+    pub kind: CodeKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +41,8 @@ pub(crate) enum CodeStatus {
     Void,
     /// Another code opens this license now.
     Replaced(u32),
+    /// Its term was added to this license. Since level 12.
+    ToppedUp(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +62,8 @@ pub(crate) struct License {
     pub source: Option<u32>,
     #[serde(with = "Since::<12>")]
     pub floor: LeaseFloor,
+    #[serde(with = "Since::<12>")]
+    pub subscription: Subscription,
 }
 
 /// One thing that a person did to a license.
@@ -72,6 +79,14 @@ pub(crate) struct LicenseChange {
     /// released clients know no other move.
     #[serde(with = "Since::<11>")]
     pub cancelled_from: Option<Timestamp>,
+    #[serde(with = "Since::<12>")]
+    pub detail: ChangeDetail,
+    /// What an undo restores. None for a change that a timer made.
+    #[serde(with = "Since::<12>")]
+    pub before: Option<Terms>,
+    /// The log entry whose change this one takes back.
+    #[serde(with = "Since::<12>")]
+    pub undoes: Option<LogIndex>,
 }
 
 /// A license is named by the code that created it.
@@ -88,5 +103,25 @@ impl License {
     /// Whether the license ended, so that its device may redeem another code.
     pub(crate) fn has_ended(&self) -> bool {
         self.state == LicenseState::Expired
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.subscription.paused_until != Timestamp::ZERO
+    }
+
+    /// Suspended by a person or by automation, and not by a pause.
+    pub(crate) fn is_withheld(&self) -> bool {
+        self.state == LicenseState::Suspended && !self.is_paused()
+    }
+}
+
+impl LicenseChange {
+    /// The end that it set. A plan change is stored as a renewal too, and sets none.
+    pub(crate) fn new_end(&self) -> Option<Timestamp> {
+        match (self.what, &self.detail) {
+            (_, ChangeDetail::Plan { .. }) => None,
+            (LicenseMove::Renewed { expires }, _) => Some(expires),
+            _ => None,
+        }
     }
 }

@@ -56,6 +56,7 @@ mod sorted_set;
 pub(crate) mod source;
 pub(crate) mod steering;
 pub(crate) mod story;
+pub(crate) mod subscription;
 pub(crate) mod timers;
 pub(crate) mod update;
 pub(crate) mod usage;
@@ -99,6 +100,7 @@ use serde::{Deserialize, Serialize};
 use silence::Round;
 use source::Source;
 use std::collections::BTreeMap;
+use subscription::CodeHistory;
 use timers::Timers;
 use update::Rollout;
 use usage::AuthorizerKeyNumbers;
@@ -181,6 +183,8 @@ pub(crate) struct Additions {
     pub restores: Restores,
     #[serde(with = "Since::<12>")]
     pub accounts: Accounts,
+    #[serde(with = "Since::<12>")]
+    pub code_history: CodeHistory,
 }
 
 impl State {

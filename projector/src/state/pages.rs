@@ -82,6 +82,19 @@ impl<T, const PAGE: usize> Pages<T, PAGE> {
         (index as usize / PAGE, index as usize % PAGE)
     }
 
+    /// The items with this key, in a list that is ordered by `key_of`.
+    pub(crate) fn with_key<K: Ord>(&self, key: K, key_of: impl Fn(&T) -> K) -> impl Iterator<Item = &T> {
+        let (mut first, mut end) = (0, u32::try_from(self.len()).unwrap_or(u32::MAX));
+        while first < end {
+            let middle = first.midpoint(end);
+            match self.get(middle).is_some_and(|item| key_of(item) < key) {
+                true => first = middle + 1,
+                false => end = middle,
+            }
+        }
+        (first..).map_while(move |at| self.get(at).filter(|item| key_of(item) == key))
+    }
+
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + '_ {
         self.full.iter().flat_map(|page| page.iter()).chain(self.tail.iter())
     }

@@ -154,6 +154,13 @@ pub(crate) enum HistoryEvent {
         license: LicenseId,
         ends: Timestamp,
     },
+    /// Since level 12.
+    PlanChanged {
+        license: LicenseId,
+    },
+    Stolen {
+        is_marked: bool,
+    },
 }
 
 impl HistoryEvent {

@@ -12,6 +12,8 @@ pub(crate) enum Timer {
     LicenseExpires,
     HandsOffEnds,
     MoveSettles,
+    /// A pause ends, or a scheduled plan starts. Since level 12.
+    SubscriptionChanges,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,9 @@ pub struct Charts {
     pub days: Vec<ChartBar>,
     /// Silent devices by region.
     pub silent: BTreeMap<String, u32>,
+    /// Devices by `service.reason`, and under `plays` those that may play. Nodes before 0.2.0 leave it out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub service: BTreeMap<String, u32>,
 }
 
 /// What was counted in one hour or day.
@@ -66,7 +69,7 @@ impl State {
         Charts {
             hours: charts.hours.newest(charts.hour, HOURS_KEPT).map(|hour| bar(hour, 1)).collect(),
             days: charts.days.newest(day, DAYS_KEPT).map(|day| bar(day, HOURS_OF_A_DAY)).collect(),
-            silent: BTreeMap::new(),
+            ..Charts::default()
         }
     }
 }

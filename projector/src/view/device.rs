@@ -2,6 +2,7 @@
 
 pub(super) mod authorization;
 mod explain;
+mod explain_license;
 mod holders;
 mod order_in_force;
 mod restore;
@@ -210,6 +211,12 @@ impl<'a> DeviceView<'a> {
     pub fn license(&self) -> Option<LicenseId> {
         let license = self.state.licenses.get(self.record.license?)?;
         self.state.codes.get(license.code).map(|code| license_id(&code.digest))
+    }
+
+    /// The counter of its latest license token; 0 unless it may get one.
+    #[must_use]
+    pub fn lease(&self) -> u32 {
+        self.state.license_at(self.slot).filter(|_| self.is_licensed()).map_or(0, |license| license.leases)
     }
 
     /// The customer's or the order's reference of its license, as a person entered it.

@@ -1,8 +1,10 @@
 //! The explanation of a device's state, for a person who sees it for the first time.
 
 use super::shapes::RolloutDeviceState;
-use events::ids::{Epoch, RolloutId, SourceId};
+use events::case_number::CaseNumber;
+use events::ids::{Epoch, LicenseId, RolloutId, SourceId};
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Factor, Legitimacy};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +28,69 @@ pub struct Explanation {
     /// What authorizers reported about its use of the service, the latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub usage: Vec<UsageView>,
+    /// What a person can do next, the safest first. Nodes before 0.2.0 leave it out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<NextAction>,
+    /// A valid code that the terminal refused within the last week, because it has a license.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unused_code: Option<UnusedCode>,
+}
+
+/// One thing that a person can do for a device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct NextAction {
+    /// `unban_source`, `reverse_case`, `approve_step`, `ask_for_code`, `reinstate`, `restrict`, `lift_stolen_mark`,
+    /// `retry_update`, `move_license_here`, `transfer_license`, `reissue_code`, `resume_license`, `renew_license` or
+    /// `apply_code`. Ignore those that you do not know.
+    #[cfg_attr(feature = "schema", schema(value_type = String))]
+    pub action: NextActionKind,
+    /// For `unban_source`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<SourceId>,
+    /// For `reverse_case` and `approve_step`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub case: Option<CaseNumber>,
+}
+
+/// `RetryUpdate` is about `update` of the explanation, and `ApplyCode` about `unused_code`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NextActionKind {
+    UnbanSource,
+    ReverseCase,
+    ApproveStep,
+    AskForCode,
+    Reinstate,
+    Restrict,
+    LiftStolenMark,
+    RetryUpdate,
+    MoveLicenseHere,
+    TransferLicense,
+    ReissueCode,
+    ResumeLicense,
+    RenewLicense,
+    ApplyCode,
+    /// An action of a later version.
+    #[serde(other)]
+    Other,
+}
+
+impl From<NextActionKind> for NextAction {
+    fn from(action: NextActionKind) -> Self {
+        NextAction { action, source: None, case: None }
+    }
+}
+
+/// A code that is valid and unused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct UnusedCode {
+    /// The id of the license that it would create.
+    pub code: LicenseId,
+    pub plan: Plan,
+    /// When it was typed.
+    pub at: Timestamp,
 }
 
 /// The reports of one kind about a device.

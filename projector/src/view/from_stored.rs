@@ -3,15 +3,12 @@
 use super::case::{ApprovalView, AskView, DecisionView};
 use super::charts::RegionBar;
 use super::scenario::{AdoptionView, Member, ScenarioFinding};
-use super::shapes::{
-    BanView, CodeBatchView, FlagDecision, FlagView, OperationView, OrderEnd, RolloutEndView,
-};
+use super::shapes::{BanView, FlagDecision, FlagView, OperationView, OrderEnd, RolloutEndView};
 use crate::state::bans::Ban;
 use crate::state::case::{Approval, Ask, CaseDecision};
 use crate::state::charts::RegionCount;
 use crate::state::detection::Adoption;
 use crate::state::flag::{Flag, Participant, Review, ScenarioMatch};
-use crate::state::license::CodeBatch;
 use crate::state::order::{Order, OrderResult};
 use crate::state::update::RolloutEnd;
 
@@ -44,7 +41,6 @@ view_of!(order: Order => OperationView {
     settled: order.settled.as_ref().map(Into::into)
 });
 view_of!(result: OrderResult => OrderEnd { index, stamp, settlement });
-view_of!(batch: CodeBatch => CodeBatchView { batch, plan, reseller, issued, used, void });
 view_of!(ban: Ban => BanView { source, until, cause, index, at });
 view_of!(decided: CaseDecision => DecisionView { decision, index, at, by, reason });
 view_of!(approval: Approval => ApprovalView { by, reason, at });

@@ -2,6 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::state::license::license_id;
+use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
@@ -31,6 +32,10 @@ impl Projector {
             Event::LicenseRenewed(event) => self.license_changed(event.license, asked),
             Event::LicenseTransferred(event) => self.license_changed(event.license, asked),
             Event::LicenseCancelled(event) => self.license_changed(event.license, asked),
+            Event::LicensePaused(event) => self.license_changed(event.license, asked),
+            Event::PlanChanged(event) => self.license_changed(event.license, asked),
+            Event::LicenseConvertedToCode(event) => self.license_changed(event.license, asked),
+            Event::LicenseChangeUndone(event) => self.license_changed(event.license, asked),
             Event::OperationOrdered(event) => self.device_ordered(event.device, asked),
             _ => None,
         };
@@ -50,6 +55,10 @@ impl Projector {
         let last = self.state.index.moves_of.get(&license)?.iter().next_back()?;
         let last = self.state.moves.get(*last).filter(|last| last.index > after)?;
         let what = match last.what {
+            _ if matches!(last.detail, ChangeDetail::Plan { .. }) => "given another plan",
+            _ if matches!(last.detail, ChangeDetail::Pause { .. } | ChangeDetail::PauseShift) => {
+                "paused or resumed"
+            }
             LicenseMove::Transferred { .. } => "transferred",
             LicenseMove::Renewed { .. } if last.cancelled_from.is_some() => "cancelled",
             LicenseMove::Renewed { .. } => "renewed",
@@ -95,10 +104,27 @@ impl Projector {
                 "cancel a license now".to_owned()
             }
             Event::LicenseCancelled(event) => format!("cancel a license as of {}", day(event.ends)),
+            Event::LicensePaused(event) => format!("pause a license {}", until(event.until)),
+            Event::PlanChanged(event) => {
+                let when = if event.starts > self.state.stamp {
+                    format!("on {}", day(event.starts))
+                } else {
+                    "now".to_owned()
+                };
+                format!("change a plan to {} [{}] {when}", event.name, event.entitlements.join(", "))
+            }
+            Event::LicenseConvertedToCode(_) => {
+                "end a license now, and keep its remaining time as a code".to_owned()
+            }
+            Event::LicenseChangeUndone(_) => "undo a change of a license".to_owned(),
+            Event::CodeRestored(_) => "make a void code valid again".to_owned(),
+            Event::DeviceMarkedStolen(_) => "mark a device as stolen".to_owned(),
             Event::OperationOrdered(order) => format!("order {} {}", order.kind, until(order.expires)),
             Event::SourceBanned(ban) => format!("ban {} {}", ban.source, until(ban.until)),
             // These only accompany others.
-            Event::LicenseTokenRecalled(_) | Event::WriteConditioned(_) => return Vec::new(),
+            Event::LicenseTokenRecalled(_) | Event::WriteConditioned(_) | Event::LargeChangeUndone(_) => {
+                return Vec::new();
+            }
             other => other.name().to_owned(),
         }]
     }

@@ -31,7 +31,8 @@ pub struct Impact {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ImpactEffect {
     /// `loses_service`, `loses_service_later`, `throttled`, `challenged`, `rekeyed`, `readmitted`, `updated`,
-    /// `hit_by_rules`, `code_voided` or `unit_refused`. Later versions may add more.
+    /// `hit_by_rules`, `code_voided`, `unit_refused` or `loses_entitlements`. `extended`, `resumed` and `upgraded` give
+    /// service, and are not in the `count` of the impact. Later versions may add more.
     pub effect: String,
     pub count: u32,
     /// What an undo cannot give back, in words; none if it gives back everything.
@@ -52,13 +53,27 @@ const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'stat
     Words { harm, effect, will, did, irreversible: None }
 }
 
-const WORDS: [Words; 10] = [
+const WORDS: [Words; 14] = [
     words(Harm::LosesService, "loses_service", "{} lose their service now", "{} lost their service"),
     words(
         Harm::LosesServiceLater,
         "loses_service_later",
         "{} lose their service earlier than agreed",
         "{} got an earlier end of their service",
+    ),
+    words(Harm::LosesEntitlements, "loses_entitlements", "{} lose entitlements", "{} lost entitlements"),
+    words(
+        Harm::Extended,
+        "extended",
+        "{} get a later end of their license",
+        "{} got a later end of their license",
+    ),
+    words(Harm::Resumed, "resumed", "{} get their license resumed", "{} had their license resumed"),
+    words(
+        Harm::Upgraded,
+        "upgraded",
+        "{} get another plan and lose nothing",
+        "{} got another plan and lost nothing",
     ),
     words(Harm::Throttled, "throttled", "{} are throttled", "{} were throttled"),
     Words {
@@ -133,6 +148,12 @@ impl Impact {
         self.effects.iter().filter_map(|effect| effect.irreversible.as_deref())
     }
 
+    /// With those that only get something.
+    #[must_use]
+    pub fn total(&self) -> u32 {
+        self.effects.iter().fold(0, |sum, effect| sum.saturating_add(effect.count))
+    }
+
     #[must_use]
     pub fn takes_service(&self) -> bool {
         self.effects.iter().any(|effect| effect.effect == WORDS[0].effect)
@@ -155,7 +176,9 @@ impl Impact {
 impl WorkingState {
     pub(crate) fn impact(&self, hits: &Hits, is_past: bool) -> Impact {
         let effect = |words: &Words| {
-            let (effect, irreversible) = (words.effect.to_owned(), words.irreversible.map(ToOwned::to_owned));
+            let irreversible =
+                words.irreversible.filter(|_| words.harm != Harm::CodeVoided || !self.has_level(12));
+            let (effect, irreversible) = (words.effect.to_owned(), irreversible.map(ToOwned::to_owned));
             Some(ImpactEffect { effect, count: *hits.harms.get(&words.harm)?, irreversible })
         };
         let impact = Impact {
@@ -177,5 +200,12 @@ impl Projector {
         let hits = self.state.hits_of(events, write.hit_by_rules);
         let needs_second_person = self.state.needs_second_person(write, list, hits.count());
         Impact { needs_second_person, ..self.state.impact(&hits, false) }
+    }
+
+    /// What the license changes among the events of an undo take away.
+    #[must_use]
+    pub fn harmed_by(&self, undo: &[Event]) -> Impact {
+        let changes = undo.iter().filter(|event| matches!(event, Event::LicenseChangeUndone(_)));
+        self.state.impact(&self.state.hits_of(&Vec::from_iter(changes.cloned()), 0), false)
     }
 }

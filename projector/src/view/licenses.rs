@@ -1,9 +1,10 @@
 //! Licenses, and what is found by a reference or a label.
 
 use super::shapes::{Cancellation, LicenseView};
-use crate::apply::changes::{Change, LicenseMoveView};
+use crate::apply::changes::{Change, LicenseMoveView, LicenseOperation, PlanChange};
 use crate::apply::projector::Projector;
 use crate::state::license::{CodeStatus, LicenseChange};
+use crate::vocabulary::LicenseMove;
 use events::ids::{CodeDigest, LicenseId, Slot};
 use events::time::Timestamp;
 
@@ -17,7 +18,7 @@ impl Projector {
             license: id,
             device: self.state.records.get(license.slot)?.factory.device,
             state: license.state,
-            plan: batch.plan.clone(),
+            plan: self.state.plan_of(license)?.clone(),
             reseller: batch.reseller.clone(),
             batch: batch.batch,
             created: license.created,
@@ -28,6 +29,12 @@ impl Projector {
             reference: self.state.references.get(license.code).map(ToOwned::to_owned),
             cancellation: self.cancellation(at),
             changed_at: self.license_changed_at(at),
+            paused_until: license.is_paused().then_some(license.subscription.paused_until),
+            next_plan: self
+                .state
+                .plan_in(license.subscription.next_plan)
+                .map(|(plan, starts)| PlanChange::of(plan, starts)),
+            undoable: self.state.undoable_change(at),
         })
     }
 
@@ -35,7 +42,16 @@ impl Projector {
         let LicenseChange { index, stamp, by, reason, cancelled_from, .. } =
             self.state.cancellation(at)?.clone();
         let offline_until = self.state.token_before_cancellation_ends(at)?.max(self.license_expires(at));
-        Some(Cancellation { index, stamp, by, reason, former_expires: cancelled_from?, offline_until })
+        let repaid = self.state.licenses.get(at)?.subscription.is_repaid;
+        Some(Cancellation {
+            index,
+            stamp,
+            by,
+            reason,
+            former_expires: cancelled_from?,
+            offline_until,
+            repaid,
+        })
     }
 
     #[must_use]
@@ -47,6 +63,15 @@ impl Projector {
     #[must_use]
     pub fn license_number(&self, license: &LicenseId) -> Option<u32> {
         self.state.license_by_id(license)
+    }
+
+    /// Whether an order for its device has suspended the license, as policies do.
+    #[must_use]
+    pub fn is_suspended_by_order(&self, license: &LicenseId) -> bool {
+        let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
+        let record =
+            license.filter(|license| license.is_withheld()).and_then(|it| self.state.records.get(it.slot));
+        record.is_some_and(|record| record.incidents.license_held_by.is_some())
     }
 
     /// Of the license with this number; not known before level 11.
@@ -80,7 +105,7 @@ impl Projector {
         let codes = self.state.index.references.find(&self.state.references, reference, 0);
         codes.filter_map(|code| match self.state.codes.get(code)?.status {
             CodeStatus::Used(at) | CodeStatus::Replaced(at) => Some((at, self.state.licenses.get(at)?.slot)),
-            CodeStatus::Unused | CodeStatus::Void => None,
+            CodeStatus::Unused | CodeStatus::Void | CodeStatus::ToppedUp(_) => None,
         })
     }
 
@@ -96,10 +121,62 @@ impl Projector {
         let mut told = change.clone();
         if let Change::License { license, reference, .. }
         | Change::LicenseActivated { license, reference, .. }
+        | Change::Code { code: license, reference, .. }
         | Change::LicenseMoved(LicenseMoveView { license, reference, .. }) = &mut told
         {
             *reference = self.reference(license).map(ToOwned::to_owned);
         }
         told
+    }
+
+    /// The changes for event streams, which released clients must be able to read.
+    #[must_use]
+    pub fn for_streams(&self, changes: &[Change]) -> Vec<Change> {
+        let known = changes.iter().filter(|change| !matches!(change, Change::Code { .. }));
+        known.map(|change| self.with_reference(change)).collect()
+    }
+}
+
+impl LicenseView {
+    /// The end that the customer has paid for, if a cancellation ends the license before it. Zero is without end.
+    #[must_use]
+    pub fn paid_until(&self) -> Option<Timestamp> {
+        let cancellation = self.cancellation.as_ref().filter(|cancellation| !cancellation.repaid)?;
+        Some(cancellation.former_expires).filter(|paid| *paid != self.expires)
+    }
+}
+
+impl LicenseMoveView {
+    /// What happened, such as `paused until 2027-03-01T00:00:00.000Z`. It may contain the name of a plan.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let end = match self.what {
+            LicenseMove::Renewed { expires: Timestamp::ZERO } => "never".to_owned(),
+            LicenseMove::Renewed { expires } => expires.to_string(),
+            _ => String::new(),
+        };
+        let what = match (self.operation, self.what) {
+            _ if let Some(plan) = &self.plan => match plan.starts > self.stamp {
+                true => format!("plan {} scheduled for {}", plan.name, plan.starts),
+                false => format!("plan changed to {}", plan.name),
+            },
+            _ if let Some(until) = self.paused_until => format!("paused until {until}"),
+            (Some(LicenseOperation::ToppedUp), _) => format!("topped up, ends {end}"),
+            (Some(LicenseOperation::TopUpRefunded), _) => format!("top-up refunded, ends {end}"),
+            (Some(LicenseOperation::PauseEnded), _) => "pause ended".to_owned(),
+            (Some(LicenseOperation::MovedByPause), _) => format!("end moved by the pause to {end}"),
+            (Some(LicenseOperation::Refunded), _) => format!("refunded and cancelled as of {end}"),
+            (Some(LicenseOperation::ConvertedToCode), _) => {
+                "ended, and its remaining time became a new code".to_owned()
+            }
+            (_, LicenseMove::Transferred { from, to }) => format!("transferred from {from} to {to}"),
+            (_, LicenseMove::Renewed { .. }) if self.cancelled => format!("cancelled as of {end}"),
+            (_, LicenseMove::Renewed { .. }) if self.undoes.is_some() => format!("ends {end}"),
+            (_, LicenseMove::Renewed { .. }) => format!("renewed, ends {end}"),
+            (_, LicenseMove::Suspended) => "suspended".to_owned(),
+            (_, LicenseMove::Resumed) => "resumed".to_owned(),
+            (_, LicenseMove::Reissued { .. }) => "reissued".to_owned(),
+        };
+        if self.undoes.is_some() { format!("undo: {what}") } else { what }
     }
 }

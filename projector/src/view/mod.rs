@@ -7,6 +7,7 @@ pub(crate) mod breaker;
 pub(crate) mod case;
 mod case_words;
 mod charts;
+mod codes;
 pub(crate) mod device;
 mod explanation;
 pub mod find;
@@ -36,20 +37,24 @@ pub(crate) mod updates;
 mod usage;
 pub(crate) mod whole_story;
 
-pub use crate::apply::changes::LicenseMoveView;
+pub use crate::apply::changes::{LicenseMoveView, LicenseOperation, PlanChange};
 pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::checkpoints::CheckpointView;
 pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
-    BreakerPeriod, LargeChangeStanding, LicenseMove, LicenseState, LostPeriod, RolloutEnding,
+    BreakerPeriod, CodeKind, LargeChangeStanding, LicenseMove, LicenseState, LostPeriod, RolloutEnding,
     RolloutStanding, SessionStart,
 };
 pub use audit::{AuditCopy, AuditEntry, AuditFilter, LoginView};
 pub use breaker::{BreakerCount, BreakerView};
 pub use charts::{ChartBar, Charts, RegionBar};
+pub use codes::{CodeUse, ResellerView};
 pub use device::authorization::Authorization;
-pub use device::service::{CustomerAction, Service, ServiceReason};
-pub use explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, UsageView};
+pub use device::service::{BannedDevices, PLAYS, Service};
+pub use events::service::{CustomerAction, ServiceReason};
+pub use explanation::{
+    Explanation, HolderView, NextAction, NextActionKind, RefusedView, UnfinishedUpdate, UnusedCode, UsageView,
+};
 pub use impact::{Impact, ImpactEffect};
 pub use large_change::{LargeChangeStep, LargeChangeView};
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};

@@ -4,7 +4,7 @@ use super::breaker::BreakerView;
 use super::charts::Charts;
 use super::device::DeviceView;
 use super::scenario::{AdoptionView, AllowanceView};
-use super::shapes::{CodeBatchView, CodeState, Counts, LicenseView, LotView, SourceView, StationView};
+use super::shapes::{Counts, LicenseView, LotView, SourceView, StationView};
 use super::story::StoryLine;
 use crate::apply::judgement::Judgement;
 use crate::apply::projector::Projector;
@@ -14,7 +14,6 @@ use crate::state::checkpoints::CheckpointView;
 use crate::state::device::Record;
 use crate::state::factory::{Lot, Station};
 use crate::state::flag::Flag;
-use crate::state::license::CodeStatus;
 use crate::state::order::Order;
 use crate::state::row::HeardHeader;
 use crate::state::source::Source;
@@ -88,25 +87,6 @@ impl Projector {
     }
 
     #[must_use]
-    pub fn code(&self, digest: &CodeDigest) -> CodeState {
-        match self.state.code(digest).map(|code| code.status) {
-            None => CodeState::Unknown,
-            Some(CodeStatus::Unused) => CodeState::Unused,
-            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => CodeState::Void,
-            Some(CodeStatus::Used(at)) => match (self.state.licenses.get(at), self.state.id_of_license(at)) {
-                (Some(license), Some(id)) => CodeState::Used { license: id, slot: license.slot },
-                _ => CodeState::Unknown,
-            },
-        }
-    }
-
-    /// The issue that a code belongs to.
-    #[must_use]
-    pub fn code_batch_of(&self, digest: &CodeDigest) -> Option<CodeBatchView> {
-        self.code_batch_numbered(self.state.code(digest)?.batch)
-    }
-
-    #[must_use]
     pub fn license(&self, license: &LicenseId) -> Option<LicenseView> {
         self.state.license_by_id(license).and_then(|at| self.license_view(at))
     }
@@ -120,16 +100,6 @@ impl Projector {
     #[must_use]
     pub fn license_numbered(&self, at: u32) -> Option<LicenseView> {
         self.license_view(at)
-    }
-
-    pub fn code_batches(&self) -> impl Iterator<Item = CodeBatchView> + '_ {
-        self.state.code_batches.iter().map(Into::into)
-    }
-
-    /// An issue of codes by its place in the order of issues.
-    #[must_use]
-    pub fn code_batch_numbered(&self, at: u32) -> Option<CodeBatchView> {
-        self.state.code_batches.get(at).map(Into::into)
     }
 
     /// A lot as the state keeps it, with the wrapped key for tamper reports.

@@ -2,9 +2,9 @@
 
 use super::device::service::Service;
 use super::scenario::ScenarioFinding;
-use crate::apply::changes::LicenseMoveView;
+use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::vocabulary::subject::FlagSubject;
-use crate::vocabulary::{DirectiveView, LicenseState, RolloutEnding, RolloutStanding};
+use crate::vocabulary::{CodeKind, DirectiveView, LicenseState, RolloutEnding, RolloutStanding};
 use events::ids::{
     CodeBatchId, DeviceId, Epoch, FlagId, LicenseId, LogIndex, LotId, RecordDigest, RolloutId, Slot,
     SourceId, StationId,
@@ -126,6 +126,7 @@ pub struct LicenseView {
     pub license: LicenseId,
     pub device: DeviceId,
     pub state: LicenseState,
+    /// The present plan. `term_seconds` is that of its code.
     pub plan: Plan,
     pub reseller: String,
     pub batch: CodeBatchId,
@@ -146,6 +147,15 @@ pub struct LicenseView {
     /// When anything but `leases` changed last; missing before state level 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Timestamp>,
+    /// It is `suspended` by a pause, and resumes by itself then. `expires` includes the whole pause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<Timestamp>,
+    /// A scheduled plan change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_plan: Option<PlanChange>,
+    /// The `index` of the move that an undo would take back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undoable: Option<LogIndex>,
 }
 
 /// Who cancelled a license, when and why.
@@ -160,6 +170,9 @@ pub struct Cancellation {
     pub former_expires: Timestamp,
     /// A device that hears nothing after the cancellation can go on until then at the latest.
     pub offline_until: Timestamp,
+    /// The time until `former_expires` was refunded or converted to a code, so the customer has no claim to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repaid: bool,
 }
 
 /// When, how and by whom a rollout was ended.
@@ -295,9 +308,15 @@ pub struct CodeBatchView {
     pub batch: CodeBatchId,
     pub plan: Plan,
     pub reseller: String,
+    /// A reissued code counts once, here and in `used`.
     pub issued: u32,
     pub used: u32,
     pub void: u32,
+    /// `top_up`, `same_plan_top_up`, or `remainder` for the paid time of a license that was ended early. Left out for
+    /// activation codes. Later versions may add more.
+    #[serde(default, skip_serializing_if = "CodeKind::is_activation")]
+    #[cfg_attr(feature = "schema", schema(value_type = String))]
+    pub kind: CodeKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

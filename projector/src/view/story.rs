@@ -53,6 +53,7 @@ impl HistoryEvent {
             | HistoryEvent::LicenseCame { license, .. }
             | HistoryEvent::LicenseRenewed { license, .. }
             | HistoryEvent::LicenseCancelled { license, .. }
+            | HistoryEvent::PlanChanged { license }
             | HistoryEvent::LicenseReissued { license } => Some(ReasonIn::License(license)),
             _ => None,
         }
@@ -102,6 +103,9 @@ impl std::fmt::Display for HistoryEvent {
             HistoryEvent::LicenseReissued { license } => {
                 write!(f, "license {license} reissued: another code opens it")
             }
+            HistoryEvent::PlanChanged { license } => write!(f, "plan of license {license} changed"),
+            HistoryEvent::Stolen { is_marked: true } => write!(f, "reported stolen"),
+            HistoryEvent::Stolen { is_marked: false } => write!(f, "no longer marked as stolen"),
             HistoryEvent::Simulated { kind } => {
                 write!(f, "{kind} would have been ordered: the policy is simulated")
             }

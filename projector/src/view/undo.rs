@@ -1,9 +1,11 @@
-//! The events that give back what a large change took. What has ended since, or what somebody changed again, stays as it is.
+//! The events that take back a large change. What has ended since, or what somebody changed again, stays as it is.
 
+use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
 use crate::state::large_change::LargeChange;
 use crate::state::license::LicenseChange;
 use crate::state::order::Order;
+use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
@@ -11,9 +13,11 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    CaseDecided, Event, LicenseCancelled, LicenseRenewed, LicenseResumed, LicenseSuspended,
-    LicenseTokenRecalled, LicenseTransferred, OperationOrdered, SourceUnbanned, UpdateAborted,
+    CaseDecided, CodeRestored, Event, LicenseCancelled, LicenseChangeUndone, LicenseRenewed, LicenseResumed,
+    LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, OperationOrdered, SourceUnbanned,
+    StolenMarkLifted, UpdateAborted,
 };
+use std::collections::BTreeSet;
 
 /// Makes the events in the name of one person.
 #[derive(Clone, Copy)]
@@ -34,10 +38,15 @@ impl Projector {
         let undo = Undo { fold: self, by, reason };
         self.state.additions.large_changes.get(id).into_iter().flat_map(move |change| {
             let orders = self.orders_of_change(change).filter_map(move |(at, order)| undo.order(at, order));
-            let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
-            let moves = moves.filter_map(move |done| undo.license_move(done));
+            let moves = self.moves_of_change(change).filter_map(move |done| undo.license_move(done));
+            let codes = change.entries.iter().flat_map(move |index| undo.codes(*index));
             let findings = change.hits.findings.iter().filter_map(move |flag| undo.step(*flag));
-            undo.bans_and_rollouts(change).chain(findings).map(|event| vec![event]).chain(orders).chain(moves)
+            undo.bans_and_rollouts(change)
+                .chain(findings)
+                .chain(codes)
+                .map(|event| vec![event])
+                .chain(orders)
+                .chain(moves)
         })
     }
 
@@ -56,12 +65,21 @@ impl Projector {
                 && !undo.has_later_order_in(change, order)
         });
         let orders = orders.map(|(_, order)| format!("{} got another order since", order.device));
-        let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
-        let moves = moves.filter(|done| undo.license_move(done).is_none()).filter_map(|done| {
+        let moves = self.moves_of_change(change).filter(|done| undo.license_move(done).is_none()).filter_map(|done| {
             let (license, now) = (done.license, self.license(&done.license)?);
             let end =
                 |end: Timestamp| if end == Timestamp::ZERO { "never".to_owned() } else { end.to_string() };
             match (&done.what, done.cancelled_from) {
+                _ if done.has_terms() => match self.state.reversal(self.state.license_by_id(&license)?, done.index) {
+                    Err(Outcome::Declined(Decline::ChangedSince)) => Some(format!(
+                        "{license} was changed again. Its expiry is {}; before the change it was {}",
+                        end(now.expires),
+                        end(done.before?.expires)
+                    )),
+                    Err(Outcome::Declined(Decline::NothingToUndo)) => Some(format!("{license} has ended, or is as it was")),
+                    Err(Outcome::Declined(why)) => Some(format!("{license} stays as it is: {why}")),
+                    _ => None,
+                },
                 (LicenseMove::Renewed { .. }, Some(before)) if before != now.expires => Some(format!(
                     "{license} was changed again or has expired. Its expiry is {}; before the change it was {}",
                     end(now.expires),
@@ -97,18 +115,18 @@ impl Projector {
             .filter_map(|(_, at)| Some((*at, self.state.operations.get(*at)?)))
     }
 
-    /// What this entry did to licenses.
+    /// What this entry did to licenses, without what timers did at the same time.
     fn moves_at(&self, index: LogIndex) -> impl Iterator<Item = &LicenseChange> {
-        let moves = &self.state.moves;
-        let (mut first, mut end) = (0, u32::try_from(moves.len()).unwrap_or(u32::MAX));
-        while first < end {
-            let middle = first.midpoint(end);
-            match moves.get(middle).is_some_and(|done| done.index < index) {
-                true => first = middle + 1,
-                false => end = middle,
-            }
-        }
-        (first..).map_while(move |at| moves.get(at).filter(|done| done.index == index))
+        let moves = self.state.moves.with_key(index, |done| done.index);
+        moves.filter(|done| done.before.is_some() || done.detail == ChangeDetail::None)
+    }
+
+    /// One `LicenseChangeUndone` takes back all moves of a license in an entry, so only the first of those is listed. Later
+    /// entries come last.
+    fn moves_of_change<'a>(&'a self, change: &'a LargeChange) -> impl Iterator<Item = &'a LicenseChange> {
+        let mut listed = BTreeSet::new();
+        let moves = change.entries.iter().flat_map(|index| self.moves_at(*index));
+        moves.filter(move |done| !done.has_terms() || listed.insert((done.index, done.license)))
     }
 }
 
@@ -146,6 +164,18 @@ impl<'a> Undo<'a> {
         })
     }
 
+    /// Restores the codes that this entry voided, unless they were voided again.
+    fn codes(self, index: LogIndex) -> impl Iterator<Item = Event> + 'a {
+        let state = &self.fold.state;
+        let voided = &state.additions.code_history.voided;
+        voided.with_key(index, |record| record.index).filter_map(move |record| {
+            let last = voided.get(*state.index.voided.get(&record.code)?)?;
+            let (code, (by, reason)) = (state.code_digest_at(record.code)?, self.signature());
+            (last == record && state.restoration(record.code).is_ok())
+                .then(|| CodeRestored { code, by, reason }.into())
+        })
+    }
+
     /// A step that the change let automation take.
     fn step(self, flag: u32) -> Option<Event> {
         let (number, case) = self.fold.state.case_of_flag(flag)?;
@@ -178,6 +208,11 @@ impl<'a> Undo<'a> {
                 let last = orders.find(|it| it.directive.id == order.directive.id || !is_reverted(it))?;
                 if last.directive.id != order.directive.id || !self.lasts(last) {
                     return None;
+                }
+                if let Some(theft) = state.theft(slot) {
+                    let (by, reason) = self.signature();
+                    return (!theft.was_revoked)
+                        .then(|| vec![StolenMarkLifted { device, by, reason }.into()]);
                 }
                 let earlier = orders.next().filter(|it| it.directive.kind == OperationKind::Restrict);
                 Some(self.reinstate(device, earlier.filter(|earlier| self.lasts(earlier))))
@@ -223,15 +258,21 @@ impl<'a> Undo<'a> {
 
     fn license_move(self, done: &LicenseChange) -> Option<Vec<Event>> {
         let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
-        let now = state.licenses.get(state.license_by_id(&license)?)?;
+        let at = state.license_by_id(&license)?;
+        if done.has_terms() {
+            let undone = LicenseChangeUndone { license, change: done.index, by, reason };
+            return state.reversal(at, done.index).ok().map(|_| vec![undone.into()]);
+        }
+        let now = state.licenses.get(at)?;
         let moves = state.index.moves_of.get(&license)?.iter().rev().filter_map(|at| state.moves.get(*at));
         let is_reverted = |later: &LicenseChange| {
             let is_renewal =
                 matches!(later.what, LicenseMove::Renewed { .. }) && later.cancelled_from.is_none();
             self.is_undone(later.index, !is_renewal)
         };
+        let later = moves.take_while(|later| later.index > done.index);
         let mut later =
-            moves.take_while(|later| later.index > done.index).filter(|later| !is_reverted(later));
+            later.filter(|later| !is_reverted(later) && !matches!(later.detail, ChangeDetail::Plan { .. }));
         if later.any(|later| std::mem::discriminant(&later.what) == std::mem::discriminant(&done.what)) {
             return None;
         }
@@ -248,7 +289,7 @@ impl<'a> Undo<'a> {
         }
     }
 
-    /// A renewal also ends an earlier cancellation, and the suspension of a license that has ended. So both are made again.
+    /// For a cancellation from before level 12. A renewal also ends an earlier cancellation, and the suspension of a license that has ended. So both are made again.
     fn cancellation(self, done: &LicenseChange, has_ended: bool) -> Option<Vec<Event>> {
         let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
         let expires = done.cancelled_from.filter(|end| *end == Timestamp::ZERO || *end > state.stamp)?;
@@ -298,7 +339,7 @@ impl<'a> Undo<'a> {
     fn suspended_license(self, device: &DeviceId) -> Option<LicenseId> {
         let state = &self.fold.state;
         let at = state.records.get(state.slot_of(device)?)?.license?;
-        state.licenses.get(at).filter(|license| license.state == LicenseState::Suspended)?;
+        state.licenses.get(at).filter(|license| license.is_withheld())?;
         state.id_of_license(at)
     }
 

@@ -100,8 +100,11 @@ impl Projector {
 
     /// Rules compare the name of a plan exactly.
     fn unknown_plan(&self, name: &str) -> Option<String> {
+        let sold = self.state.code_batches.iter().map(|batch| &batch.plan);
+        let changed =
+            self.state.licenses.iter().filter_map(|license| self.state.plan_in(license.subscription.plan));
         let plans: BTreeSet<_> =
-            self.state.code_batches.iter().map(|batch| batch.plan.name.as_str()).collect();
+            sold.chain(changed.map(|(plan, _)| plan)).map(|plan| plan.name.as_str()).collect();
         let hint = || did_you_mean(near::near(name, plans.iter().copied()));
         (!plans.contains(name)).then(|| format!("the cluster knows no plan {name}{}", hint()))
     }

@@ -28,6 +28,36 @@ pub enum LicenseState {
     Expired,
 }
 
+/// What the codes of a batch do at a terminal that has a license. Later versions may add kinds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CodeKind {
+    /// They stay unused.
+    #[default]
+    Activation,
+    /// They extend it.
+    TopUp,
+    /// They extend it if it has the plan of the code.
+    SamePlanTopUp,
+    /// They stay unused. The batch is the paid time of a license that was ended early.
+    Remainder,
+    /// A kind of a later version.
+    #[serde(other)]
+    Other,
+}
+
+impl CodeKind {
+    #[must_use]
+    pub const fn is_activation(&self) -> bool {
+        matches!(self, CodeKind::Activation)
+    }
+
+    #[must_use]
+    pub const fn is_top_up(self) -> bool {
+        matches!(self, CodeKind::TopUp | CodeKind::SamePlanTopUp)
+    }
+}
+
 /// What a person can do to a license.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

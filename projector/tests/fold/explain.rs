@@ -247,7 +247,7 @@ fn a_terminal_whose_license_automation_suspended_shows_the_case_and_has_its_toke
     let (told, shown) = (explain(&world, &terminal), notice(&world, &terminal).unwrap());
     assert!(told.sentence.contains("its license is suspended since"), "{told:?}");
     assert!(told.sentence.contains(&format!("until {}, case {}", shown.until, shown.case)), "{told:?}");
-    let held = |world: &World| world.fold.with_held_license([terminal.slot].into_iter()).len();
+    let held = |world: &World| world.fold.without_active_license([terminal.slot].into_iter()).len();
     assert_eq!((held(&world), shown.until), (1, the_case(&world, &terminal).until));
     world.wait(6 * HOUR);
     assert_eq!((held(&world), notice(&world, &terminal)), (0, None));

@@ -228,8 +228,12 @@ fn watchers_get_each_change() {
     let (old, new, license) = two_boxes(&mut world);
     let batch = world.batch(&[transfer(license, old.id, new.id)], &[]);
     let changes = world.commit_batch(&batch).changes;
-    let gone =
-        Change::Legitimacy { device: old.id, from: Legitimacy::Legitimate, to: Legitimacy::Provisioned };
+    let gone = Change::Legitimacy {
+        device: old.id,
+        from: Legitimacy::Legitimate,
+        to: Legitimacy::Provisioned,
+        stolen: false,
+    };
     assert!(changes.contains(&gone), "{changes:?}");
     assert!(matches!(changes.last(), Some(Change::LicenseMoved(done)) if done.license == license));
 }

@@ -55,6 +55,7 @@ mod silence;
 mod simulators;
 mod spool;
 mod steering;
+mod subscriptions;
 mod terminal;
 mod throttles;
 mod updates;

@@ -1,7 +1,7 @@
 //! The development cluster's nodes: separate `muster node` processes on loopback.
 
 use super::LocalPlan;
-use super::authorizer_login::{self, AuthorizerLogin};
+use super::logins::{self, ProgramLogins};
 use crate::children::{Child, spawn};
 use crate::cluster::nats::User;
 use crate::ports;
@@ -31,7 +31,7 @@ pub struct DevCluster {
     pub context: Context,
     pub api: Api,
     muster: PathBuf,
-    authorizer: AuthorizerLogin,
+    authorizer: ProgramLogins,
     nodes: BTreeMap<NodeId, DevNode>,
 }
 
@@ -72,7 +72,7 @@ impl DevCluster {
             regions: Regions::default(),
         };
         let files = init(&dir, &cluster_plan, &OsEntropy, control::times::this_year())?;
-        let authorizer = AuthorizerLogin::create(&files.context)?;
+        let authorizer = ProgramLogins::create(&files.context)?;
         for config in &files.node_configs {
             let mut text = read_text(config)?
                 .replace("adopt_shipped = true", &format!("adopt_shipped = {}", plan.rules));
@@ -182,7 +182,7 @@ impl DevCluster {
     /// Starts a node, for the first time or again, with the configuration and data that it has.
     pub fn start(&mut self, node: NodeId) -> Result<()> {
         let muster = self.muster.clone();
-        let accepts_authorizers = authorizer_login::is_supported_by(&muster);
+        let accepts_authorizers = logins::is_supported_by(&muster);
         if self.node(node)?.accepts_authorizers != accepts_authorizers {
             self.authorizer.configure(&self.node(node)?.config, accepts_authorizers)?;
         }

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   nats.rs      the server; sources.rs: its users; tap.rs: records the terminals' messages
-//!   members.rs   the nodes, as `muster node` processes; authorizer_login.rs: their token for authorizers
+//!   members.rs   the nodes, as `muster node` processes; logins.rs: their tokens for programs
 //!   sales.rs     imports a lot and issues its codes
 //!   evidence.rs  reads the nodes' states and logs
 //! ```
 
-mod authorizer_login;
 pub mod evidence;
+mod logins;
 pub mod members;
 pub mod nats;
 pub mod sales;

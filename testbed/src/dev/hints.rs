@@ -37,7 +37,7 @@ pub(super) fn text(programs: &Programs, stage: &Stage, site: &str) -> Result<Str
          Revoke the device, and it refuses the same token (403):\n  \
          {muster} device revoke {device} --reason demo{context} && sleep 1\n  \
          {play}\n\
-         Reinstate it, and that token works again; its agent gives new ones after 15 minutes at most:\n  \
+         Reinstate it, and that token works again; its agent gives new ones after its next heartbeat:\n  \
          {muster} device reinstate {device} --reason demo{context}\n\
          See attacks on the cluster and the service stopped, on another cluster and in about a minute:\n  \
          {muster} dev --once\n\

@@ -87,7 +87,15 @@ async fn sell(api: &Api) -> Answer {
         lease_seconds: 72 * 3_600,
     };
     let (reseller, sent) = ("web-shop".to_owned(), Instant::now());
-    let sale = IssueCodes { batch: None, plan, reseller, codes: Vec::new(), count: Some(1), reference: None };
+    let sale = IssueCodes {
+        batch: None,
+        plan,
+        reseller,
+        codes: Vec::new(),
+        count: Some(1),
+        reference: None,
+        top_up: None,
+    };
     let error = api.post::<_, Done>("/v1/codes", &sale).await.err();
     let payload = error.map(|error| error.to_string()).unwrap_or_default().into();
     Answer { payload, after: sent.elapsed(), at: Instant::now() }

@@ -155,7 +155,17 @@ impl Browser {
     #[track_caller]
     pub(crate) fn fill(&mut self, selector: &str, text: &str) {
         self.tab_to(selector);
-        if self.ask("document.activeElement.type") == "date" {
+        let kind = self.ask("document.activeElement.type");
+        if kind == "checkbox" {
+            self.press(" ", " ", 32);
+        } else if kind == "select-one" {
+            let options = self.ask("document.activeElement.options.length").as_u64().unwrap();
+            for _ in 0..options {
+                if self.ask("document.activeElement.value") != text {
+                    self.press("ArrowDown", "", 40);
+                }
+            }
+        } else if kind == "date" {
             for digit in [&text[5..7], &text[8..], &text[..4]].concat().chars() {
                 self.press(&digit.to_string(), &digit.to_string(), digit.into());
             }

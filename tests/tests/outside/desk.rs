@@ -1,6 +1,7 @@
-//! Ten calls of a support desk, played with the keyboard in a team's console by a person whose only job is support.
+//! The calls of a support desk, played with the keyboard in a team's console.
 
 mod calls;
+mod subscriptions;
 
 use crate::browser::Browser;
 use crate::console::{faults_of_the_page, picture, until_old};
@@ -15,15 +16,43 @@ use tests::team::{TeamConsole, add_tokens, token_of};
 /// Each page that it sees is checked for contrast and width, and leaves a picture.
 struct InBrowser {
     browser: Browser,
+    url: String,
+    /// The beginning of the names of its pictures.
+    name: &'static str,
     seen: Vec<String>,
     faults: Vec<String>,
 }
 
 fn form(button: &str) -> String {
-    format!("form[aria-label='{button}']")
+    format!("form[data-button='{button}']")
+}
+
+fn link(words: &str) -> String {
+    format!("[...document.querySelectorAll('a')].find((it) => it.innerText.includes({words:?}))")
 }
 
 impl InBrowser {
+    fn new(console: &TeamConsole, name: &'static str) -> Self {
+        let mut desk = InBrowser {
+            browser: Browser::open(),
+            url: console.url.clone(),
+            name,
+            seen: Vec::new(),
+            faults: Vec::new(),
+        };
+        desk.log_in("kim");
+        desk
+    }
+
+    /// Gives the form with this button a selector.
+    fn mark_form(&mut self, button: &str) -> String {
+        let found = format!(
+            "[...document.querySelectorAll('main button')].find((it) => it.textContent === {button:?})"
+        );
+        self.browser.ask(&format!("{found}.form.dataset.button = {button:?}"));
+        form(button)
+    }
+
     fn look(&mut self) -> String {
         let text = self.browser.text();
         // Pages that differ only in their numbers and ids look alike.
@@ -31,13 +60,20 @@ impl InBrowser {
         let shape = self.browser.ask(shape).to_string();
         if !self.seen.contains(&shape) {
             self.seen.push(shape);
-            self.faults
-                .extend(faults_of_the_page(&mut self.browser, &format!("call-{:02}", self.seen.len())));
+            self.faults.extend(faults_of_the_page(
+                &mut self.browser,
+                &format!("{}-{:02}", self.name, self.seen.len()),
+            ));
         }
-        if text.contains("2 unused codes") {
-            self.browser.size(1_200, 680);
-            self.browser.photograph(&picture("console-order.png"));
-            self.browser.size(1_200, 900);
+        for (words, name, height) in [
+            ("28 changed", "console-order.png", 760),
+            ("The license is paused until", "console-license.png", 1_060),
+        ] {
+            if text.contains(words) {
+                self.browser.size(1_200, height);
+                self.browser.photograph(&picture(name));
+                self.browser.size(1_200, 900);
+            }
         }
         text
     }
@@ -51,7 +87,8 @@ impl Desk for InBrowser {
     }
 
     fn press(&mut self, button: &str, fields: &[(&str, &str)]) -> String {
-        let (browser, form) = (&mut self.browser, form(button));
+        let form = self.mark_form(button);
+        let browser = &mut self.browser;
         let fold = format!("details:not([open]):has({form}) > summary");
         if browser.ask(&format!("document.querySelector({fold:?}) !== null")) == true {
             browser.tab_to(&fold);
@@ -70,10 +107,43 @@ impl Desk for InBrowser {
     }
 
     fn typed(&mut self, button: &str, field: &str) -> String {
-        let field = format!("{} [name={field}]", form(button));
+        let field = format!("{} [name={field}]", self.mark_form(button));
         let value = format!("((it) => it.checkVisibility() && it.value)(document.querySelector({field:?}))");
         self.browser.ask(&value).as_str().unwrap().to_owned()
     }
+
+    fn open(&mut self, words: &str) -> String {
+        self.browser.ask(&format!("{}.id = 'wanted'", link(words)));
+        self.browser.follow("#wanted");
+        self.look()
+    }
+
+    fn download(&mut self, words: &str) -> String {
+        let text = self.browser.ask(&format!("fetch({}.href).then((answer) => answer.text())", link(words)));
+        text.as_str().unwrap().to_owned()
+    }
+
+    fn log_in(&mut self, name: &str) {
+        self.browser.call("Network.clearBrowserCookies", json!({}));
+        self.browser.go(&format!("{}/login", self.url));
+        self.browser.fill("#token", &token_of(name));
+        self.browser.enter();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: ./ops/test outside"]
+async fn eight_calls_about_subscriptions_end_in_the_browser_with_what_the_box_says() {
+    let mut staged = tests::staged_on(1, &tests::programs(), subscriptions::DEVICES).await;
+    add_tokens(&mut staged.stage.cluster, &subscriptions::PEOPLE).await.unwrap();
+    let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
+    console.start("").await.unwrap();
+    let calls = subscriptions::Subscriptions::of(&mut staged.stage).await;
+    let mut desk = InBrowser::new(&console, "subscription");
+    // A page that updates itself would lose the marks on its forms.
+    desk.browser.let_scripts_run(false);
+    calls.play(&mut desk).await;
+    assert_eq!(desk.faults, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,12 +153,8 @@ async fn a_person_of_support_ends_ten_calls_in_the_browser() {
     add_tokens(&mut staged.stage.cluster, &[calls::KIM]).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
     console.start("").await.unwrap();
-    let mut browser = Browser::open();
-    browser.go(&format!("{}/login", console.url));
-    browser.fill("#token", &token_of("kim"));
-    browser.enter();
     let calls = Calls::of(&staged.stage).await;
-    let mut desk = InBrowser { browser, seen: Vec::new(), faults: Vec::new() };
+    let mut desk = InBrowser::new(&console, "call");
     desk.browser.let_scripts_run(false);
     calls.about_licenses_and_bans(&mut desk).await;
     desk.browser.let_scripts_run(true);

@@ -2,11 +2,14 @@
 
 #[path = "../outside/desk/calls.rs"]
 mod calls;
+#[path = "../outside/desk/subscriptions.rs"]
+mod subscriptions;
 
 use calls::{Calls, Desk};
 use tests::team::{TeamConsole, Visitor, add_tokens};
 
-struct OverHttp {
+struct OverHttp<'a> {
+    console: &'a TeamConsole,
     visitor: Visitor,
     page: String,
 }
@@ -24,33 +27,57 @@ fn attribute(tag: &str, name: &str) -> String {
     unescaped(parts(tag, &format!(" {name}=\""), "\"").next().unwrap_or_default())
 }
 
-impl OverHttp {
+fn wait<T>(work: impl Future<Output = anyhow::Result<T>>) -> T {
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(work)).unwrap()
+}
+
+/// Without the technical details, which are folded. A block ends a word, as on the screen.
+fn text_of(html: &str) -> String {
+    let mut sections = html.split("<details class=\"technical\">");
+    let first = sections.next().unwrap_or_default();
+    let shown: String = [first]
+        .into_iter()
+        .chain(sections.filter_map(|rest| Some(rest.split_once("</details>")?.1)))
+        .collect();
+    unescaped(&parts(&shown.replace("</p>", "</p> "), ">", "<").collect::<String>())
+}
+
+impl<'a> OverHttp<'a> {
+    fn of(console: &'a TeamConsole) -> Self {
+        OverHttp { console, visitor: wait(console.logged_in("kim")), page: String::new() }
+    }
+
     fn send(&mut self, path: &str, fields: &[(&str, &str)]) -> String {
-        let follow = async {
-            let answer = self.visitor.post(path, fields).await.unwrap();
-            if answer.location().is_empty() {
-                answer
-            } else {
-                self.visitor.get(answer.location()).await.unwrap()
-            }
-        };
-        self.page = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(follow)).text;
-        // A block ends a word, as on the screen.
-        unescaped(&parts(&self.page.replace("</p>", "</p> "), ">", "<").collect::<String>())
+        let answer = wait(self.visitor.post(path, fields));
+        self.page =
+            if answer.location().is_empty() { answer } else { wait(self.visitor.get(answer.location())) }
+                .text;
+        text_of(&self.page)
+    }
+
+    fn behind(&mut self, link: &str) -> String {
+        let found = parts(&self.page, "<a ", "</a>").find(|tag| text_of(&format!("{tag}<")).contains(link));
+        let address = attribute(
+            &format!(" {}", found.unwrap_or_else(|| panic!("no link “{link}” in {}", self.page))),
+            "href",
+        );
+        wait(self.visitor.get(&address)).text
     }
 
     /// The action and the fields of the form with this button.
     fn form(&self, button: &str) -> (String, Vec<(String, String)>) {
         let form =
-            parts(&self.page, "<form", "</form>").find(|form| form.ends_with(&format!(">{button}</button>")));
+            parts(&self.page, "<form", "</form>").find(|form| form.contains(&format!(">{button}</button>")));
         let form = form.unwrap_or_else(|| panic!("no button “{button}” in {}", self.page));
-        let fields =
-            parts(form, "<input", ">").map(|input| (attribute(input, "name"), attribute(input, "value")));
+        let pressed =
+            parts(form, "<button", "</button>").filter(|tag| tag.ends_with(button) && tag.contains(" name="));
+        let inputs = parts(form, "<input", ">").filter(|input| !input.contains("type=\"checkbox\""));
+        let fields = inputs.chain(pressed).map(|input| (attribute(input, "name"), attribute(input, "value")));
         (attribute(form, "action"), fields.collect())
     }
 }
 
-impl Desk for OverHttp {
+impl Desk for OverHttp<'_> {
     fn find(&mut self, words: &str) -> String {
         self.send("/find", &[("words", words)])
     }
@@ -59,7 +86,11 @@ impl Desk for OverHttp {
         let (action, fields) = self.form(button);
         let mut fields: Vec<_> = fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         for (name, text) in typed {
-            fields.iter_mut().find(|(field, _)| field == name).unwrap().1 = text;
+            assert!(self.page.contains(&format!(" name=\"{name}\"")), "no field {name} in {}", self.page);
+            match fields.iter_mut().find(|(field, _)| field == name) {
+                Some((_, value)) => *value = text,
+                None => fields.push((name, text)),
+            }
         }
         self.send(&action, &fields)
     }
@@ -72,6 +103,19 @@ impl Desk for OverHttp {
     fn typed(&mut self, button: &str, field: &str) -> String {
         self.form(button).1.into_iter().find(|(name, _)| name == field).unwrap().1
     }
+
+    fn open(&mut self, link: &str) -> String {
+        self.page = self.behind(link);
+        text_of(&self.page)
+    }
+
+    fn download(&mut self, link: &str) -> String {
+        self.behind(link)
+    }
+
+    fn log_in(&mut self, name: &str) {
+        self.visitor = wait(self.console.logged_in(name));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,6 +124,14 @@ async fn the_forms_of_the_console_end_the_calls_about_licenses_and_bans() {
     add_tokens(&mut staged.stage.cluster, &[calls::KIM]).await.unwrap();
     let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
     console.start("").await.unwrap();
-    let mut desk = OverHttp { visitor: console.logged_in("kim").await.unwrap(), page: String::new() };
-    Calls::of(&staged.stage).await.about_licenses_and_bans(&mut desk).await;
+    Calls::of(&staged.stage).await.about_licenses_and_bans(&mut OverHttp::of(&console)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_forms_of_the_console_end_the_calls_about_subscriptions() {
+    let mut staged = tests::staged_on(1, &tests::programs(), subscriptions::DEVICES).await;
+    add_tokens(&mut staged.stage.cluster, &subscriptions::PEOPLE).await.unwrap();
+    let mut console = TeamConsole::lay_out(&staged.stage.cluster, staged.dir.path()).unwrap();
+    console.start("").await.unwrap();
+    subscriptions::Subscriptions::of(&mut staged.stage).await.play(&mut OverHttp::of(&console)).await;
 }

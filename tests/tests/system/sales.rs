@@ -173,3 +173,68 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
     assert_eq!([&sold[0]["fate"], &sold[1]["redeemed"]["device"]], ["void", &device]);
     assert_eq!(reason(), Value::Null);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
+    let staged = tests::staged_on(1, &tests::programs(), 8).await;
+    let desk =
+        CommandLine { dir: staged.dir.path(), context: staged.stage.context_file.display().to_string() };
+    let words = |line: &'static str| Vec::from_iter(line.split(' '));
+    let first = desk.done(&["license", "list"])[0].take();
+    let (id, device, paid) = (
+        first["license"].as_str().unwrap(),
+        first["device"].as_str().unwrap(),
+        first["expires"].as_u64().unwrap(),
+    );
+    let change = |verb, flags: &[&str]| desk.license(&[&[verb, id], flags].concat())["license"].take();
+    let days = |license: Value| (license["expires"].as_u64().unwrap() - paid) / control::times::DAY_MILLIS;
+
+    let last_day = &events::time::Timestamp::from_millis(paid).to_string()[..10];
+    assert_eq!(change("cancel", &["--on", last_day])["expires"], paid);
+    change("cancel", &["--now"]);
+    assert_eq!(days(change("renew", &["--days", "30"])), 30);
+
+    let issued = desk.done(&words(
+        "code issue --count 2 --out cards.csv --top-up --term-days 10 --plan sports --entitlement football",
+    ));
+    let batch = issued["batch"].as_str().unwrap();
+    assert_eq!(
+        desk.done(&words("code issue --resume cards.csv"))["duplicate"],
+        true,
+        "the file keeps the kind"
+    );
+    let cards = desk.done(&["code", "list", "--batch", batch]);
+    let [card, spare] = [0, 1].map(|at| cards[at]["license"].as_str().unwrap());
+    assert_eq!(days(change("top-up", &["--code-id", card])), 40);
+    assert_eq!(change("change-plan", &["--plan", "sports"])["plan"]["entitlements"][0], "football");
+    assert_eq!(change("pause", &["--until", "60d"])["state"], "suspended");
+    assert_eq!(days(change("undo", &[])), 40);
+    assert_eq!(change("cancel", &["--now", "--keep-code", "rest.csv"])["cancellation"]["repaid"], true);
+    assert_eq!(days(change("undo", &[])), 40);
+    assert!(desk.ran(&["license", "show", id]).stdout.contains("entitlements  football"));
+
+    desk.done(&["code", "void", "--batch", batch, "--reason", "lost in the mail"]);
+    assert_eq!(desk.done(&["code", "restore", "--id", spare, "--reason", "it came"])["duplicate"], false);
+    assert_eq!(desk.done(&words("code show --reseller DIRECT"))["batches"][0]["used"], 1);
+    assert_eq!(desk.done(&words("code resellers"))[1]["issued"], 2);
+
+    let all = first["batch"].as_str().unwrap();
+    let renewed = desk.license(&["change", "--batch", all, "--action", "renew", "--ends", "2099-12-31"]);
+    assert_eq!(renewed.as_array().unwrap().len(), 8);
+    let large = desk.done(&words("large-change list"))[0]["id"].to_string();
+    desk.done(&["large-change", "undo", &large, "--reason", "the wrong year"]);
+    assert_eq!(days(desk.done(&["license", "show", id])), 40);
+
+    desk.done(&["device", "mark-stolen", device, "--reason", "gone"]);
+    assert_eq!(desk.done(&words("device list --reason stolen"))[0]["device"], device);
+    desk.done(&["device", "mark-found", device, "--reason", "back"]);
+    assert_eq!(desk.done(&words("device list --may-play false")), serde_json::json!([]));
+
+    let callers = desk.done(&words("access list --roles"))["callers"].take();
+    assert!(
+        callers.as_array().unwrap().iter().any(|it| it["name"] == "operator" && it["role"] == "admin"),
+        "{callers}"
+    );
+    let entry = muster(desk.dir, &words("node token --name kim --job support,Billing")).stdout;
+    assert!(entry.contains("name = \"kim\"\njobs = [\"support\", \"billing\"]\n"), "{entry}");
+}

@@ -407,6 +407,11 @@ mod tests {
             reason: "asked for".into(),
             cancelled: true,
             reference: None,
+            operation: None,
+            plan: None,
+            paused_until: None,
+            code: None,
+            undoes: None,
         });
         assert_one_type_for_each_name([("moves", moves_of(&moves).unwrap())]);
     }

@@ -396,7 +396,8 @@ impl ModelCluster {
         let nonce = self.random();
         let request = RequestDigest::of(bytes);
         if let Some(words) = self.words {
-            return Ok(keys.seal_verdict_with_words(&request, nonce, &verdict, words));
+            let trailer = events::envelope::VerdictTrailer { words: Some(words.to_owned()), service: None };
+            return Ok(keys.seal_verdict_with(&request, nonce, &verdict, &trailer));
         }
         let sealed = match self.later_operation {
             Some(operation) => keys.seal_later_verdict(&request, nonce, &verdict, operation),

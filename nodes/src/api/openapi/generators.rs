@@ -39,6 +39,10 @@ pub(super) fn complete(document: &mut Value) {
             sent.extend(body.as_str().and_then(|body| body.strip_prefix(SCHEMAS)).map(ToOwned::to_owned));
         }
     }
+    // No route sends this change, and released clients cannot read it.
+    if let Some(changes) = document["components"]["schemas"]["Change"]["oneOf"].as_array_mut() {
+        changes.retain(|change| label_of(change).as_deref() != Some("code"));
+    }
     let mut named = Map::new();
     for (name, schema) in members_of(&mut document["components"]["schemas"]) {
         name_variants(name, schema, &mut named);

@@ -94,6 +94,27 @@ pub struct LoginList {
     pub logins: Vec<LoginView>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AccessList {
+    /// In the order of their names.
+    pub callers: Vec<CallerAccess>,
+}
+
+/// A token, a certificate or a person, with its role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CallerAccess {
+    pub name: String,
+    /// `token`, `certificate` or `person`; `program` for a token or certificate that this node's configuration does not list.
+    pub kind: String,
+    /// The role, or the jobs. It is empty if the name was only revoked.
+    pub role: String,
+    /// The role is from this node's configuration. Otherwise it is the one of the last change.
+    pub is_configured: bool,
+    pub is_revoked: bool,
+    /// 0 if it made none.
+    pub last_change: Timestamp,
+}
+
 page_query! {
     /// Which changes. The latest first.
     AuditQuery {

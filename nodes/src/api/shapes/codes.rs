@@ -28,6 +28,18 @@ pub struct IssueCodes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64)]
     pub reference: Option<String>,
+    /// Makes them top-up codes, which extend the license of the terminal at which they are typed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub top_up: Option<TopUp>,
+}
+
+/// Which licenses a top-up code extends. At a terminal without a license it is an activation code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TopUp {
+    AnyPlan,
+    /// Only those whose plan has the same name as the code's.
+    SamePlan,
 }
 
 impl std::fmt::Debug for IssueCodes {

@@ -16,12 +16,15 @@ pub struct LicenseDone {
     pub duplicate: bool,
     /// As the node that answers knows it.
     pub license: LicenseView,
-    /// After a transfer, a suspension or a cancellation at once: the token that a device still holds.
+    /// After a change that ends the service at once: the token that a device still holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TokenLeft>,
-    /// After a reissue: the code, if the node made it. Nobody can ask for it later, except by the same `Idempotency-Key`.
+    /// After a reissue or a conversion: the code, if the node made it. Nobody can ask for it later, except by the same `Idempotency-Key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
+    /// A consequence that the caller may not expect, such as paid time that was given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A license token that counts until its lease ends, unless its device hears before that it must delete it.
@@ -65,6 +68,7 @@ pub struct RenewLicense {
 #[serde(deny_unknown_fields)]
 pub struct CancelLicense {
     /// When it ends, in milliseconds since 1970 or RFC 3339, not after its present end. If this is left out or past, it ends now.
+    /// Up to 24 hours after its present end means that end.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
     pub ends: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,9 +96,12 @@ pub struct ChangeLicenses {
 pub struct LicenseRow {
     pub license: LicenseId,
     pub action: LicenseAction,
-    /// For `renew` as `expires` of a renewal, and for `cancel` as `ends` of a cancellation.
+    /// For `renew` as `expires` of a renewal, for `cancel` as `ends` of a cancellation, and for `pause` as `until` of a pause.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
     pub ends: Option<Timestamp>,
+    /// For `change_plan`: the name of a plan that codes were issued with. It starts now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -104,9 +111,13 @@ pub enum LicenseAction {
     Cancel,
     Suspend,
     Resume,
+    Pause,
+    ChangePlan,
+    /// Voids the unused code that would create this license.
+    Void,
 }
 
-/// Suspends, or ends a suspension.
+/// Who asks for a change that has no parameters, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchLicense {
@@ -117,12 +128,11 @@ pub struct SwitchLicense {
     pub reason: String,
 }
 
-/// The device lost its state and its owner the code.
+/// A change that makes a new code.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReissueLicense {
-    /// A new code, made by the caller, who gives it to the owner; the node makes one if it is left out. The former code is
-    /// void.
+    /// A new code, made by the caller, who gives it to the owner; the node makes one if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<PlainCode>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

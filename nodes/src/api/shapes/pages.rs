@@ -78,6 +78,8 @@ page_query! {
         order: DeviceOrder,
         /// The other way round.
         descending: bool,
+        /// As `service.reason`.
+        reason: String,
     }
 }
 
@@ -225,6 +227,9 @@ pub struct CodePage {
     /// In the order of their issue.
     pub batches: Vec<CodeBatchView>,
     pub next: Option<Cursor>,
+    /// On an empty first page: a name in the conditions that the cluster does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,10 +1,10 @@
 //! What was sold under a reference, and lists of changes.
 
 use super::pages::page_query;
-use super::{CodeFate, Cursor, PlainCode, Refusal, VoidCode};
+use super::{CodeFate, Cursor, FoundDevice, PlainCode, Refusal, VoidCode};
 use events::ids::{CodeBatchId, LicenseId, LogIndex};
 use events::vocabulary::license::Plan;
-use projector::view::LicenseView;
+use projector::view::{CodeBatchView, LicenseView, ResellerView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -29,6 +29,31 @@ pub struct SalePage {
     pub warning: Option<String>,
 }
 
+page_query! {
+    /// Which code batches.
+    BatchQuery {
+        /// The whole name, in any case.
+        reseller: String,
+        /// The latest first.
+        descending: bool,
+    }
+}
+
+/// A batch, and a page of its codes in the order of their issue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BatchPage {
+    pub batch: CodeBatchView,
+    pub codes: Vec<SoldCode>,
+    pub next: Option<Cursor>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResellerPage {
+    /// In the order of their first batch.
+    pub resellers: Vec<ResellerView>,
+    pub next: Option<Cursor>,
+}
+
 /// A code without its text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SoldCode {
@@ -39,6 +64,14 @@ pub struct SoldCode {
     pub plan: Plan,
     pub reseller: String,
     pub redeemed: Option<LicenseView>,
+    /// Of a code that was used as a top-up: the license that it extended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extended: Option<LicenseId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    /// The device of `redeemed`, while it has that license.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<FoundDevice>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -64,6 +97,9 @@ pub struct SaleDone {
     pub codes: u32,
     /// How many of its licenses have ended now.
     pub licenses: u32,
+    /// Paid time of other orders that ended with these licenses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The card of a code was lost before the code was redeemed.
@@ -116,4 +152,7 @@ pub struct RowDone {
     /// It was so already: nothing was changed.
     pub duplicate: bool,
     pub refused: Option<Refusal>,
+    /// As in `LicenseDone`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }

@@ -2,8 +2,9 @@
 
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, LicenseId, SourceId};
+use events::vocabulary::license::Plan;
 use events::vocabulary::shared::Legitimacy;
-use projector::view::LicenseState;
+use projector::view::{CodeKind, LicenseState, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -65,6 +66,9 @@ pub struct FoundDevice {
     pub device: DeviceId,
     pub legitimacy: Legitimacy,
     pub label: Option<String>,
+    /// Nodes before 0.2.0 leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<Service>,
 }
 
 /// A code that was sold, or the license that it created.
@@ -82,4 +86,20 @@ pub struct FoundLicense {
     pub batch: Option<CodeBatchId>,
     pub reseller: Option<String>,
     pub reference: Option<String>,
+    /// The plan of the code. Nodes before 0.2.0 leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
+    /// As `kind` of its batch.
+    #[serde(default, skip_serializing_if = "CodeKind::is_activation")]
+    #[schema(value_type = String)]
+    pub kind: CodeKind,
+    /// The code was used to extend `license`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_top_up: bool,
+    /// The code is void, and can be made valid again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restorable: bool,
+    /// The device that refused this unused code within the last week, because it has a license.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_by: Option<FoundDevice>,
 }

@@ -117,10 +117,10 @@ impl ActivationWaiter {
     /// The agent's abilities, for the log, once all members know that event.
     fn abilities(&self, context: &IngressContext) -> Option<Event> {
         let VerifiedActivation { device, offered, ticket, body, .. } = &self.verified;
-        let (device, boot, abilities) = (*device, body.boot, offered.abilities());
+        let (device, boot, abilities) = (*device, body.boot, offered.logged_abilities());
         let signed_ticket = body.is_signed_over(ticket);
         let says_something = abilities != 0 || signed_ticket;
-        let is_known = || context.projector.read(|fold| fold.policies().is_some());
+        let is_known = || context.projector.read(|fold| fold.policies().is_some() || fold.has_level(12));
         (says_something && is_known())
             .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into())
     }

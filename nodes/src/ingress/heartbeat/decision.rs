@@ -1,6 +1,6 @@
 //! What becomes of an authentic heartbeat, by the applied state.
 
-use crate::egress::verdict::directive;
+use crate::egress::verdict::{directive, interval_millis};
 use crate::ingress::Patience;
 use crate::ingress::buckets::Rate;
 use crate::ingress::queue::Favour;
@@ -69,7 +69,7 @@ pub(super) fn decide(
     };
     let propose = |routine, evidence| {
         let favour = if device.is_licensed() { Favour::Favoured } else { Favour::Common };
-        let every_millis = u64::from(fold.interval_under(slot, epoch)) / 2;
+        let every_millis = u64::from(interval(fold, &device, epoch)) / 2;
         let rate = Rate { burst: BEATS_BURST, every_millis };
         Decision::Propose(Place { routine, evidence, beside: device.is_beside(epoch), favour, rate })
     };
@@ -117,9 +117,18 @@ fn from_state(
         status,
         legitimacy: device.legitimacy_under(epoch),
         asks: device.asks(epoch),
-        interval_millis: fold.interval_under(device.slot(), epoch),
-        lease: 0,
+        interval_millis: interval(fold, device, epoch),
+        // The lost verdict may have announced a new license token.
+        lease: if status == HeartbeatStatus::Retried && !device.is_beside(epoch) {
+            device.lease()
+        } else {
+            0
+        },
         directive: device.directive().filter(|_| !device.is_beside(epoch)).map(directive),
         notice: fold.case_notice(device.slot(), epoch),
     }
+}
+
+fn interval(fold: &Projector, device: &DeviceView<'_>, epoch: Epoch) -> u32 {
+    interval_millis(device.legitimacy_under(epoch), fold.interval_under(device.slot(), epoch))
 }

@@ -51,7 +51,7 @@ impl Scene {
     async fn send(&mut self, types: &[Legitimacy]) {
         for &to in types {
             let (device, index) = (DeviceId::from_bytes([1; 16]), self.outbox.read() + 1);
-            let change = Change::Legitimacy { device, from: Legitimacy::Provisioned, to };
+            let change = Change::Legitimacy { device, from: Legitimacy::Provisioned, to, stolen: false };
             self.outbox.send(&CloudEvent::of(self.to.cluster, (1, index, 0), Timestamp::ZERO, &change)).await;
             self.outbox.came_to(index);
         }

@@ -1,7 +1,7 @@
-//! What was sold under the reference of an order or a customer.
+//! The codes of an order or a batch.
 
 use crate::cli::answer::fields;
-use crate::cli::license::{code_in, state_text};
+use crate::cli::license::code_in;
 use crate::cli::lists::Consent;
 use crate::cli::{Global, Signature};
 use anyhow::{Context as _, Result};
@@ -10,9 +10,10 @@ use control::api::Api;
 use control::exit::{REFUSED, coded};
 use control::listing::{Listing, pages};
 use control::output::{Column, counted};
-use events::ids::LicenseId;
+use control::views::sales::{Sale, code_status};
+use events::ids::{CodeBatchId, LicenseId};
 use nodes::api::shapes::{
-    CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleDone, SalePage, SoldCode, VoidSale,
+    BatchPage, CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleDone, SalePage, SoldCode, VoidSale,
 };
 use provisioning::codes::SaleTerms;
 use std::path::PathBuf;
@@ -39,11 +40,7 @@ pub(crate) struct ReplaceArguments {
 
 const COLUMNS: &[Column<SoldCode>] = &[
     ("license", |code| code.license.to_string()),
-    ("state", |code| match (&code.redeemed, code.fate) {
-        (Some(license), _) => state_text(license.state).to_owned(),
-        (None, CodeFate::Unused) => "unused".to_owned(),
-        (None, CodeFate::Void | CodeFate::Used) => "void".to_owned(),
-    }),
+    ("state", |code| code_status(code).to_owned()),
     ("plan", |code| code.plan.name.clone()),
     ("device", |code| code.redeemed.as_ref().map_or("-".to_owned(), |license| license.device.to_string())),
     ("reseller", |code| code.reseller.clone()),
@@ -54,8 +51,13 @@ pub(super) async fn list(global: &Global, reference: String) -> Result<()> {
     listing.print::<SalePage>(&global.api()?, "/v1/sales", &query, usize::MAX, "code").await
 }
 
+pub(super) async fn list_batch(global: &Global, batch: CodeBatchId) -> Result<()> {
+    let (listing, path) = (Listing::new(global.format(), COLUMNS), format!("/v1/code-batches/{batch}"));
+    listing.print::<BatchPage>(&global.api()?, &path, &[], usize::MAX, "code").await
+}
+
 async fn sold(api: &Api, reference: &str) -> Result<Vec<SoldCode>> {
-    let codes = pages::all::<SalePage>(api, "/v1/sales", &[("reference", reference.to_owned())]).await?;
+    let codes = Sale::Order(reference.to_owned()).codes(api).await?;
     match codes.is_empty() {
         true => Err(coded(REFUSED, format!("no code has the reference {reference}"))),
         false => Ok(codes),
@@ -69,11 +71,10 @@ pub(super) async fn void(global: &Global, reference: String, reason: String, con
     let (codes, licenses) = (count(CodeFate::Unused, "unused code"), count(CodeFate::Used, "license"));
     consent.ask(
         global,
-        &format!(
-            "{reference} has {codes} and {licenses}. Void the codes for ever, and end the licenses now?"
-        ),
+        &format!("{reference} has {codes} and {licenses}. Void the codes, and end the licenses now?"),
     )?;
     let done: SaleDone = api.post("/v1/sales/void", &VoidSale { reference, by: None, reason }).await?;
+    pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
         let what =
             format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));

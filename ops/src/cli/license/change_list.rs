@@ -1,96 +1,198 @@
-//! `muster license change`: changes of many licenses from a list.
+//! `muster license change`: changes of many licenses, from a list or for a whole order or batch.
 
-use crate::cli::lists::{Consent, by_reason, fail_if_refused, read_rows};
+use crate::cli::lists::{Consent, by_reason, fail_if_refused};
 use crate::cli::{Global, Signature, now};
 use anyhow::Result;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use control::api::Api;
-use control::exit::usage;
-use control::output::counted;
+use control::exit::{REFUSED, coded, usage};
+use control::listing::pages;
+use control::output::{counted, say};
 use control::times;
+use control::views::sales::{Sale, is_included, left_out};
+use events::ids::{CodeBatchId, LicenseId};
 use events::text::bare;
 use events::time::Timestamp;
 use nodes::api::shapes::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone};
-use provisioning::table::Row;
+use provisioning::table;
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// Renew, cancel, suspend and resume many licenses
+/// Change many licenses: those of a list, an order or a code batch
 ///
-/// Each line is done or refused by itself. The same list may be given again.
+/// Each license is changed or refused by itself. The same command may be given again. A renewal never shortens a license, and for
+/// an order or a batch it leaves out cancelled ones. `muster large-change undo` takes a change of more than five back.
 #[derive(Args)]
+#[command(group(ArgGroup::new("which").required(true).args(["list", "reference", "batch"])))]
 pub(crate) struct ChangeArguments {
-    /// CSV file with the columns license,action,ends. An action is renew, cancel, suspend or resume. `ends` is the last day, a
-    /// time, `never` for renew, or `now` for cancel; for the others it is empty
-    #[arg(long, value_name = "FILE")]
-    list: PathBuf,
+    /// CSV file with the columns license,action,ends, and for change-plan also plan. They are as the flags below
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["action", "ends", "plan"])]
+    list: Option<PathBuf>,
+    /// All licenses with this whole reference of an order or a customer
+    #[arg(long, value_name = "TEXT", requires = "action")]
+    reference: Option<String>,
+    /// All licenses from the codes of this batch (cba_…)
+    #[arg(long, value_name = "BATCH", requires = "action")]
+    batch: Option<CodeBatchId>,
+    /// renew, cancel, pause, suspend, resume or change-plan
+    #[arg(long, value_name = "ACTION")]
+    action: Option<String>,
+    /// For renew and cancel the last day, a time, `never` or `now`. For pause the day on which it plays again
+    #[arg(long, value_name = "TIME")]
+    ends: Option<String>,
+    /// For change-plan: a plan that codes were issued with
+    #[arg(long, value_name = "NAME")]
+    plan: Option<String>,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
     signature: Signature,
 }
 
+/// A row, with its line if it is from a file.
+type Line = (Option<usize>, LicenseRow);
+
 #[derive(Serialize)]
 struct LineResult {
-    line: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<usize>,
+    license: LicenseId,
     #[serde(flatten)]
     done: RowDone,
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) -> Result<()> {
-    let ChangeArguments { list, consent, signature: Signature { reason, by } } = arguments;
-    let (mut lines, mut seen) = (Vec::new(), BTreeSet::new());
-    for row in read_rows(&list, &["license", "action", "ends"])? {
-        let wrong = |why: String| usage(format!("{}, line {}: {why}", list.display(), row.line));
-        let change = read_change(&row).map_err(wrong)?;
-        if !seen.insert(change.license) {
-            return Err(wrong(format!("{} appears twice", change.license)));
+    let ChangeArguments { list, reference, batch, action, ends, plan, consent, signature } = arguments;
+    let lines = match (list, reference.map(Sale::Order).or(batch.map(Sale::Batch))) {
+        (Some(list), _) => read_list(&list)?,
+        (None, Some(sale)) => {
+            let [action, ends, plan] = [action, ends, plan].map(Option::unwrap_or_default);
+            let change = read_change(LicenseId::from_bytes([0; LicenseId::BYTES]), &action, &ends, &plan);
+            lines_of(api, &sale, &change.map_err(usage)?).await?
         }
-        lines.push((row.line, change));
+        (None, None) => return Err(usage("give --list, --reference or --batch")),
+    };
+    send(global, api, (&lines, "license"), consent, signature).await
+}
+
+/// Voids unused codes by their ids, or all of a batch.
+pub(in crate::cli) async fn void_codes(
+    global: &Global,
+    (ids, batch): (Vec<LicenseId>, Option<CodeBatchId>),
+    consent: Consent,
+    reason: String,
+) -> Result<()> {
+    let (api, row) = (global.api()?, |license| LicenseRow {
+        license,
+        action: LicenseAction::Void,
+        ends: None,
+        plan: None,
+    });
+    let lines = match batch {
+        Some(batch) => {
+            lines_of(&api, &Sale::Batch(batch), &row(LicenseId::from_bytes([0; LicenseId::BYTES]))).await?
+        }
+        None => BTreeSet::from_iter(ids).into_iter().map(|id| (None, row(id))).collect(),
+    };
+    send(global, &api, (&lines, "code"), consent, Signature { reason, by: String::new() }).await
+}
+
+/// `change` for each code of the sale that it applies to.
+async fn lines_of(api: &Api, sale: &Sale, change: &LicenseRow) -> Result<Vec<Line>> {
+    let codes = sale.codes(api).await?;
+    if codes.is_empty() {
+        return Err(coded(REFUSED, format!("{sale} has no codes")));
     }
-    if lines.is_empty() {
-        return Err(usage(format!("{} lists no license", list.display())));
+    let included = codes.iter().filter(|code| is_included(change.action, code));
+    let lines: Vec<_> =
+        included.map(|code| (None, LicenseRow { license: code.license, ..change.clone() })).collect();
+    if lines.len() < codes.len() {
+        let (others, all) = (codes.len() - lines.len(), counted(codes.len(), "code"));
+        say(&format!("muster: left out {others} of the {all} of {sale}: {}", left_out(change.action)));
     }
-    let question = Some(format!("Change {}?", counted(lines.len(), "license")));
-    let mut results = Vec::new();
-    let send = async |some: &[(usize, LicenseRow)]| {
-        let (numbers, changes): (Vec<_>, _) = some.iter().cloned().unzip();
-        let request = ChangeLicenses { changes, by: Some(by.clone()), reason: reason.clone() };
+    Ok(lines)
+}
+
+async fn send(
+    global: &Global,
+    api: &Api,
+    (lines, noun): (&[Line], &str),
+    consent: Consent,
+    Signature { reason, by }: Signature,
+) -> Result<()> {
+    let (verb, result) = if noun == "code" { ("Void", "voided") } else { ("Change", "changed") };
+    let question = (!lines.is_empty()).then(|| format!("{verb} {}?", counted(lines.len(), noun)));
+    let (mut results, by) = (Vec::new(), Some(by).filter(|by| !by.is_empty()));
+    let send = async |some: &[Line]| {
+        let changes = some.iter().map(|(_, row)| row.clone()).collect();
+        let request = ChangeLicenses { changes, by: by.clone(), reason: reason.clone() };
         let done: RowsDone = api.post("/v1/license-changes", &request).await?;
-        results.extend(numbers.into_iter().zip(done.rows).map(|(line, done)| LineResult { line, done }));
+        results.extend(some.iter().zip(done.rows).map(|((line, row), done)| LineResult {
+            line: *line,
+            license: row.license,
+            done,
+        }));
         Ok(())
     };
-    consent.send_in_parts(global, question, (lines.len(), "license"), lines.chunks(ROWS_MAX), send).await?;
-    let refused =
-        || results.iter().filter_map(|it| Some((it.line, it.done.refused.as_ref()?.message.as_str())));
+    consent.send_in_parts(global, question, (lines.len(), noun), lines.chunks(ROWS_MAX), send).await?;
+    results.iter().for_each(|result| pages::warn(result.done.warning.as_deref()));
+    let refused = || results.iter().filter_map(|it| Some((it, it.done.refused.as_ref()?.message.as_str())));
     global.print(&results, |results| {
         let before = results.iter().filter(|result| result.done.duplicate).count();
-        let changed = counted(results.len() - before - refused().count(), "license");
-        [vec![format!("{changed} changed; {before} were so before")], by_reason(refused())]
+        let changed = counted(results.len() - before - refused().count(), noun);
+        let in_file = by_reason(refused().filter_map(|(it, why)| Some((it.line?, why))));
+        let others =
+            refused().filter(|(it, _)| it.line.is_none()).map(|(it, why)| format!("{}: {why}", it.license));
+        [vec![format!("{changed} {result}; {before} were so before")], in_file, others.collect()]
             .concat()
             .join("\n")
     })?;
-    fail_if_refused(refused().count(), results.len(), "line")
+    let is_file = lines.first().is_some_and(|(line, _)| line.is_some());
+    fail_if_refused(refused().count(), results.len(), if is_file { "line" } else { noun })
 }
 
-fn read_change(row: &Row) -> Result<LicenseRow, String> {
-    let word = |column| bare(row.cell(column)).to_ascii_lowercase();
-    let license = word(0).parse().map_err(|why| format!("{why}"))?;
-    let action = serde_json::from_value(word(1).into());
-    let action = action.map_err(|_| "expected the action renew, cancel, suspend or resume")?;
-    let ends = match (action, word(2).as_str()) {
-        (LicenseAction::Suspend | LicenseAction::Resume, "") | (LicenseAction::Cancel, "now") => None,
-        (LicenseAction::Suspend | LicenseAction::Resume, _) => {
-            return Err("suspend and resume take no `ends`".into());
+fn read_list(list: &Path) -> Result<Vec<Line>> {
+    let text = control::files::read_list(list)?;
+    let has_plan = table::has_column(&text, "plan");
+    let rows = table::read(&text, &["license", "action", "ends", "plan"][..3 + usize::from(has_plan)]);
+    let (mut lines, mut seen) = (Vec::new(), BTreeSet::new());
+    for row in rows.map_err(|error| usage(format!("{}: {error}", list.display())))? {
+        let wrong = |why: String| usage(format!("{}, line {}: {why}", list.display(), row.line));
+        let license =
+            bare(row.cell(0)).to_ascii_lowercase().parse().map_err(|why| wrong(format!("{why}")))?;
+        let change = read_change(license, row.cell(1), row.cell(2), if has_plan { row.cell(3) } else { "" });
+        if !seen.insert(license) {
+            return Err(wrong(format!("{license} appears twice")));
         }
+        lines.push((Some(row.line), change.map_err(wrong)?));
+    }
+    if lines.is_empty() { Err(usage(format!("{} lists no license", list.display()))) } else { Ok(lines) }
+}
+
+/// Other actions ignore `plan`, since an exported table may have that column for every license.
+fn read_change(license: LicenseId, action: &str, ends: &str, plan: &str) -> Result<LicenseRow, String> {
+    let word = |text| bare(text).to_ascii_lowercase();
+    let action = serde_json::from_value(word(action).replace(['-', ' '], "_").into()).ok();
+    let action = action.filter(|action| *action != LicenseAction::Void);
+    let action = action.ok_or("expected the action renew, cancel, pause, suspend, resume or change-plan")?;
+    let takes_end = matches!(action, LicenseAction::Renew | LicenseAction::Cancel | LicenseAction::Pause);
+    let ends = match (action, word(ends).as_str()) {
+        (_, "") if !takes_end => None,
+        _ if !takes_end => return Err("suspend, resume and change-plan take no `ends`".into()),
+        (LicenseAction::Cancel, "now") => None,
         (LicenseAction::Renew, "never") => Some(Timestamp::ZERO),
         (_, "") => {
             return Err(
                 "`ends` is empty; expected a day, a time, `never` for renew, or `now` for cancel".into()
             );
         }
-        _ => Some(times::end(row.cell(2), now(), false).map_err(|why| why.to_string())?),
+        (LicenseAction::Pause, _) => Some(times::start(ends, now(), false).map_err(|why| why.to_string())?),
+        _ => Some(times::end(ends, now(), false).map_err(|why| why.to_string())?),
     };
-    Ok(LicenseRow { license, action, ends })
+    let plan = (action == LicenseAction::ChangePlan).then(|| bare(plan).to_owned());
+    if plan.as_ref().is_some_and(String::is_empty) {
+        return Err("change-plan needs a `plan`".into());
+    }
+    Ok(LicenseRow { license, action, ends, plan })
 }

@@ -69,7 +69,7 @@ pub(super) fn tabs(present: &str, kind: Option<&str>) -> Markup {
     let lists = [
         ("/cases", "Open", with("?")),
         ("/cases?decided=yes", "Decided", with("&")),
-        ("/orders", "Orders", String::new()),
+        ("/orders", "Commands", String::new()),
     ];
     html! {
         nav.tabs aria-label="Cases" {

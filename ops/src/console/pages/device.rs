@@ -5,19 +5,22 @@ use super::cases::{CONFIRM, ends, verdict};
 use super::device_acts::device_acts;
 use super::forms::{Forms, hidden};
 use super::lanes::lanes;
-use super::license::{LicenseActs, license_facts};
+use super::license::license_facts;
+use super::license_acts::{LicenseActs, move_here, sold_plans};
 use super::next_step::NextStep;
 use super::parts::{
-    cause, event_text, headline, list_panel, prose, refusal, sentence, settlement, since, source_link,
-    standing, time, times, with_times, words,
+    cause, event_text, headline, list_panel, prose, refusal, sentence, settlement, since, source_link, time,
+    times, with_times, words,
 };
+use super::service::{customer_view, device_status};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
-use control::output::{counted, joined, thousands};
+use control::output::{counted, thousands};
 use control::views::series::DAY_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
+use events::vocabulary::license::Plan;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes::api::shapes::{DeviceDetail, Story};
@@ -33,19 +36,21 @@ const ORDERS_SHOWN: usize = 8;
 pub(in crate::console) async fn show(State(console): Shared, Path(device): Path<String>) -> Page {
     let id: DeviceId = device.parse().map_err(anyhow::Error::from)?;
     let (detail_path, story_path) = (format!("/v1/devices/{id}"), format!("/v1/devices/{id}/story"));
-    let (detail, story) =
-        tokio::join!(console.api.get::<DeviceDetail>(&detail_path), console.api.get::<Story>(&story_path));
+    let api = &console.api;
+    let (detail, story, plans) =
+        tokio::join!(api.get::<DeviceDetail>(&detail_path), api.get::<Story>(&story_path), sold_plans(api));
     let (detail, story) = (detail?, story?);
     let title = detail.summary.label.clone().unwrap_or_else(|| id.to_string());
-    let main = screen(&Forms::of(&console), &detail, &story, control::times::now());
+    let main = screen(&Forms::of(&console), &detail, &story, &plans, control::times::now());
     Ok(page(&console, "/device", &title, &main))
 }
 
-fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, now: Timestamp) -> Markup {
+fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], now: Timestamp) -> Markup {
     let (summary, license) = (&detail.summary, detail.license.as_ref());
     let device = summary.device;
     let open: Vec<_> = detail.cases.iter().filter(|case| case.standing != CaseStanding::Ended).collect();
     let ends = open.iter().any(|case| case.until > Timestamp::ZERO);
+    let is_copied = detail.explanation.as_ref().is_some_and(|why| !why.holders.is_empty());
     let next = detail.explanation.as_ref().and_then(|why| NextStep::of(forms, device, license, why));
     let others = |mut acts: Vec<Act>| {
         acts.retain(|act| forms.may(act.right) && !next.as_ref().is_some_and(|next| next.has(act)));
@@ -55,26 +60,25 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, now: Timestamp) -
         div.live data-live="" {
             div.title {
                 h1 { @match &summary.label { Some(label) => (label), None => "Device" } }
-                (standing(summary.legitimacy))
-                @if summary.service.as_ref().is_some_and(|service| !service.may_play) { span.state.restricted { "does not play" } }
+                (device_status(summary))
                 code.whole { (device) }
                 @if forms.may(Right::Read) { a.aside href={ "/changes?device=" (device) } { "Who did what" } }
             }
-            @if let Some(why) = &detail.explanation { (explained(why, next.as_ref().map(|next| next.show(forms)), summary.last_heard, now)) }
+            @if let Some(why) = &detail.explanation { (explained(why, next.as_ref().map(|next| next.show(forms)), summary, now)) }
             @for case in open.into_iter().rev() { (open_case(forms, device, case)) }
             div.beside {
                 div {
                     section.panel #license {
                         h2 { "License" }
                         @match license {
-                            Some(license) => { (license_facts(license)) (others(LicenseActs { forms, device, license: license.license }.all(license))) }
-                            None => p { "None." },
+                            Some(license) => { (license_facts(license)) (others(LicenseActs { forms, device, license: license.license }.all(license, plans))) }
+                            None => { p { "None." } (others(vec![move_here(forms, device)])) }
                         }
                     }
                     (history(story, &detail.flags))
                 }
                 div {
-                    section.panel #device { h2 { "Device" } (facts(summary, now)) (others(device_acts(forms, summary, ends))) }
+                    section.panel #device { h2 { "Device" } (facts(summary, now)) (others(device_acts(forms, summary, ends, is_copied))) }
                     (usage(detail.explanation.as_ref(), now))
                     (refusals(detail.explanation.as_ref(), now))
                     (ended_cases(&detail.cases))
@@ -86,14 +90,16 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, now: Timestamp) -
     }
 }
 
-fn explained(why: &Explanation, next: Option<Markup>, last_heard: Timestamp, now: Timestamp) -> Markup {
+fn explained(why: &Explanation, next: Option<Markup>, summary: &DeviceSummary, now: Timestamp) -> Markup {
     // What was refused before the last accepted message does not matter any more.
-    let matters =
-        |refused: &&RefusedView| refused.last > last_heard && now.millis_since(refused.last) < DAY_MILLIS;
-    let refused = why.refusals.first().filter(matters);
+    let matters = |refused: &&RefusedView| {
+        refused.last > summary.last_heard && now.millis_since(refused.last) < DAY_MILLIS
+    };
+    let refused = why.refusals.first().filter(matters).filter(|_| why.unused_code.is_none());
     html! {
         section.why.bad[next.is_some()] #next {
             p.lead { "This device is " (with_times(&why.sentence)) "." }
+            @if let Some(service) = &summary.service { (customer_view(service)) }
             @if let Some(refused) = refused {
                 p { strong { "Refused " (since(refused.last, now)) ": " } (refusal(&refused.reason)) "." }
             }
@@ -177,7 +183,7 @@ fn history(story: &Story, flags: &[FlagView]) -> Markup {
         html! {
             li.evidence[is_evidence(line)].gap[line.left_out.is_some()].routine[is_routine(line)] {
                 p { (event_text(&line.what)) @if is_evidence(line) { span.state.suspect { "evidence" } } }
-                @if line.left_out.is_none() { small { (time(line.stamp)) " · log index " (line.index) } }
+                @if line.left_out.is_none() { small title={ "log index " (line.index) } { (time(line.stamp)) } }
             }
         }
     };
@@ -208,10 +214,16 @@ fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
             dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
             dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
             dt { "Firmware" } dd { (summary.firmware) }
-            dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
-            dt { "Burned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
+            dt { "Legitimacy" } dd { (summary.legitimacy) }
             dt { "Lot" } dd { a href={ "/device?lot=" (summary.lot) } { (summary.lot) } }
-            dt { "Station" } dd { (summary.station) }
+        }
+        details.technical {
+            summary { "Technical details" }
+            dl {
+                dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
+                dt { "Burned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
+                dt { "Station" } dd { (summary.station) }
+            }
         }
     }
 }
@@ -252,7 +264,7 @@ fn flags(flags: &[FlagView], label: Option<&str>) -> Markup {
                     @if flag.cleared.is_none() { span.state.restricted { "open" } } @else { span.state { "closed" } }
                     br;
                     @if let Some(says) = flag.says() { (headline(&says, label)) br; }
-                    small { "raised " (time(flag.raised_at)) ", " (times(flag.count)) ", evidence at log index " (joined(&flag.evidence, ", ")) }
+                    small { "raised " (time(flag.raised_at)) ", " (times(flag.count)) }
                     @if let Some(cleared) = &flag.cleared { br; small { "closed by " bdi { (cleared.by) } ": " (cleared.reason) } }
                 }
         }
@@ -270,8 +282,11 @@ fn orders(orders: &[OperationView], now: Timestamp) -> Markup {
                 }
         }
     };
-    list_panel("Orders", orders.iter().rev().take(ORDERS_SHOWN).map(item).collect())
+    list_panel("Commands", orders.iter().rev().take(ORDERS_SHOWN).map(item).collect())
 }
+
+#[cfg(test)]
+mod model_test;
 
 #[cfg(test)]
 mod tests {

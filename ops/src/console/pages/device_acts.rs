@@ -6,7 +6,7 @@ use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use nodes::config::Right;
-use projector::view::DeviceSummary;
+use projector::view::{DeviceSummary, ServiceReason};
 
 /// The kind in the form, the name, and what the customer notices.
 type Order = (&'static str, &'static str, &'static str);
@@ -39,8 +39,11 @@ const KEEP: Order =
     ("restrict", "Restrict without end", "The restriction lasts until somebody reinstates the device.");
 const REVOKE: Order = ("revoke", "Revoke", "Stops all service until somebody reinstates the device.");
 
-/// The most likely act first. `ends`: the restriction ends by itself.
-pub(super) fn device_acts(forms: &Forms, summary: &DeviceSummary, ends: bool) -> Vec<Act> {
+/// The most likely act first. `ends`: the restriction ends by itself. `is_copied`: several terminals use the identity.
+pub(super) fn device_acts(forms: &Forms, summary: &DeviceSummary, ends: bool, is_copied: bool) -> Vec<Act> {
+    if summary.service.as_ref().is_some_and(|service| service.reason == Some(ServiceReason::Stolen)) {
+        return vec![mark_found(forms, summary.device), label(forms, summary)];
+    }
     let orders: &[Order] = match summary.legitimacy {
         Legitimacy::Restricted if ends => &[REINSTATE, ASK_FOR_CODE, KEEP, REVOKE],
         Legitimacy::Restricted => &[REINSTATE, ASK_FOR_CODE, REVOKE],
@@ -48,7 +51,42 @@ pub(super) fn device_acts(forms: &Forms, summary: &DeviceSummary, ends: bool) ->
         Legitimacy::Provisioned => &[RESTRICT, REVOKE],
         Legitimacy::Legitimate | Legitimacy::Suspect => &[CHALLENGE, ASK_FOR_CODE, REKEY, RESTRICT, REVOKE],
     };
-    orders.iter().map(|one| order(forms, summary.device, *one)).chain([label(forms, summary)]).collect()
+    let orders = orders.iter().map(|one| if is_copied && *one == REINSTATE { REINSTATE_BOTH } else { *one });
+    orders
+        .map(|one| order(forms, summary.device, one))
+        .chain([mark_stolen(forms, summary), label(forms, summary)])
+        .collect()
+}
+
+fn mark_stolen(forms: &Forms, summary: &DeviceSummary) -> Act {
+    let fields = forms.fields("stolen");
+    Act {
+        id: "stolen",
+        action: "stolen",
+        name: "Mark as stolen",
+        right: Right::Assist,
+        is_risky: true,
+        effect: html! { "The device stops and accepts no code. Only an operator can lift the mark, so check the proof of purchase first." },
+        fields: html! {
+            (hidden("device", summary.device))
+            @if summary.license.is_some() && forms.may(Right::License) {
+                label { "Move the license to" input name="to" value=(fields.value("to", "")) placeholder="label or id; empty: later" autocomplete="off"; }
+            }
+            (fields.reason())
+        },
+    }
+}
+
+pub(super) fn mark_found(forms: &Forms, device: DeviceId) -> Act {
+    Act {
+        id: "found",
+        action: "found",
+        name: "Lift the stolen mark",
+        right: Right::Operate,
+        is_risky: true,
+        effect: html! { "The device accepts codes again, and plays if it still has its license." },
+        fields: html! { (hidden("device", device)) (forms.fields("found").reason()) },
+    }
 }
 
 pub(super) fn order(forms: &Forms, device: DeviceId, order @ (kind, name, effect): Order) -> Act {

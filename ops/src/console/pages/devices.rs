@@ -1,7 +1,8 @@
 //! The list of devices, to which the numbers on the first screen are linked.
 
 use super::labels::named;
-use super::parts::{address, sentence, since, source_link, standing, table, words};
+use super::parts::{address, sentence, since, source_link, table, words};
+use super::service::device_status;
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Query, State};
@@ -11,7 +12,7 @@ use events::vocabulary::shared::{FlagKind, Legitimacy};
 use maud::{Markup, html};
 use nodes::api::shapes::{Cursor, DevicePage};
 use projector::names::key;
-use projector::view::DeviceSummary;
+use projector::view::{DeviceSummary, ServiceReason};
 use std::time::{Duration, Instant};
 
 /// Devices on one page of the list.
@@ -90,14 +91,16 @@ fn filter(conditions: &Conditions) -> Markup {
             label { (label)
                 select name=(name) {
                     option value="" { "any" }
-                    @for option in options { option value=(option) selected[value(name) == Some(option)] { (words(option)) } }
+                    @for option in options { option value=(option) selected[value(name) == Some(option)] { @match option { "true" => "yes", "false" => "no", _ => (words(option)) } } }
                 }
             }
         }
     };
     html! {
         form.filter method="get" action="/device" {
-            (choice("legitimacy", "Status", Legitimacy::ALL.iter().map(|state| state.as_str()).collect()))
+            (choice("may_play", "May play", vec!["true", "false"]))
+            (choice("reason", "Why not", ServiceReason::ALL.iter().map(|reason| reason.as_str()).collect()))
+            (choice("legitimacy", "Legitimacy", Legitimacy::ALL.iter().map(|state| state.as_str()).collect()))
             (choice("license", "License", vec!["active", "suspended", "expired"]))
             (choice("flag", "Open flag", FlagKind::ALL.iter().map(|kind| kind.as_str()).collect()))
             label { "Source" input name="source" value=[value("source")] maxlength="100"; }
@@ -114,7 +117,7 @@ fn filter(conditions: &Conditions) -> Markup {
 pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Markup {
     html! {
         td { (named(device.device, device.label.as_deref())) }
-        td { (standing(device.legitimacy)) }
+        td { (device_status(device)) }
         td.minor { @if let Some(source) = &device.source { (source_link(source)) } }
         td { (since(device.last_heard, now)) }
     }

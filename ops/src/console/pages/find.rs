@@ -1,9 +1,10 @@
 //! The search for everything that a customer can read out. A single result is opened at once.
 
+use super::code::{order_page, screen as code};
 use super::forms::Forms;
 use super::labels::named;
-use super::license::LicenseActs;
-use super::parts::{sentence, source_link, standing, table};
+use super::parts::{sentence, source_link, table};
+use super::service::status;
 use super::{Page, page_with_words};
 use crate::console::form::Form;
 use crate::console::{Console, Shared};
@@ -11,7 +12,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
 use control::views::search::{found_by, license_text, only_device, search};
-use events::ids::{DeviceId, FlagId, LotId, RolloutId};
+use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
 use maud::{Markup, html};
 use nodes::api::shapes::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
 
@@ -41,7 +42,8 @@ fn page_of(id: &str) -> Option<String> {
     let flag = || Some(format!("/flag/{}", id.parse::<FlagId>().ok()?));
     let rollout = || Some(format!("/rollouts/{}", id.parse::<RolloutId>().ok()?));
     let lot = || Some(format!("/device?lot={}", id.parse::<LotId>().ok()?));
-    flag().or_else(rollout).or_else(lot)
+    let batch = || Some(format!("/batch/{}", id.parse::<CodeBatchId>().ok()?));
+    flag().or_else(rollout).or_else(lot).or_else(batch)
 }
 
 /// The page of a device; if it was found by the number of a case, the place of this case.
@@ -61,48 +63,14 @@ fn only_order(answer: &SearchAnswer) -> Option<String> {
     order_page(first.license.as_ref()?).filter(|_| is_one && (first.whole || !answer.more))
 }
 
-fn order_page(sold: &FoundLicense) -> Option<String> {
-    Some(format!("/sale/{}", sold.license.or(sold.code).filter(|_| sold.reference.is_some())?))
-}
-
 /// The code that the words are, perhaps with a typing error.
 fn only_code(answer: &SearchAnswer) -> Option<(&SearchResult, &FoundLicense)> {
     let [found] = &(if answer.found.is_empty() { &answer.similar } else { &answer.found })[..] else {
         return None;
     };
-    Some((found, found.license.as_ref()?)).filter(|_| found.by == FoundBy::Code)
-}
-
-/// What became of a code, and what the customer can do.
-fn code(forms: &Forms, found: &SearchResult, sold: &FoundLicense, typing_error: Option<&str>) -> Markup {
-    let owner = found.device.as_ref().zip(sold.license);
-    html! {
-        div.title { h1 { "Activation code" } }
-        section.why.bad[sold.is_void || owner.is_some() || !found.whole] #next {
-            @if let Some(error) = typing_error { p.lead { (sentence(error)) } }
-            p.lead[typing_error.is_none()] {
-                @if found.whole { "This code " } @else { "The right code " }
-                @match (owner, sold.is_void) {
-                    (None, false) => "is valid, and nobody has used it.",
-                    (None, true) => "is void: it was voided, or a new code took its place.",
-                    (Some((device, _)), false) => { "is used: its license is on " (named(device.device, device.label.as_deref())) "." }
-                    (Some((device, _)), true) => { "has ended, because its license on " (named(device.device, device.label.as_deref())) " got a new code." }
-                }
-            }
-            p.quiet {
-                @if let Some(reseller) = &sold.reseller { "Sold by " bdi { (reseller) } ". " }
-                @if let (Some(page), Some(reference)) = (order_page(sold), &sold.reference) { "Order: " a href=(page) { (reference) } }
-            }
-            @match owner {
-                None if sold.is_void => {}
-                None => p { strong { "Next: " } "The customer types it at the terminal. If that fails, find the device by its label." },
-                Some((device, license)) => {
-                    p { strong { "Next: " } "Ask whether that device is the caller's. If not, somebody else has the license: check the proof of purchase before you move it." }
-                    (LicenseActs { forms, device: device.device, license }.transfer().open(forms, true))
-                }
-            }
-        }
-    }
+    Some((found, found.license.as_ref()?)).filter(|(_, sold)| {
+        found.by == FoundBy::Code || found.by == FoundBy::LicenseId && sold.code.is_some()
+    })
 }
 
 fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
@@ -146,7 +114,7 @@ fn row(found: &SearchResult) -> Markup {
             @match &found.device {
                 Some(device) => {
                     td { (named(device.device, device.label.as_deref())) }
-                    td { (standing(device.legitimacy)) }
+                    td { (status(device.legitimacy, device.service.as_ref())) }
                 }
                 None => { td.quiet { "none" } td {} }
             }

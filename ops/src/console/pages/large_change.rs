@@ -45,7 +45,7 @@ pub(in crate::console) fn question(
             section.panel {
                 p { "Nothing was changed yet." }
                 (warning_list(impact))
-                @if impact.irreversible().next().is_none() { p { "It can be undone under " a href="/orders" { "Orders" } "." } }
+                @if impact.irreversible().next().is_none() { p { "It can be undone under " a href="/orders" { "Commands" } "." } }
                 form method="post" action=(path) {
                     (hidden(ASKED, form))
                     (hidden("shown", impact.count))
@@ -95,7 +95,7 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
             @if let Some(rules) = &change.rules { section.panel { h2 { "The rules" } pre { (rules) } } }
             @if !impact.devices.is_empty() {
                 section.panel {
-                    h2 { @if impact.devices.len() < impact.count as usize { "The first devices" } @else { "The devices" } }
+                    h2 { @if impact.devices.len() < impact.total() as usize { "The first devices" } @else { "The devices" } }
                     ul.plainlist { @for device in &impact.devices { li { (labels.link(*device)) } } }
                 }
             }
@@ -133,7 +133,7 @@ pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp)
             tr {
                 td { (since(change.asked.at, now)) }
                 td { strong { (link(change, &change.what)) } }
-                td.number { (thousands(change.impact.count)) }
+                td.number { (thousands(change.impact.total())) }
                 td { (standing(change)) }
                 td.free {
                     (change.asked.by) ": " (change.asked.reason)

@@ -6,6 +6,8 @@ mod bulk;
 pub(super) mod cases;
 pub(super) mod changes;
 mod chart;
+pub(super) mod code;
+mod csv_file;
 pub(super) mod device;
 mod device_acts;
 pub(super) mod devices;
@@ -18,6 +20,7 @@ mod labels;
 mod lanes;
 pub(super) mod large_change;
 mod license;
+mod license_acts;
 pub(super) mod login;
 pub(super) mod logins;
 mod new_rollout;
@@ -30,7 +33,9 @@ pub(super) mod report;
 pub(super) mod rollout;
 pub(super) mod rollouts;
 pub(super) mod sale;
+pub(super) mod sales;
 pub(super) mod scenarios;
+mod service;
 mod source;
 
 use super::guard::IS_REFRESH;
@@ -62,7 +67,7 @@ impl IntoResponse for PageError {
 }
 
 /// Path, name and icon. The number of each is its access key.
-const SCREENS: [(&str, &str, &str); 7] = [
+const SCREENS: [(&str, &str, &str); 8] = [
     ("/", "Now", "now"),
     ("/cases", "Cases", "cases"),
     ("/device", "Devices", "devices"),
@@ -70,6 +75,7 @@ const SCREENS: [(&str, &str, &str); 7] = [
     ("/rollouts", "Rollouts", "rollouts"),
     ("/report", "Report", "report"),
     ("/changes", "Changes", "changes"),
+    ("/sales", "Sales", "sales"),
 ];
 
 /// A whole page of the screen at `path`.
@@ -86,11 +92,12 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
         &navigation(path, words),
         &html! {
             (silent_nodes(console, path))
-            @if let Some(Notice { text, is_error, code, .. }) = said {
+            @if let Some(Notice { text, is_error, warnings, code, .. }) = said {
                 div.said.bad[is_error] #said role=(if is_error { "alert" } else { "status" }) {
                     p { (parts::sentence(&text)) }
                     @if let Some(code) = code { p { code.newcode { (code.0.as_str()) } } }
                 }
+                @for warning in warnings { p.said.warn role="alert" { strong { "Check this: " } (parts::with_times(&warning)) "." } }
             }
             (main)
         },

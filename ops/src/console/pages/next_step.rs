@@ -1,15 +1,15 @@
-//! The next step for a device. The cluster names it as commands, the safest first, and each command becomes its form.
+//! The next step for a device. The cluster lists typed actions, the safest first, and each becomes its form.
 
 use super::act::Act;
 use super::device_acts::{
-    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, let_in, order, retry_update,
+    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, let_in, mark_found, order, retry_update,
 };
 use super::forms::{Forms, hidden};
-use super::license::{LicenseActs, move_here};
+use super::license_acts::{LicenseActs, move_here};
 use super::parts::sentence;
 use events::ids::DeviceId;
 use maud::{Markup, html};
-use projector::view::{Explanation, LicenseView};
+use projector::view::{Explanation, LicenseView, NextAction, NextActionKind as Kind};
 
 pub(super) struct NextStep {
     words: String,
@@ -25,44 +25,38 @@ impl NextStep {
         license: Option<&LicenseView>,
         why: &Explanation,
     ) -> Option<Self> {
-        // A device whose update failed works, so the cluster names no step for it.
-        let retry = || {
-            let rollout = why.update.as_ref().filter(|update| update.failure.is_some())?.rollout;
-            Some(format!(
-                "it runs its earlier firmware; once the cause is gone, `muster update retry {rollout}` offers the update again"
-            ))
-        };
-        let (words, is_copied) = (why.next_step.clone().or_else(retry)?, !why.holders.is_empty());
+        let is_copied = !why.holders.is_empty();
         let of_license = license.map(|license| LicenseActs { forms, device, license: license.license });
-        let act = |command: &str| {
+        let act = |next: &NextAction| {
             let order = |one| order(forms, device, one);
-            Some(match command.strip_prefix("muster ")?.split(' ').collect::<Vec<_>>()[..] {
-                ["source", "unban", source] => let_in(
-                    forms,
-                    device,
-                    ("source", "Let it in again"),
-                    &html! { (hidden("source", source)) (hidden("do", "unban")) },
-                ),
-                ["case", "decide", case, "--reverse"] => let_in(
-                    forms,
-                    device,
-                    ("decide", "Restore service"),
-                    &html! { (hidden("case", case)) (hidden("decision", "reversed")) },
-                ),
-                ["device", "challenge", _, "--prove", "code"] => order(ASK_FOR_CODE),
-                ["device", "reinstate", _] => order(if is_copied { REINSTATE_BOTH } else { REINSTATE }),
-                ["device", "restrict", _] => order(RESTRICT),
-                ["operation", "approve", case] => approve(forms, device, case),
-                ["update", "retry", rollout] => retry_update(forms, device, rollout),
-                ["license", "transfer"] => move_here(forms, device),
-                ["license", "transfer", ..] => of_license.as_ref()?.transfer(),
-                ["license", "reissue", _] => of_license.as_ref()?.new_code(),
-                ["license", "resume", _] => of_license.as_ref()?.resume(),
-                ["license", "renew", _] => of_license.as_ref()?.renew(license?),
-                _ => return None,
+            Some(match next.action {
+                Kind::UnbanSource => {
+                    let how = html! { (hidden("source", next.source.as_ref()?)) (hidden("do", "unban")) };
+                    let_in(forms, device, ("source", "Let it in again"), &how)
+                }
+                Kind::ReverseCase => {
+                    let how = html! { (hidden("case", next.case?)) (hidden("decision", "reversed")) };
+                    let_in(forms, device, ("decide", "Restore service"), &how)
+                }
+                Kind::AskForCode => order(ASK_FOR_CODE),
+                Kind::Reinstate => order(if is_copied { REINSTATE_BOTH } else { REINSTATE }),
+                Kind::Restrict => order(RESTRICT),
+                Kind::LiftStolenMark => mark_found(forms, device),
+                Kind::ApproveStep => approve(forms, device, &next.case?.to_string()),
+                Kind::RetryUpdate => retry_update(forms, device, &why.update.as_ref()?.rollout.to_string()),
+                Kind::MoveLicenseHere => move_here(forms, device),
+                Kind::TransferLicense => of_license.as_ref()?.transfer(),
+                Kind::ReissueCode => of_license.as_ref()?.new_code(),
+                Kind::ResumeLicense => of_license.as_ref()?.resume(license?),
+                Kind::RenewLicense => of_license.as_ref()?.renew(license?),
+                Kind::ApplyCode => of_license.as_ref()?.apply_code(why.unused_code.as_ref()?),
+                Kind::Other => return None,
             })
         };
-        let acts = words.split('`').skip(1).step_by(2).filter_map(act).collect();
+        let acts: Vec<_> = why.actions.iter().filter_map(act).collect();
+        // A device whose update failed works, so the cluster has no text for that action.
+        let retry = "it runs its earlier firmware; once the cause is gone, offer the update again";
+        let words = why.next_step.clone().or_else(|| (!acts.is_empty()).then(|| retry.to_owned()))?;
         Some(NextStep { words, is_copied, acts })
     }
 

@@ -5,7 +5,8 @@ use super::chart::{chart, share};
 use super::forms::Forms;
 use super::icons::icon;
 use super::large_change::{self, Reader};
-use super::parts::{sentence, standing, table, time, words};
+use super::parts::{address, sentence, standing, table, time, words};
+use super::service::badge;
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::State;
@@ -17,9 +18,9 @@ use maud::{Markup, html};
 use nodes::api::shapes::Role;
 use nodes::config::Right;
 use nodes::troubles::Severity;
-use projector::view::{BreakerView, LargeChangeView};
+use projector::view::{BreakerView, LargeChangeView, PLAYS, ServiceReason};
 
-/// *Orders* has the others.
+/// *Commands* has the others.
 const CHANGES_SHOWN: usize = 5;
 /// For this time a loss of service is the headline.
 const NEWS_MILLIS: u64 = 3_600_000;
@@ -48,6 +49,7 @@ fn screen(
             (attacks::list(attacks, now.log_time))
             div.tiles {
                 (devices(now))
+                (service(now))
                 (heartbeats(now))
                 (silent(now))
                 (flags(now))
@@ -131,6 +133,29 @@ fn devices(now: &Overview) -> Markup {
                     tr {
                         th scope="row" { (standing(state)) }
                         td.number { a href={ "/device?legitimacy=" (state) } { (thousands(count)) } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Nothing from nodes that do not count it.
+fn service(now: &Overview) -> Markup {
+    let counts = &now.charts.service;
+    let dark = || counts.iter().filter(|(reason, _)| *reason != PLAYS);
+    html! {
+        @if !counts.is_empty() {
+            section.tile #service {
+                h2 { "May play" }
+                p.big { a href="/device?may_play=true" { (thousands(counts.get(PLAYS).copied().unwrap_or(0))) } }
+                @if dark().next().is_none() { p.quiet { "All devices may play." } } @else { p.quiet { "and why the others may not" } }
+                table {
+                    @for (reason, &count) in dark() {
+                        tr {
+                            th scope="row" { (badge(Some(reason.parse().unwrap_or(ServiceReason::Other)), &words(reason))) }
+                            td.number { a href=(address("/device", [("reason", reason.as_str())])) { (thousands(count)) } }
+                        }
                     }
                 }
             }

@@ -38,21 +38,21 @@ pub(in crate::console) async fn show(
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
     let now = control::times::now();
     let changes = large_change::list(&changes, &Reader::of(&console), now);
-    Ok(page(&console, "/cases", "Orders", &screen(&changes, &orders, &labels, now)))
+    Ok(page(&console, "/cases", "Commands", &screen(&changes, &orders, &labels, now)))
 }
 
 fn screen(changes: &Markup, orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
     let more = orders.next.as_ref().map(|Cursor(after)| address("/orders", [("after", after.as_str())]));
     html! {
         div.live data-live="" {
-            div.title { h1 { "Orders" } (tabs("/orders", None)) }
+            div.title { h1 { "Commands" } (tabs("/orders", None)) }
             (changes)
             @if orders.operations.is_empty() {
-                div.nothing { h2 { "No orders for single devices" } p.quiet { "Here you see what automation and people ordered, and whether the devices obeyed." } }
+                div.nothing { h2 { "No commands for single devices" } p.quiet { "Here you see the commands of automation and people, and whether the devices obeyed." } }
             } @else {
-                section.panel { (table(&["Ordered", "Order", "Device", "Result", "Reason"], orders.operations.iter().map(|order| row(order, labels, now)))) }
+                section.panel { (table(&["Sent", "Command", "Device", "Result", "Reason"], orders.operations.iter().map(|order| row(order, labels, now)))) }
             }
-            @if let Some(more) = more { p.more { a.button.plain href=(more) { "Older orders" } } }
+            @if let Some(more) = more { p.more { a.button.plain href=(more) { "Older commands" } } }
         }
     }
 }

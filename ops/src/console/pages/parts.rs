@@ -124,7 +124,7 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// The buttons that do the same as a command, and the screen that shows the same, with its place if that is on another page.
-const BUTTONS: [(&str, &str, &str); 18] = [
+const BUTTONS: [(&str, &str, &str); 20] = [
     ("muster case decide", "Restore service", ""),
     ("muster source unban", "Let it in again", ""),
     ("muster device challenge", "Ask for the activation code", ""),
@@ -136,6 +136,8 @@ const BUTTONS: [(&str, &str, &str); 18] = [
     ("muster license reissue", "Send a new code", ""),
     ("muster update retry", "Retry the update", ""),
     ("muster license renew", "Renew", ""),
+    ("muster license top-up", "Apply the code", ""),
+    ("muster device mark-found", "Lift the stolen mark", ""),
     ("muster license resume", "Resume", ""),
     ("muster license show", "History", ""),
     ("muster operation reset-breaker", "Let automation go on", "/#automation"),
@@ -171,11 +173,32 @@ pub(super) fn prose(text: &str) -> Markup {
     }
 }
 
-/// What happened to a device, without ids and log indices, which stand beside it.
+/// Beginnings of history lines that use terms of the protocol, and what a page says in their place.
+const PLAIN_EVENTS: [(&str, &str); 8] = [
+    ("burned at ", "made in the factory"),
+    ("activated: epoch ", "activated with a code"),
+    ("re-keyed: epoch ", "got new keys"),
+    ("resumed from epoch ", "started a new session"),
+    ("spoke under epoch ", "used its new session"),
+    ("fork: epoch ", "an old session was used again"),
+    ("epoch ", "a terminal proved its identity"),
+    (
+        "the other terminal with its identity, of epoch ",
+        "the status of the other terminal with its identity changed",
+    ),
+];
+
+/// What happened to a device, without ids, log indices and epochs. The whole line is its tooltip.
 pub(super) fn event_text(what: &str) -> Markup {
+    if let Some((_, plain)) = PLAIN_EVENTS.iter().find(|(start, _)| what.starts_with(start)) {
+        return html! { span title=(what) { (plain) } };
+    }
     let ends = [", evidence at log index", " (fla_", ", because of flag fla_"];
-    let end = ends.iter().filter_map(|words| what.find(words)).min().unwrap_or(what.len());
-    with_times(&what[..end])
+    let text = &what[..ends.iter().filter_map(|words| what.find(words)).min().unwrap_or(what.len())];
+    match text.split_once(" ordered by ").filter(|(kind, _)| !kind.contains(' ')) {
+        Some((kind, by)) => with_times(&format!("{kind} requested by {by}")),
+        None => with_times(text),
+    }
 }
 
 /// Who or what caused an order.
@@ -195,7 +218,7 @@ pub(super) fn refusal(reason: &str) -> &str {
         "NOT_AUTHENTIC" => "Not signed by this device",
         "REPLAYED" => "Sent a second time",
         "TICKET_REFUSED" => "The login was too old",
-        "CODE_REFUSED" => "Wrong activation code",
+        "CODE_REFUSED" => "Activation code not accepted",
         "RATE_EXCEEDED" => "Too many messages",
         "DOWNGRADE" => "Outdated encryption",
         "REPLY_SUBJECT" => "Asked for an answer to another device",
@@ -229,6 +252,12 @@ fn split_time(word: &str) -> Option<(&str, &str)> {
 pub(super) fn sentence(text: &str) -> Markup {
     let end = if text.ends_with(['.', '!', '?']) { "" } else { "." };
     html! { (prose(&capitalized(text))) (end) }
+}
+
+/// The day of a time, with the exact time as a tooltip; `never` for zero.
+pub(super) fn day(stamp: Timestamp) -> Markup {
+    let exact = to_the_second(stamp);
+    html! { @if stamp == Timestamp::ZERO { "never" } @else { time datetime=(stamp) title={ (exact) " UTC" } { (exact.get(..10).unwrap_or(&exact)) } } }
 }
 
 /// A table of a list. A header may end with the classes of its column: `Flags.number.minor`.
@@ -308,6 +337,6 @@ mod tests {
         assert_eq!(held, "then <strong>Release</strong> or <strong>Drop</strong> it");
         let ordered =
             event_text("restrict ordered by policy, because of flag fla_ds5aj2bqw4sz2").into_string();
-        assert_eq!(ordered, "restrict ordered by policy");
+        assert_eq!(ordered, "restrict requested by policy");
     }
 }

@@ -170,8 +170,8 @@ fn over(ended: &[&RolloutView], now: Timestamp) -> Markup {
 fn unsettled(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
     html! {
         section.panel {
-            h2 { "Orders that devices have not confirmed yet" }
-            (table(&["Operation", "Device", "Ordered", "Reason"], orders.operations.iter().map(|order| html! {
+            h2 { "Commands that devices have not confirmed yet" }
+            (table(&["Operation", "Device", "Sent", "Reason"], orders.operations.iter().map(|order| html! {
                 tr {
                     td { strong { (words(order.directive.kind.as_str())) } }
                     td { (labels.link(order.device)) }
@@ -179,7 +179,7 @@ fn unsettled(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup 
                     td.free { (cause(&order.cause)) }
                 }
             })))
-            @if orders.next.is_some() { p.quiet { a href="/orders" { "All orders" } } }
+            @if orders.next.is_some() { p.quiet { a href="/orders" { "All commands" } } }
         }
     }
 }

@@ -1,97 +1,243 @@
-//! What one order bought: its codes and their licenses. A lost code is replaced here, and a refunded order is voided.
+//! The codes of an order or a batch, with actions on a selection of them.
 
 use super::act::Act;
+use super::csv_file::download;
 use super::forms::{Forms, hidden};
-use super::labels::Labels;
-use super::license::license_state;
-use super::parts::time;
-use super::{Page, page};
-use crate::console::Shared;
-use anyhow::Context as _;
-use axum::extract::{Path, State};
-use control::output::counted;
-use control::views::search::search;
-use events::ids::LicenseId;
+use super::labels::named;
+use super::license::{license_state, reseller_link};
+use super::license_acts::{plan_list, sold_plans};
+use super::parts::{address, day, table};
+use super::service::status;
+use super::{Page, PageError, page};
+use crate::console::{Console, Shared};
+use anyhow::{Context as _, Result};
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use control::api::Api;
+use control::output::{Column, counted, thousands};
+use control::views::sales::{Sale, code_status, entitlements_text, kind_text, term_text};
+use control::views::search::{search, service_text};
+use events::ids::{CodeBatchId, LicenseId};
+use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes::api::shapes::{CodeFate, SalePage, SoldCode};
+use nodes::api::shapes::{BatchPage, CodeFate, Cursor, SalePage, SoldCode};
 use nodes::config::Right;
 use projector::view::LicenseState;
+use serde::Deserialize;
 
-/// The address names one of the order's codes by its id, since a reference may be a customer's name.
-pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
-    let id: LicenseId = id.parse().map_err(anyhow::Error::from)?;
-    let found = search(&console.api, &id.to_string()).await?.found;
+/// Codes on one page.
+pub(in crate::console) const SHOWN: usize = 200;
+
+/// The action in the API, its name, and the right that it needs.
+const ACTIONS: [(&str, &str, Right); 7] = [
+    ("renew", "Renew until the date", Right::License),
+    ("cancel", "Cancel on the date", Right::License),
+    ("pause", "Pause until the date", Right::License),
+    ("change_plan", "Change to the plan", Right::License),
+    ("suspend", "Suspend", Right::License),
+    ("resume", "Resume", Right::License),
+    ("void", "Void unused codes", Right::Void),
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(in crate::console) struct PageStart {
+    after: Option<String>,
+}
+
+impl PageStart {
+    fn query(self) -> Vec<(&'static str, String)> {
+        self.after.map(|after| ("after", after)).into_iter().chain([("limit", SHOWN.to_string())]).collect()
+    }
+}
+
+/// An address names an order by one of its codes, since a reference may be a customer's name.
+pub(in crate::console) async fn reference_of(api: &Api, code: &str) -> Result<(LicenseId, String)> {
+    let id: LicenseId = code.parse()?;
+    let found = search(api, &id.to_string()).await?.found;
     let reference = found.into_iter().find_map(|found| found.license?.reference);
-    let reference = reference.with_context(|| format!("{id} belongs to no order"))?;
-    let sale: SalePage = console.api.get_where("/v1/sales", &[("reference", reference.clone())]).await?;
-    let devices = sale.codes.iter().filter_map(|code| Some(code.redeemed.as_ref()?.device));
-    let labels = Labels::of(&console.api, devices.collect()).await;
-    let forms = Forms::of(&console);
+    Ok((id, reference.with_context(|| format!("{id} belongs to no order"))?))
+}
+
+pub(in crate::console) async fn order(
+    State(console): Shared,
+    Path(id): Path<String>,
+    Query(start): Query<PageStart>,
+) -> Page {
+    let (id, reference) = reference_of(&console.api, &id).await?;
+    let is_first = start.after.is_none();
+    let query = [start.query(), vec![("reference", reference.clone())]].concat();
+    let SalePage { codes, next, .. } = console.api.get_where("/v1/sales", &query).await?;
+    let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none());
     let main = html! {
         div.live data-live="" {
-            div.title { h1 { "Order " bdi { (reference) } } span.quiet { (counted(sale.codes.len(), "code")) @if sale.next.is_some() { ", and more" } } }
-            section.panel { ul.sold { @for code in &sale.codes { (sold(&forms, id, code, &labels)) } } }
-            @if let Some(act) = void(&forms, id, &reference, &sale).filter(|act| forms.may(act.right)) {
+            div.title {
+                h1 { "Order " bdi { (reference) } }
+                span.quiet { (counted(codes.len(), "code")) @if !is_whole { " on this page" } }
+                a.aside href={ "/sale/" (id) "/codes.csv" } download { "Codes as CSV" }
+            }
+            (list(&console, &forms, ("sale", &id.to_string()), &codes, (next, is_whole)).await)
+            @if let Some(act) = void(&forms, id, &reference, &codes, is_whole).filter(|act| forms.may(act.right)) {
                 section.panel { h2 { "Refunded?" } (act.open(&forms, false)) }
             }
         }
     };
-    Ok(page(&console, "/device", "Order", &main))
+    Ok(page(&console, "/sales", "Order", &main))
 }
 
-fn sold(forms: &Forms, sale: LicenseId, code: &SoldCode, labels: &Labels) -> Markup {
-    html! {
-        li {
-            p.facts {
-                strong { bdi { (code.plan.name) } }
-                @match (&code.redeemed, code.fate) {
-                    (Some(license), _) => {
-                        (license_state(license))
-                        span { "on " (labels.link(license.device)) }
-                        span { "used " (time(license.created_at)) }
-                        span { "ends " (time(license.expires)) }
+pub(in crate::console) async fn batch(
+    State(console): Shared,
+    Path(id): Path<String>,
+    Query(start): Query<PageStart>,
+) -> Page {
+    let id: CodeBatchId = id.parse().map_err(anyhow::Error::from)?;
+    let is_first = start.after.is_none();
+    let BatchPage { batch, codes, next } =
+        console.api.get_where(&format!("/v1/code-batches/{id}"), &start.query()).await?;
+    let (forms, is_whole) = (Forms::of(&console), is_first && next.is_none());
+    let main = html! {
+        div.live data-live="" {
+            div.title { h1 { "Batch" } code.whole { (id) } a.aside href={ "/batch/" (id) "/codes.csv" } download { "Codes as CSV" } }
+            section.panel #batch {
+                dl {
+                    dt { "Codes" } dd {
+                        (thousands(batch.issued)) " issued: " strong { (thousands(batch.used)) " used" } ", "
+                        (thousands(batch.void)) " void, " (thousands(batch.unused())) " unused"
                     }
-                    (None, CodeFate::Void) => span.state.restricted { "void" },
-                    (None, CodeFate::Unused | CodeFate::Used) => span.state { "not used yet" },
+                    dt { "Kind" } dd { (kind_text(batch.kind)) }
+                    dt { "Plan" } dd { bdi { (batch.plan.name) } ", " (term_text(&batch.plan)) }
+                    dt { "Entitlements" } dd { bdi { (entitlements_text(&batch.plan.entitlements)) } }
+                    dt { "Sold by" } dd { (reseller_link(&batch.reseller)) }
                 }
-                span { "sold by " bdi { (code.reseller) } }
             }
-            @if code.fate == CodeFate::Unused && forms.may(Right::License) { (replace(forms, sale, code.license)) }
+            (list(&console, &forms, ("batch", &id.to_string()), &codes, (next, is_whole)).await)
         }
+    };
+    Ok(page(&console, "/sales", "Batch", &main))
+}
+
+/// `kind` is the first part of the page's path, and the field by which the form names it.
+async fn list(
+    console: &Console,
+    forms: &Forms<'_>,
+    (kind, id): (&str, &str),
+    codes: &[SoldCode],
+    (next, is_whole): (Option<Cursor>, bool),
+) -> Markup {
+    let (may_change, fields) = (forms.may(Right::License), forms.fields("selection"));
+    let plans = if may_change { sold_plans(&console.api).await } else { Vec::new() };
+    let rows = codes.iter().map(|code| {
+        let id = code.license.to_string();
+        html! {
+            tr {
+                td { @if may_change { input type="checkbox" name="license" value=(id) checked[fields.has("license", &id)] aria-label={ "Select " (id) }; } }
+                (cells(code))
+            }
+        }
+    });
+    let every =
+        if is_whole { format!("All {}", codes.len()) } else { "All, also those on other pages".to_owned() };
+    html! {
+        form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
+            (table(&["Select", "Device or code", "Status", "Service", "Plan.minor", "Ends"], rows))
+            @if may_change {
+                div.bar {
+                    (hidden(kind, id))
+                    label.check { input type="checkbox" name="every" value="yes" checked[fields.has("every", "yes")]; (every) }
+                    label { "Action"
+                        select name="action" required {
+                            option value="" { "choose" }
+                            @for (action, name, right) in ACTIONS { @if forms.may(right) { option value=(action) selected[fields.has("action", action)] { (name) } } }
+                        }
+                    }
+                    label { "Date" input type="date" name="until" value=(fields.value("until", "")); }
+                    label { "Plan" input name="plan" list="plans" value=(fields.value("plan", "")) maxlength="64" autocomplete="off"; }
+                    (plan_list(&plans))
+                    (fields.reason())
+                    button { "Apply" }
+                }
+            }
+        }
+        @if let Some(Cursor(after)) = next { p.more { a.button.plain href=(address(&format!("/{kind}/{id}"), [("after", after.as_str())])) { "More codes" } } }
     }
 }
 
-fn replace(forms: &Forms, sale: LicenseId, code: LicenseId) -> Markup {
-    let id = code.to_string();
-    let fields = forms.fields(&id);
+fn cells(code: &SoldCode) -> Markup {
     html! {
-        details.act open[fields.is_refused()] {
-            summary { "Send a new code" }
-            form method="post" action="/act/code-replace" aria-label="Send a new code" {
-                p.effect { "This code ends, and the next page shows the new one, once. Check the proof of purchase first." }
-                (hidden("sale", sale)) (hidden("license", code))
-                (fields.reason_called("Proof of purchase that you checked"))
-                button { "Send a new code" }
+        td {
+            @match &code.device {
+                Some(device) => (named(device.device, device.label.as_deref())),
+                None => a href={ "/code/" (code.license) } { "code " span.id { (code.license.to_string().get(..12).unwrap_or_default()) "…" } },
             }
         }
+        td {
+            @match &code.redeemed {
+                Some(license) => (license_state(license)),
+                None => span.state.restricted[code.fate == CodeFate::Void] { (code_status(code)) },
+            }
+        }
+        td { @if let Some(device) = &code.device { (status(device.legitimacy, device.service.as_ref())) } }
+        td.minor { bdi { (code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name) } }
+        td { @if let Some(license) = &code.redeemed { (day(license.expires)) } }
     }
 }
 
 /// None if nothing is left of the order.
-fn void(forms: &Forms, id: LicenseId, reference: &str, sale: &SalePage) -> Option<Act> {
-    let unused = sale.codes.iter().filter(|code| code.fate == CodeFate::Unused).count();
-    let redeemed = sale.codes.iter().filter_map(|code| code.redeemed.as_ref());
+fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_whole: bool) -> Option<Act> {
+    let unused = codes.iter().filter(|code| code.fate == CodeFate::Unused).count();
+    let top_ups = codes.iter().filter(|code| code.extended.is_some()).count();
+    let redeemed = codes.iter().filter_map(|code| code.redeemed.as_ref());
     let running = redeemed.filter(|license| license.state != LicenseState::Expired).count();
-    (unused + running > 0 || sale.next.is_some()).then(|| Act {
+    (unused + running + top_ups > 0 || !is_whole).then(|| Act {
         id: "sale-void",
         action: "sale-void",
         name: "Void the order",
         right: Right::License,
         is_risky: true,
         effect: html! {
-            "This voids " strong { (counted(unused, "unused code")) } " for ever, and ends " strong { (counted(running, "license")) } " now."
-            @if sale.next.is_some() { strong { " It does the same to all codes of the order that this page does not show." } }
+            "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now."
+            @if top_ups > 0 { " It takes back the time of " strong { (counted(top_ups, "top-up")) } "." }
+            @if !is_whole { strong { " It does the same to all codes of the order that this page does not show." } }
         },
         fields: html! { (hidden("sale", id)) (hidden("reference", reference)) (forms.fields("sale-void").reason()) },
     })
+}
+
+const COLUMNS: &[Column<SoldCode>] = &[
+    ("license", |code| code.license.to_string()),
+    ("status", |code| code_status(code).to_owned()),
+    ("plan", |code| code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name.clone()),
+    ("device", |code| code.device.as_ref().map(|device| device.device.to_string()).unwrap_or_default()),
+    ("label", |code| code.device.as_ref().and_then(|device| device.label.clone()).unwrap_or_default()),
+    ("service", |code| {
+        code.device.as_ref().map(|device| service_text(device.service.as_ref())).unwrap_or_default()
+    }),
+    ("activated", |code| {
+        code.redeemed.as_ref().map(|license| license.created_at.to_string()).unwrap_or_default()
+    }),
+    ("ends", |code| match code.redeemed.as_ref().map(|license| license.expires) {
+        None => String::new(),
+        Some(Timestamp::ZERO) => "never".to_owned(),
+        Some(end) => end.to_string(),
+    }),
+    ("extended", |code| code.extended.map(|license| license.to_string()).unwrap_or_default()),
+    ("reference", |code| code.reference.clone().unwrap_or_default()),
+    ("reseller", |code| code.reseller.clone()),
+    ("batch", |code| code.batch.to_string()),
+];
+
+pub(in crate::console) async fn export_order(
+    State(console): Shared,
+    Path(id): Path<String>,
+) -> Result<Response, PageError> {
+    let (_, reference) = reference_of(&console.api, &id).await?;
+    download("order", &Sale::Order(reference).codes(&console.api).await?, COLUMNS)
+}
+
+pub(in crate::console) async fn export_batch(
+    State(console): Shared,
+    Path(id): Path<String>,
+) -> Result<Response, PageError> {
+    let id: CodeBatchId = id.parse().map_err(anyhow::Error::from)?;
+    download(&id.to_string(), &Sale::Batch(id).codes(&console.api).await?, COLUMNS)
 }

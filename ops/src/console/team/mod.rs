@@ -9,6 +9,7 @@
 
 mod claims;
 mod config;
+mod health;
 mod login;
 mod oidc;
 mod sessions;
@@ -54,6 +55,7 @@ pub struct Team {
     provider: Option<(Provider, Api)>,
     /// It has no credentials, so that a bad token cannot fall back on the console's certificate.
     for_tokens: Option<Api>,
+    health: Arc<health::Health>,
     sessions: Sessions,
     session_cookie: String,
     login_cookie: String,
@@ -80,6 +82,7 @@ impl Team {
             tls: TlsFiles { certificate, key, client_authority: None },
             provider,
             for_tokens,
+            health: Arc::new(health::Health::new(Api::without_credentials(context)?)),
             sessions: Sessions::new(Duration::from_secs(idle_seconds), Duration::from_secs(session_seconds)),
             session_cookie: format!("__Host-muster-{port}"),
             login_cookie: format!("__Host-muster-login-{port}"),
@@ -94,6 +97,8 @@ impl Team {
         let team = Arc::new(self);
         let routes = login::routes().merge(super::files()).fallback(page);
         let app = routes.layer(from_fn_with_state(team.clone(), admit)).with_state(team.clone());
+        // A load balancer checks an address, so these routes answer under any host name.
+        let app = health::routes(team.health.clone()).merge(app);
         let mut served = serve_https(listener, team.tls.clone(), CONNECTIONS_MAX, app).map_err(usage)?;
         Ok(async move {
             loop {

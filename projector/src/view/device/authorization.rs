@@ -1,11 +1,11 @@
 //! What an authorizer must know about a device, and what authorizers reported about it.
 
 use super::DeviceView;
-use super::service::ServiceReason;
 use crate::apply::projector::Projector;
 use crate::state::usage::AuthorizerKeyNumbers;
 use crate::view::explanation::UsageView;
 use events::ids::LicenseId;
+use events::service::ServiceReason;
 use events::vocabulary::authorizer::UsageKind;
 use events::vocabulary::license::Plan;
 
@@ -25,7 +25,7 @@ impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn authorization(&self) -> Authorization<'a> {
         let license = self.state.license_at(self.slot);
-        let plan = license.and_then(|license| self.state.batch_of(license)).map(|batch| &batch.plan);
+        let plan = license.and_then(|license| self.state.plan_of(license));
         let floor = license.map(|license| license.floor).unwrap_or_default();
         Authorization {
             refusal: self.service().reason,

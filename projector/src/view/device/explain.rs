@@ -1,7 +1,7 @@
 //! Explains in one sentence a device's state and its reason, and what a person can do next.
 //!
-//! A next step names its commands between backticks, the safest first, and holds no text of people. The console makes a
-//! button of each command.
+//! A next step has typed actions, the safest first, and a text without words of people. The text names the same commands
+//! between backticks, because released consoles make their buttons from those.
 
 use super::DeviceView;
 use super::order_in_force::OrderInForce;
@@ -10,10 +10,15 @@ use crate::state::bans::Ban;
 use crate::state::holder::ChallengeResult;
 use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
-use crate::view::explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate};
+use crate::view::explanation::{
+    Explanation, HolderView, NextAction, NextActionKind, RefusedView, UnfinishedUpdate, UnusedCode,
+};
 use crate::view::shapes::RolloutDeviceState;
 use crate::vocabulary::subject::FlagSubject;
-use crate::vocabulary::{LicenseMove, LicenseState};
+use NextActionKind::{
+    ApplyCode, ApproveStep, AskForCode, MoveLicenseHere, Reinstate, ReissueCode, Restrict, RetryUpdate,
+    ReverseCase, TransferLicense, UnbanSource,
+};
 use events::case_number::CaseNumber;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
@@ -21,7 +26,18 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Factor, FlagKind, Legitimacy};
 
-type Sentences = (String, Option<String>);
+pub(super) type Sentences = (String, Option<NextStep>);
+
+pub(super) struct NextStep {
+    text: String,
+    actions: Vec<NextAction>,
+}
+
+impl NextStep {
+    pub(super) fn new(text: impl Into<String>, actions: &[NextActionKind]) -> Self {
+        NextStep { text: text.into(), actions: actions.iter().copied().map(Into::into).collect() }
+    }
+}
 
 impl DeviceView<'_> {
     #[must_use]
@@ -52,9 +68,20 @@ impl DeviceView<'_> {
             Some((missing, wait)) => {
                 let next_step =
                     next_step.filter(|_| self.legitimacy() != Legitimacy::Legitimate || self.ban().is_some());
-                (format!("{sentence}; {missing}"), next_step.or(Some(wait)))
+                (format!("{sentence}; {missing}"), next_step.or(Some(NextStep::new(wait, &[]))))
             }
             None => (sentence, next_step),
+        };
+        let unused_code = self.unused_code();
+        let (sentence, next_step) = match &unused_code {
+            Some(unused) => self.with_unused_code((sentence, next_step), unused),
+            None => (sentence, next_step),
+        };
+        // A device whose update failed works, so there is no text for this action.
+        let retry = update.as_ref().and_then(|update| update.failure.as_ref()).map(|_| RetryUpdate.into());
+        let (next_step, actions) = match next_step {
+            Some(NextStep { text, actions }) => (Some(text), actions),
+            None => (None, Vec::from_iter(retry)),
         };
         let mut refusals: Vec<_> = self
             .record
@@ -77,7 +104,26 @@ impl DeviceView<'_> {
             holders,
             update,
             usage: self.usage(),
+            actions,
+            unused_code,
         }
+    }
+
+    fn with_unused_code(&self, (sentence, next_step): Sentences, unused: &UnusedCode) -> Sentences {
+        let sentence =
+            format!("{sentence}; it refused a valid code at {}, because it already has a license", unused.at);
+        let can_be_extended =
+            self.state.license_at(self.slot).is_some_and(|license| license.expires != Timestamp::ZERO);
+        let mut next_step = next_step;
+        if let Some(license) = self.license().filter(|_| can_be_extended) {
+            let apply = format!(
+                "the code is still unused. Unless it is meant for another terminal, `muster license top-up {license} --code-id {}` \
+                 adds its time to this license",
+                unused.code
+            );
+            next_step.get_or_insert_with(|| NextStep::new(apply, &[])).actions.push(ApplyCode.into());
+        }
+        (sentence, next_step)
     }
 
     fn unfinished_update(&self) -> Option<UnfinishedUpdate> {
@@ -106,92 +152,42 @@ impl DeviceView<'_> {
     }
 
     fn standing(&self) -> Sentences {
-        if let Some(lost) = self.lost_activation().filter(|_| self.legitimacy() == Legitimacy::Provisioned) {
-            return lost;
+        if let Some((sentence, next)) =
+            self.lost_activation().filter(|_| self.legitimacy() == Legitimacy::Provisioned)
+        {
+            return (sentence, next.map(|text| NextStep::new(text, &[MoveLicenseHere])));
         }
         match self.legitimacy() {
+            _ if let Some(theft) = self.state.theft(self.slot) => self.stolen(theft),
             Legitimacy::Restricted | Legitimacy::Revoked => self.bound(),
             Legitimacy::Suspect => self.suspect(),
             Legitimacy::Retired => ("retired: it gets no service any more".to_owned(), None),
             Legitimacy::Provisioned if self.epoch() == 0 && self.last_heard() == Timestamp::ZERO => (
-                "provisioned: it was burned and imported, and was never heard".to_owned(),
-                Some("connect it and activate it with a code; if it is connected, look at its own log".to_owned()),
+                "provisioned: it was never activated, and was never heard".to_owned(),
+                Some(NextStep::new(
+                    "connect it and activate it with a code, or move a license to it: `muster license transfer`",
+                    &[MoveLicenseHere],
+                )),
             ),
             Legitimacy::Provisioned => (
                 "provisioned: it is genuine and has no license".to_owned(),
-                Some("activate it with a code, or move a license to it: `muster license transfer`".to_owned()),
-            ),
-            Legitimacy::Legitimate if self.condition() & condition::RESTRICTED != 0 => (
-                "legitimate, and holds itself back: its boot check does not find the hardware that was burned".to_owned(),
-                Some(format!(
-                    "`muster-agent boot-check` on the terminal names what differs; if it was repaired, burn it anew and move its \
-                     license to the new identity: `muster license transfer {} --to …`",
-                    self.license().map(|license| license.to_string()).unwrap_or_default()
+                Some(NextStep::new(
+                    "activate it with a code, or move a license to it: `muster license transfer`",
+                    &[MoveLicenseHere],
                 )),
             ),
+            Legitimacy::Legitimate if self.condition() & condition::RESTRICTED != 0 => {
+                let next = format!(
+                    "`muster-agent boot-check` on the terminal names what differs; if it was repaired, provision it again and move its \
+                     license to the new identity: `muster license transfer {} --to …`",
+                    self.license().map(|license| license.to_string()).unwrap_or_default()
+                );
+                (
+                    "legitimate, and holds itself back: its boot check does not find the hardware that it was made with".to_owned(),
+                    Some(NextStep::new(next, &[TransferLicense])),
+                )
+            }
             Legitimacy::Legitimate => self.legitimate(),
-        }
-    }
-
-    fn legitimate(&self) -> Sentences {
-        let license = self.record.license.and_then(|at| self.state.licenses.get(at));
-        let id = self.license().map(|license| license.to_string()).unwrap_or_default();
-        match license.map(|license| (license.state, license.expires)) {
-            Some((LicenseState::Suspended, _)) => match self.taken() {
-                Some(taken) => (
-                    format!("legitimate, but its license is suspended {}", self.why_and_until(&taken)),
-                    Some(format!("`muster license resume {id}` gives it back")),
-                ),
-                None => (
-                    format!("legitimate, but its license is suspended{}", self.by_whom_suspended()),
-                    Some(format!("`muster license resume {id}` ends it")),
-                ),
-            },
-            Some((LicenseState::Expired, at)) => {
-                match self.record.license.and_then(|at| self.state.cancellation(at)) {
-                    Some(done) => (
-                        format!(
-                            "legitimate, but its license ended {at}: {} cancelled it, {}",
-                            done.by, done.reason
-                        ),
-                        Some(format!("only if the customer pays again: `muster license renew {id}`")),
-                    ),
-                    None => (
-                        format!("legitimate, but its license ended {at}"),
-                        Some(format!("renew it: `muster license renew {id}`")),
-                    ),
-                }
-            }
-            Some((LicenseState::Active, _)) | None if self.is_silent() && self.ban().is_none() => (
-                format!("legitimate, and silent: nothing was heard since {}", self.last_heard()),
-                Some(
-                    "look at its power and its network; refusals, if there are any, say what was not taken"
-                        .to_owned(),
-                ),
-            ),
-            Some((LicenseState::Active, Timestamp::ZERO)) | None => {
-                (format!("legitimate, and {}", self.heard()), None)
-            }
-            Some((LicenseState::Active, until)) => {
-                (format!("legitimate, licensed until {until}, and {}", self.heard()), None)
-            }
-        }
-    }
-
-    /// A person suspended the license: when, who and why.
-    fn by_whom_suspended(&self) -> String {
-        let moves = self.license().and_then(|license| self.state.index.moves_of.get(&license));
-        let last = moves.into_iter().flatten().rev().filter_map(|&at| self.state.moves.get(at));
-        let mut last = last.filter(|change| change.what == LicenseMove::Suspended);
-        last.next().map_or_else(String::new, |change| {
-            format!(" since {}: {} ordered it, {}", change.stamp, change.by, change.reason)
-        })
-    }
-
-    fn heard(&self) -> String {
-        match self.last_heard() {
-            Timestamp::ZERO => "sent no heartbeat yet".to_owned(),
-            at => format!("was heard {at}"),
         }
     }
 
@@ -223,7 +219,10 @@ impl DeviceView<'_> {
         if let Some(next) = self.by_answer() {
             return (format!("suspect: {why}"), Some(next));
         }
-        (format!("suspect: {why}{ends}"), None)
+        match self.without_service() {
+            Some((problem, next)) => (format!("suspect: {why}{ends}; {problem}"), next),
+            None => (format!("suspect: {why}{ends}"), None),
+        }
     }
 
     /// What it was asked to prove, why, and what came of it.
@@ -252,9 +251,10 @@ impl DeviceView<'_> {
                  If nobody decides, the policy goes on from {from}; clear the flag if both are the customer's",
                 CaseNumber::of(case)
             );
+            let actions = vec![NextAction { case: Some(CaseNumber::of(case)), ..ApproveStep.into() }];
             return (
                 format!("{sentence}, and the software of at least one answers no challenges"),
-                Some(next),
+                Some(NextStep { text: next, actions }),
             );
         }
         let whom = match self.state.is_settled(self.slot) {
@@ -265,7 +265,7 @@ impl DeviceView<'_> {
             "`muster device challenge {device} --prove code` asks both for the activation code; `muster device restrict \
              {device}` restricts {whom}; clear the flag if both are the customer's"
         );
-        (sentence.to_owned(), Some(next))
+        (sentence.to_owned(), Some(NextStep::new(next, &[AskForCode, Restrict])))
     }
 
     /// Restricted or revoked by an order.
@@ -278,14 +278,17 @@ impl DeviceView<'_> {
         let next = match self.open_clone() {
             true => self.by_code(),
             false => self.by_answer().unwrap_or_else(|| {
-                format!("`muster device reinstate {device}` ends it, once the reason is gone")
+                NextStep::new(
+                    format!("`muster device reinstate {device}` ends it, once the reason is gone"),
+                    &[Reinstate],
+                )
             }),
         };
         (sentence, Some(next))
     }
 
     /// How the owner resolves a usage flag for which the terminal is challenged.
-    fn by_answer(&self) -> Option<String> {
+    fn by_answer(&self) -> Option<NextStep> {
         let flag = self.state.usage_flag_of(self.record.incidents.contest.challenge?.order)?;
         let is_cause = self.taken().is_none_or(|taken| {
             self.state.flags.get(flag).is_some_and(|flag| taken.order.cause == Cause::Flag(flag.id))
@@ -295,15 +298,16 @@ impl DeviceView<'_> {
             true => "the customer types the activation code at the terminal",
             false => "the customer switches the terminal on and connects it",
         };
-        Some(format!(
+        let text = format!(
             "{how}: it plays, and its copies stop. `muster device reinstate {}` lets the copies play too",
             self.id()
-        ))
+        );
+        Some(NextStep::new(text, &[Reinstate]))
     }
 
     /// How the owner of a copied identity gets the service back. Whoever calls may hold the copy, so the question that
     /// only the owner can answer comes first.
-    fn by_code(&self) -> String {
+    fn by_code(&self) -> NextStep {
         let device = self.id();
         let has_code = |holder: &HolderView| {
             holder.asked.contains(&Factor::Code) || holder.proven.contains(&Factor::Code)
@@ -315,13 +319,16 @@ impl DeviceView<'_> {
         let lost = self.license().map_or_else(String::new, |license| {
             format!(" Whoever lost the code shows the proof of purchase first: `muster license reissue {license}`.")
         });
-        format!(
+        let actions =
+            [(!ask.is_empty()).then_some(AskForCode), self.license().map(|_| ReissueCode), Some(Reinstate)];
+        let text = format!(
             "{ask}the customer types the activation code at the terminal: it works again at once, and the other one stays \
              restricted.{lost} `muster device reinstate {device}` gives both their rights back, also a pirate's copy"
-        )
+        );
+        NextStep::new(text, &Vec::from_iter(actions.into_iter().flatten()))
     }
 
-    fn why_and_until(&self, taken: &OrderInForce<'_>) -> String {
+    pub(super) fn why_and_until(&self, taken: &OrderInForce<'_>) -> String {
         let OrderInForce { order, case } = taken;
         time_and_reason(order.ordered_at, order.directive.expires, *case, &self.why(&order.cause))
     }
@@ -331,24 +338,35 @@ impl DeviceView<'_> {
         let (besides, next) = self.standing();
         let (source, case) = (&ban.source, self.case_of_ban(ban));
         let why = time_and_reason(ban.at, ban.until, case, &self.why(&ban.cause));
-        let way_back = match case.filter(|(_, case)| case.decided.is_none()) {
-            Some((at, _)) => format!("muster case decide {} --reverse", CaseNumber::of(at)),
-            None => format!("muster source unban {source}"),
-        };
-        let next = next.map_or_else(String::new, |next| format!("; after that: {next}"));
+        let (way_back, action) =
+            match case.filter(|(_, case)| case.decided.is_none()).map(|(at, _)| CaseNumber::of(at)) {
+                Some(case) => (
+                    format!("muster case decide {case} --reverse"),
+                    NextAction { case: Some(case), ..ReverseCase.into() },
+                ),
+                None => (
+                    format!("muster source unban {source}"),
+                    NextAction { source: Some(source.clone()), ..UnbanSource.into() },
+                ),
+            };
+        let (next, later) =
+            next.map(|next| (format!("; after that: {}", next.text), next.actions)).unwrap_or_default();
         let connection = match source.at_gate() {
             Some(_) => "its connection".to_owned(),
             None => format!("its connection {source}"),
         };
         (
             format!("cut off, because {connection} is refused {why}; besides, it is {besides}"),
-            Some(format!("`{way_back}` lets it in again{next}")),
+            Some(NextStep {
+                text: format!("`{way_back}` lets it in again{next}"),
+                actions: [vec![action], later].concat(),
+            }),
         )
     }
 
     fn why(&self, cause: &Cause) -> String {
         match cause {
-            Cause::Operator { name, reason } => format!("{name} ordered it, {reason}"),
+            Cause::Operator { name, reason } => format!("{name} decided it, {reason}"),
             Cause::Flag(id) => {
                 let flag = self.state.index.flags.get(id).and_then(|at| self.state.flags.get(*at));
                 match flag {

@@ -7,7 +7,6 @@ use crate::apply::working_state::WorkingState;
 use crate::state::bans::Ban;
 use crate::state::flag::Flag;
 use crate::state::order::Order;
-use crate::state::row::marks;
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::case_notice::{CaseNotice, reason};
@@ -16,7 +15,6 @@ use events::ids::{Epoch, Slot, SourceId};
 use events::vocabulary::challenge::abilities::SHOWS_WORDS;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::Legitimacy;
-use std::collections::BTreeSet;
 
 /// An order that restricts a terminal, or suspends its license, and is in force.
 #[derive(Clone, Copy)]
@@ -114,17 +112,5 @@ impl Projector {
         let is_read = session.find(epoch)?.link().abilities & SHOWS_WORDS != 0;
         let is_known = flag.shown_kind().is_some_and(|kind| reason(kind) == flag.reason());
         (is_read && !is_known).then(|| flag.reason().to_owned())
-    }
-
-    /// Those of these devices whose license automation suspended. Nothing else in the outcome of a heartbeat says so.
-    /// Of nearly all devices only the row is read.
-    #[must_use]
-    pub fn with_held_license(&self, slots: impl Iterator<Item = Slot>) -> BTreeSet<Slot> {
-        let state = &self.state;
-        if !state.index.licenses.contains_key(&LicenseState::Suspended) {
-            return BTreeSet::new();
-        }
-        let has_none = |slot: &Slot| state.rows.get(*slot).is_some_and(|row| !row.has(marks::LICENSED));
-        slots.filter(has_none).filter(|slot| state.license_held_by(*slot).is_some()).collect()
     }
 }

@@ -1,21 +1,28 @@
 //! Whether a device may play, in codes that a program can act on.
 
 use super::DeviceView;
+use crate::apply::projector::Projector;
+use crate::state::row::marks;
 use crate::vocabulary::LicenseState;
 use events::case_number::CaseNumber;
+use events::ids::{Epoch, Slot};
+use events::service::{CustomerAction, ServiceNotice, ServiceReason};
 use events::time::Timestamp;
+use events::vocabulary::challenge::extensions;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Factor, Legitimacy};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Whether a device may play. One that does not hear the cluster can go on until its license token ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Service {
     pub may_play: bool,
-    /// Why not: `revoked`, `banned`, `restricted`, `hardware_changed`, `suspended`, `cancelled`, `expired` or `no_license`. Later
-    /// versions may add more.
+    /// Why not: `stolen`, `revoked`, `banned`, `restricted`, `hardware_changed`, `paused`, `suspended`, `cancelled`,
+    /// `expired` or `no_license`. Later versions may add more.
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub reason: Option<ServiceReason>,
     /// Further reasons, which remain when the first one is gone.
@@ -30,38 +37,76 @@ pub struct Service {
     pub case: Option<CaseNumber>,
 }
 
-/// Why a device may not play.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ServiceReason {
-    Revoked,
-    /// Its connection is refused.
-    Banned,
-    Restricted,
-    /// Its boot check does not find the hardware that was burned.
-    HardwareChanged,
-    Suspended,
-    Cancelled,
-    Expired,
-    NoLicense,
-    /// A reason of a later version.
-    #[serde(other)]
-    Other,
+/// The key for devices that may play, in counts by reason.
+pub const PLAYS: &str = "plays";
+
+/// Those whose service a ban may concern.
+#[derive(Default)]
+pub struct BannedDevices {
+    sources: BTreeSet<u32>,
+    slots: BTreeSet<Slot>,
 }
 
-/// What the customer can do to play again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CustomerAction {
-    /// Type the activation code at the terminal.
-    EnterCode,
-    /// Buy a renewal, or a new code.
-    Renew,
-    Wait,
-    ContactSupport,
-    /// An action of a later version.
-    #[serde(other)]
-    Other,
+impl Service {
+    /// What the terminal is told; none if it may play.
+    #[must_use]
+    pub fn notice(&self) -> Option<ServiceNotice> {
+        Some(ServiceNotice {
+            reason: self.reason?,
+            action: self.action?,
+            until: self.until.unwrap_or_default(),
+        })
+    }
+}
+
+impl Projector {
+    #[must_use]
+    pub fn banned_devices(&self) -> BannedDevices {
+        let mut banned = BannedDevices::default();
+        for ban in self.state.bans.iter() {
+            match ban.source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
+                Some(slot) => _ = banned.slots.insert(slot),
+                None => banned.sources.extend(self.state.index.sources.get(&ban.source)),
+            }
+        }
+        banned
+    }
+
+    /// Adds the devices in `slots` to `counts`, by the reason why they may not play. Of most it reads only the row.
+    pub fn count_service(
+        &self,
+        slots: Range<Slot>,
+        banned: &BannedDevices,
+        counts: &mut BTreeMap<Option<ServiceReason>, u32>,
+    ) {
+        for (slot, row) in slots.map_while(|slot| Some((slot, self.state.rows.get(slot)?))) {
+            let is_plain = row.condition & condition::RESTRICTED == 0
+                && !banned.sources.contains(&row.source)
+                && !banned.slots.contains(&slot);
+            let reason = match row.legitimacy {
+                Legitimacy::Legitimate if is_plain && row.has(marks::LICENSED) => None,
+                Legitimacy::Provisioned if is_plain => Some(ServiceReason::NoLicense),
+                _ => self.device(slot).and_then(|device| device.service().reason),
+            };
+            *counts.entry(reason).or_default() += 1;
+        }
+    }
+
+    /// The service notice for the terminal that uses this epoch, if its agent reads one. The service of a copy differs from
+    /// that of the device, so it gets none.
+    #[must_use]
+    pub fn service_notice(&self, slot: Slot, epoch: Epoch) -> Option<ServiceNotice> {
+        let device = self.device(slot).filter(|_| self.state.has_level(12))?;
+        let abilities = device.record.session.find(epoch)?.link().abilities;
+        extensions::is_logged(abilities, extensions::READS_SERVICE_NOTICES)
+            .then(|| device.service().notice())?
+    }
+
+    /// Those of these devices that have no active license. It reads only their rows.
+    #[must_use]
+    pub fn without_active_license(&self, slots: impl Iterator<Item = Slot>) -> BTreeSet<Slot> {
+        slots.filter(|slot| self.state.rows.get(*slot).is_some_and(|row| !row.has(marks::LICENSED))).collect()
+    }
 }
 
 /// One reason, with its end (zero is none) and its cause.
@@ -112,7 +157,9 @@ impl<'a> DeviceView<'a> {
         };
         let incidents = &self.record.incidents;
         let is_revoked = matches!(self.legitimacy(), Legitimacy::Revoked | Legitimacy::Retired);
-        let revoked = is_revoked.then(|| ordered(ServiceReason::Revoked, incidents.bound_by));
+        let why_revoked =
+            if incidents.theft.is_some() { ServiceReason::Stolen } else { ServiceReason::Revoked };
+        let revoked = is_revoked.then(|| ordered(why_revoked, incidents.bound_by));
         let banned = self.ban().map(|ban| Obstacle {
             reason: ServiceReason::Banned,
             until: ban.until,
@@ -123,8 +170,13 @@ impl<'a> DeviceView<'a> {
         let hardware =
             (self.condition() & condition::RESTRICTED != 0).then(|| lasting(ServiceReason::HardwareChanged));
         let is_cancelled = || self.record.license.is_some_and(|at| self.state.cancellation(at).is_some());
-        let license = match self.state.license_at(self.slot).map(|license| license.state) {
+        let license = self.state.license_at(self.slot);
+        let paused_until = license.map_or(Timestamp::ZERO, |license| license.subscription.paused_until);
+        let license = match license.map(|license| license.state) {
             Some(LicenseState::Active) => None,
+            Some(LicenseState::Suspended) if paused_until != Timestamp::ZERO => {
+                Some(Obstacle { reason: ServiceReason::Paused, until: paused_until, cause: None })
+            }
             Some(LicenseState::Suspended) => {
                 Some(ordered(ServiceReason::Suspended, incidents.license_held_by))
             }

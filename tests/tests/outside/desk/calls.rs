@@ -24,6 +24,12 @@ pub(crate) trait Desk {
     fn next_buttons(&mut self) -> Vec<String>;
     /// What a field of the form with this button holds.
     fn typed(&mut self, button: &str, field: &str) -> String;
+    /// Follows the first link whose text contains these words.
+    fn open(&mut self, link: &str) -> String;
+    /// The file behind such a link.
+    fn download(&mut self, link: &str) -> String;
+    /// Goes on as the person with this name.
+    fn log_in(&mut self, name: &str);
 }
 
 /// The boxes have the labels `SN 0070-10`, `SN 0070-11` …, and the first three are real agents.
@@ -96,7 +102,7 @@ impl Calls {
         let order = json!({ "kind": "restrict", "reason": HOSTILE });
         self.post(&format!("/v1/devices/{}/operations", self.boxes[3]), order).await;
         let page = finds(desk, "sn 007013", "This device is restricted").await;
-        says(&page, &format!("ordered it, {HOSTILE}"));
+        says(&page, &format!("decided it, {HOSTILE}"));
         assert!(!page.contains("Revoke"), "support may not revoke: {page}");
         assert_eq!(desk.next_buttons(), ["Reinstate"]);
         desk.press("Reinstate", &[("reason", "the rent came")]);
@@ -116,7 +122,12 @@ impl Calls {
         for (words, old, fate) in
             [(label(4), self.code_of(4), CodeFate::Used), ("order 2".to_owned(), unused, CodeFate::Unused)]
         {
-            finds(desk, &words, "Send a new code").await;
+            if fate == CodeFate::Unused {
+                finds(desk, &words, "1 code").await;
+                desk.open("code lic_");
+            } else {
+                finds(desk, &words, "Send a new code").await;
+            }
             let new = code_in(&desk.press("Send a new code", &[("reason", "the receipt")]));
             until("the end of the old code", async || self.fate(&old).await == Some(CodeFate::Void)).await;
             until("the new code", async || self.fate(&new).await == Some(fate)).await;
@@ -168,7 +179,7 @@ impl Calls {
             json!({ "reference": "order 4711" }),
         )
         .await;
-        finds(desk, "ORDER 4711", "This voids 2 unused codes for ever, and ends 1 license now").await;
+        finds(desk, "ORDER 4711", "This voids 2 unused codes, and ends 1 license now").await;
         says(&desk.press("Void the order", &[("reason", "refunded")]), "2 codes and 1 license have ended");
         until("the end of the license", async || self.license(6).await.state == LicenseState::Expired).await;
         for code in codes {
@@ -216,15 +227,15 @@ impl Calls {
         self.detail(at).await.summary.service.unwrap().may_play
     }
 
-    async fn license(&self, at: usize) -> LicenseView {
+    pub(crate) async fn license(&self, at: usize) -> LicenseView {
         self.detail(at).await.license.unwrap()
     }
 
-    async fn license_id(&self, at: usize) -> LicenseId {
+    pub(crate) async fn license_id(&self, at: usize) -> LicenseId {
         self.license(at).await.license
     }
 
-    async fn fate(&self, code: &str) -> Option<CodeFate> {
+    pub(crate) async fn fate(&self, code: &str) -> Option<CodeFate> {
         let found: CodeFound = self.api.look_up("/v1/codes/find", &json!({ "code": code })).await.ok()?;
         Some(found.fate)
     }

@@ -1,6 +1,7 @@
 //! `muster console --serve`: a team logs in with personal tokens.
 
 mod provider;
+mod proxy;
 
 use crate::support::{muster, muster_json};
 use reqwest::{Method, StatusCode};

@@ -1,0 +1,71 @@
+//! The cluster's notice of why the terminal may not play, and what its customer can do.
+
+use super::core::Core;
+use super::effects::AgentEvent;
+use super::license;
+use super::saved::SavedState;
+use events::service::{CustomerAction, ServiceNotice, ServiceReason};
+use events::time::Timestamp;
+use serde::Serialize;
+
+/// A service notice, with the names that the API uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct ShownService {
+    pub reason: ServiceReason,
+    pub action: CustomerAction,
+    /// When the service returns by itself.
+    pub resumes_at: Option<Timestamp>,
+}
+
+impl From<ServiceNotice> for ShownService {
+    fn from(ServiceNotice { reason, action, until }: ServiceNotice) -> Self {
+        ShownService { reason, action, resumes_at: Some(until).filter(|until| *until != Timestamp::ZERO) }
+    }
+}
+
+impl SavedState {
+    pub fn service(&self) -> Option<ServiceNotice> {
+        self.service.and_then(ServiceNotice::decode)
+    }
+}
+
+impl Core {
+    /// Applies the notice of a verdict. A notice about the license ends the token, as a recall does.
+    pub fn learn_service(&mut self, notice: Option<ServiceNotice>) {
+        let news = notice.filter(|_| self.saved.service() != notice);
+        if news.is_some_and(|news| news.reason.concerns_license() && !self.holds_lost_token(news.reason)) {
+            self.delete_token();
+        }
+        self.show_service(notice);
+    }
+
+    pub fn show_service(&mut self, notice: Option<ServiceNotice>) {
+        if self.saved.service() != notice {
+            let lost_license = notice.is_some_and(|notice| notice.reason == ServiceReason::NoLicense);
+            if lost_license && self.saved.newest_session().is_some() {
+                self.events.push_back(AgentEvent::CodeNeeded);
+            }
+            self.saved.service = notice.map(ServiceNotice::encode);
+            self.must_persist();
+        }
+    }
+
+    /// The agent asks for a token again when the license is back, whatever its lease number is.
+    pub fn delete_token(&mut self) {
+        (self.saved.license_token, self.saved.lease, self.lease_asked) = (None, 0, 0);
+        self.must_persist();
+    }
+
+    /// A restored cluster may have lost the activation or the renewal that a token from before the restore proves.
+    fn holds_lost_token(&self, reason: ServiceReason) -> bool {
+        // A generation is the time of the restore in seconds.
+        let generation = self.saved.newest_session().map_or(0, |session| session.generation);
+        let restored = Timestamp::from_millis(u64::from(generation) * 1_000);
+        let is_older = |token: &str| {
+            license::check(token, self.time.for_leases(self.now), self)
+                .is_ok_and(|claims| claims.issued_at <= restored)
+        };
+        matches!(reason, ServiceReason::Expired | ServiceReason::NoLicense)
+            && self.saved.license_token.as_deref().is_some_and(is_older)
+    }
+}

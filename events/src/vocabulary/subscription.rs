@@ -1,0 +1,86 @@
+//! Plan changes, top-ups, pauses, thefts, and undoing a change of a license or a code.
+
+use super::license::CodesIssued;
+use crate::ids::{CodeDigest, DeviceId, LicenseId, LogIndex};
+use crate::time::Timestamp;
+use rkyv::{Archive, Deserialize, Serialize};
+
+/// A license gets another plan name and other entitlements. Its end and its lease stay. It replaces a scheduled change.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct PlanChanged {
+    pub license: LicenseId,
+    pub name: String,
+    pub entitlements: Vec<String>,
+    /// Zero, or a time that is past, is now.
+    pub starts: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+/// Codes that extend the license of the terminal at which they are typed.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct TopUpCodesIssued {
+    pub codes: CodesIssued,
+    /// A terminal accepts them only for a license whose plan has the same name.
+    pub same_plan: bool,
+}
+
+/// The term of an unused code is added to a license, and the code is used up.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LicenseToppedUp {
+    pub license: LicenseId,
+    pub code: CodeDigest,
+    pub by: String,
+    pub reason: String,
+}
+
+/// A license is suspended until a time, and ends that much later. Absolute, so that the same event twice pauses once.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LicensePaused {
+    pub license: LicenseId,
+    pub until: Timestamp,
+    pub by: String,
+    pub reason: String,
+}
+
+/// A license ends now, and its remaining paid time becomes a new code with the same plan and reference.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LicenseConvertedToCode {
+    pub license: LicenseId,
+    pub code: CodeDigest,
+    pub by: String,
+    pub reason: String,
+}
+
+/// Restores what one log entry changed in the end, the plan or the suspension of a license.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct LicenseChangeUndone {
+    pub license: LicenseId,
+    pub change: LogIndex,
+    pub by: String,
+    pub reason: String,
+}
+
+/// A void code is valid again. A code that replaced it becomes void.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct CodeRestored {
+    pub code: CodeDigest,
+    pub by: String,
+    pub reason: String,
+}
+
+/// The device is revoked, accepts no code, and cannot be reinstated until the mark is lifted.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct DeviceMarkedStolen {
+    pub device: DeviceId,
+    pub by: String,
+    pub reason: String,
+}
+
+/// The device is reinstated, unless it was revoked before it was marked.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct StolenMarkLifted {
+    pub device: DeviceId,
+    pub by: String,
+    pub reason: String,
+}

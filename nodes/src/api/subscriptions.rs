@@ -1,0 +1,116 @@
+//! Plan changes, pauses, top-ups, conversions to a code, and their undo. Repeating a request changes nothing more.
+
+use super::ApiState;
+use super::codes;
+use super::extract::{Id, Write};
+use super::licenses::commit;
+use super::refusal::{Answer, Refused};
+use super::shapes::{ChangePlan, LicenseDone, PauseLicense, ReissueLicense, UndoLicenseChange, UseCode};
+use super::write::author_and_reason;
+use axum::Json;
+use events::ids::LicenseId;
+use events::time::Timestamp;
+use events::vocabulary::{
+    LicenseChangeUndone, LicenseConvertedToCode, LicensePaused, LicenseToppedUp, PlanChanged,
+};
+use projector::Decline;
+
+/// Changes the plan and the entitlements, now or at a date. The end of the license stays. It replaces a scheduled change.
+#[utoipa::path(post, path = "/v1/licenses/{id}/plan", tag = "licenses", operation_id = "change_plan",
+    request_body = ChangePlan, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(super) async fn change_plan(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<ChangePlan>,
+) -> Answer<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (name, entitlements) = codes::plan_for_change(&state, body.name, body.entitlements)?;
+    let starts = body.starts.unwrap_or_default();
+    let event = PlanChanged { license, name, entitlements, starts, by, reason };
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    let expires = Some(done.license.expires).filter(|end| *end != Timestamp::ZERO && *end <= starts);
+    let warning =
+        expires.map(|end| format!("the license ends {end}, so the plan starts only if it is renewed"));
+    Ok(Json(LicenseDone { warning, ..done }))
+}
+
+/// Suspends a license until a date. It resumes by itself, and ends that much later. A second pause replaces the date.
+#[utoipa::path(post, path = "/v1/licenses/{id}/pause", tag = "licenses", operation_id = "pause_license",
+    request_body = PauseLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(super) async fn pause(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<PauseLicense>,
+) -> Answer<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let until = body.until;
+    let done = commit(&state, key, license, LicensePaused { license, until, by, reason }.into()).await;
+    done.map_err(|refused| match refused.is(Decline::Malformed) {
+        true => Refused::out_of_bounds(format!("`until` is {until}, expected a time in the future")),
+        false => refused,
+    })
+}
+
+/// Adds the term of any unused code to a license, and uses the code up. The license keeps its plan. A cancellation is undone,
+/// and the term counts from the end that was paid for.
+#[utoipa::path(post, path = "/v1/licenses/{id}/top-up", tag = "licenses", operation_id = "top_up_license",
+    request_body = UseCode, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(super) async fn top_up(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<UseCode>,
+) -> Answer<LicenseDone> {
+    let code = codes::named(&state, &body).await?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let done = commit(&state, key, license, LicenseToppedUp { license, code, by, reason }.into()).await;
+    let Json(done) =
+        done.map_err(|refused| refused.with_advice(Decline::CodeUsed, "see where: `muster find CODE`"))?;
+    let sold = state.read(|fold| fold.code_batch_of(&code)).map(|batch| batch.plan.name);
+    let warning = sold.filter(|sold| *sold != done.license.plan.name).map(|sold| {
+        format!(
+            "the code was sold for the plan {sold}, and the license keeps the plan {}",
+            done.license.plan.name
+        )
+    });
+    Ok(Json(LicenseDone { warning, ..done }))
+}
+
+/// Ends a license now, and turns its remaining paid time into a new code with the same plan and reference.
+#[utoipa::path(post, path = "/v1/licenses/{id}/convert-to-code", tag = "licenses", operation_id = "convert_license_to_code",
+    request_body = ReissueLicense, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(super) async fn convert_to_code(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, seed, .. }: Write<ReissueLicense>,
+) -> Answer<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let (code, made) = codes::given_or_made(&state, body.code.as_ref(), seed.as_deref())?;
+    let event = LicenseConvertedToCode { license, code, by, reason };
+    let Json(done) = commit(&state, key, license, event.into()).await?;
+    Ok(Json(LicenseDone { code: made, ..done }))
+}
+
+/// Takes back one change of the end, the plan or the suspension of a license. A top-up code becomes unused again, and the code
+/// of a conversion becomes void.
+#[utoipa::path(post, path = "/v1/licenses/{id}/undo", tag = "licenses", operation_id = "undo_license_change",
+    request_body = UndoLicenseChange, params(("id" = LicenseId, Path)), responses((status = 200, body = LicenseDone)))]
+pub(super) async fn undo(
+    state: ApiState,
+    Id(license): Id<LicenseId>,
+    Write { body, caller, key, .. }: Write<UndoLicenseChange>,
+) -> Answer<LicenseDone> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    let event = LicenseChangeUndone { license, change: body.change, by, reason };
+    commit(&state, key, license, event.into()).await.map_err(|refused| {
+        refused
+            .with_advice(Decline::NothingToUndo, "see its changes with `muster license show …`")
+            .with_advice(
+                Decline::CodeUsed,
+                "the code with its remaining time is in use, so the license stays ended",
+            )
+            .with_advice(
+                Decline::CodeVoid,
+                "the code of that change was voided or replaced; restore it first",
+            )
+    })
+}

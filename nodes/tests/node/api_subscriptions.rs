@@ -1,0 +1,127 @@
+//! Subscriptions through the API: what a shop may do, warnings about paid time, and what webhooks and streams get.
+
+use crate::api_large_changes::post;
+use crate::api_shop::customer;
+use crate::support::in_time;
+use crate::support::listener::{Listener, Mood};
+use crate::support::members::Members;
+use crate::support::served::{Served, TOKEN, served, served_by, token_of, token_of_job};
+use nodes::config::{AccessRole, Job};
+use serde_json::{Value, json};
+
+const DAY: u64 = 86_400_000;
+
+async fn wait_for_level_12(served: &Served) {
+    let projector = served.members.core(1).projector();
+    let mut applied = projector.applied();
+    in_time("the level", applied.wait_for(|_| projector.read(|fold| fold.has_level(12))))
+        .await
+        .map(drop)
+        .unwrap();
+}
+
+/// The answer to a write with a reason, by a shop.
+async fn shop(served: &Served, path: &str, mut body: Value) -> (u16, Value) {
+    body["reason"] = "an order".into();
+    post(served, &token_of(AccessRole::Shop), path, None, &body).await
+}
+
+async fn sell(served: &Served, name: &str, reference: &str) -> Value {
+    let plan = json!({ "name": name, "entitlements": ["football"], "term_seconds": 2_592_000, "lease_seconds": 3600 });
+    let order = json!({ "count": 1, "reseller": "north", "reference": reference, "plan": plan, "top_up": "any_plan" });
+    post(served, &token_of(AccessRole::Shop), "/v1/codes", None, &order).await.1["codes"][0].take()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paid_time_is_never_lost_silently() {
+    let served = served().await;
+    wait_for_level_12(&served).await;
+    let (_, license) = customer(&served).await;
+    let path = |verb: &str| format!("/v1/licenses/{license}/{verb}");
+    let paid = served.get::<Value>(&format!("/v1/licenses/{license}")).await["expires"].as_u64().unwrap();
+
+    let (_, last_day) = shop(&served, &path("cancel"), json!({ "ends": paid + DAY / 2 })).await;
+    assert_eq!(
+        (&last_day["license"]["expires"], &last_day["license"]["cancellation"]["former_expires"]),
+        (&json!(paid), &json!(paid))
+    );
+    shop(&served, &path("cancel"), json!({})).await;
+    let (_, shorter) = shop(&served, &path("renew"), json!({ "expires": paid - 314 * DAY })).await;
+    assert!(shorter["warning"].as_str().unwrap().contains("314 days less"), "{shorter}");
+    let (_, whole) = shop(&served, &path("renew"), json!({ "expires": paid })).await;
+    assert_eq!(whole["warning"], Value::Null);
+
+    let (_, topped) =
+        shop(&served, &path("top-up"), json!({ "code": sell(&served, "sports", "order 2").await })).await;
+    assert_eq!(topped["license"]["expires"], paid + 30 * DAY);
+    let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 1" })).await;
+    assert!(refund["warning"].as_str().unwrap().starts_with("top-ups of other orders"), "{refund}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shop_has_no_power_over_devices_and_only_an_operator_lifts_a_stolen_mark() {
+    let served = served().await;
+    wait_for_level_12(&served).await;
+    let (device, license) = customer(&served).await;
+    let transfer = json!({ "from": device, "to": events::ids::DeviceId::from_bytes([9; 16]) });
+    assert_eq!(shop(&served, &format!("/v1/licenses/{license}/transfer"), transfer).await.0, 403);
+
+    let (orders, support) = (format!("/v1/devices/{device}/operations"), token_of_job(Job::Support));
+    let order = |kind| json!({ "kind": kind, "by": "kim", "reason": "a copy", "for_seconds": 3600 });
+    let _: Value = served.done(&orders, &order("suspend-license")).await;
+    assert_eq!(shop(&served, &format!("/v1/licenses/{license}/resume"), json!({})).await.0, 403);
+
+    let signed = json!({ "reason": "a police report" });
+    let mark = async |token: &str, verb| {
+        post(&served, token, &format!("/v1/devices/{device}/{verb}"), None, &signed).await.0
+    };
+    assert_eq!([mark(&support, "stolen").await, mark(&support, "found").await], [200, 403]);
+    assert_eq!(
+        post(&served, &support, &orders, None, &order("reinstate")).await.1["reason"],
+        "device_stolen"
+    );
+    let listed: Value = served.get("/v1/devices?reason=stolen").await;
+    assert_eq!(
+        (&listed["devices"][0]["device"], &served.get::<Value>("/v1/charts").await["service"]),
+        (&json!(device), &json!({ "stolen": 1 }))
+    );
+    assert_eq!(mark(&token_of_job(Job::Operator), "found").await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_operations_reach_receivers_as_the_kinds_that_they_know() {
+    let (all, codes) = (Listener::start(Mood::Takes).await, Listener::start(Mood::Takes).await);
+    let members =
+        Members::telling(1, vec![all.webhook("all", &[]), codes.webhook("codes", &["code.*"])]).await;
+    let served = served_by(members, |_| {}).await;
+    wait_for_level_12(&served).await;
+    let (device, license) = customer(&served).await;
+    let (spare, card) = (sell(&served, "sports", "order 2").await, sell(&served, "sports", "order 3").await);
+    assert_eq!(shop(&served, "/v1/codes/void", json!({ "code": spare })).await.0, 200);
+    assert_eq!(shop(&served, "/v1/codes/restore", json!({ "code": spare })).await.0, 200);
+    let until = served.members.core(1).projector().read(|fold| fold.stamp()).plus_millis(DAY);
+    let steps = [
+        ("plan", json!({ "name": "SPORTS" })),
+        ("top-up", json!({ "code": card })),
+        ("pause", json!({ "until": until })),
+        ("convert-to-code", json!({})),
+    ];
+    for (verb, body) in steps {
+        let (status, done) = shop(&served, &format!("/v1/licenses/{license}/{verb}"), body).await;
+        assert_eq!(
+            (status, &done["license"]["plan"]["entitlements"]),
+            (200, &json!(["football"])),
+            "{verb}: {done}"
+        );
+    }
+    let _: Value = served.done(&format!("/v1/devices/{device}/stolen"), &json!({ "reason": "gone" })).await;
+
+    let taken =
+        all.until("the theft", |taken| taken.iter().any(|it| it.event["data"]["stolen"] == true)).await;
+    let operations: Vec<_> = taken.iter().filter_map(|it| it.event["data"]["operation"].as_str()).collect();
+    assert_eq!(operations, ["plan_changed", "topped_up", "paused", "moved_by_pause", "converted_to_code"]);
+    assert!(taken.iter().all(|it| !it.field("type").starts_with("code.")));
+    let taken = codes.until("both", |taken| taken.len() == 2).await;
+    assert_eq!(Vec::from_iter(taken.iter().map(|it| it.field("type"))), ["code.voided", "code.restored"]);
+    assert!(!served.asked(TOKEN, "/v1/events/past?after=0").await.1.contains("is_void"));
+}

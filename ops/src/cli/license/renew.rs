@@ -1,0 +1,132 @@
+//! `muster license renew`.
+
+use super::{change, has_moved, report, show};
+use crate::cli::device::when;
+use crate::cli::interrupt::Interrupt;
+use crate::cli::{Global, Signature, now, span, until};
+use anyhow::Result;
+use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, code_of, coded, usage};
+use control::times::{self, Unit};
+use events::ids::{LicenseId, LogIndex};
+use events::time::Timestamp;
+use nodes::api::shapes::{LicenseDone, RenewLicense};
+use projector::view::{LicenseMove, LicenseView};
+
+#[derive(Args)]
+pub(crate) struct RenewArguments {
+    /// The license's id (lic_…)
+    license: LicenseId,
+    #[command(flatten)]
+    end: End,
+    /// Do not warn of an end that is 25 years away or more
+    #[arg(long)]
+    far_off: bool,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct End {
+    /// Days after the end that was paid for, also if it is cancelled, or after now if that has passed; those of several people add up. To repeat a failed
+    /// command, give the time in its error message with --until
+    #[arg(long, value_name = "DAYS", value_parser = span(Unit::Days))]
+    days: Option<u64>,
+    /// The new end: a day or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Without end
+    #[arg(long)]
+    endless: bool,
+}
+
+pub(super) async fn run(global: &Global, api: &Api, arguments: RenewArguments) -> Result<()> {
+    let RenewArguments { license, end, far_off, signature: Signature { reason, by } } = arguments;
+    let request = |expires| RenewLicense { expires, by: Some(by.clone()), reason: reason.clone() };
+    let done = match (end.days, &end.until) {
+        (Some(seconds), _) => {
+            let now = now();
+            let checked = |end: Timestamp| {
+                times::plausible(end, now, far_off).map_err(|why| {
+                    usage(format!("--days: {why}; a day such as 2027-12-31 goes with --until"))
+                })
+            };
+            let millis = seconds.saturating_mul(1_000);
+            // Checks the number of days before it contacts the cluster.
+            checked(now.plus_millis(millis))?;
+            extend(api, license, millis, |end| checked(end).map(request)).await?
+        }
+        (None, Some(text)) => change(api, license, "renew", &request(until(text, far_off)?)).await?,
+        (None, None) => change(api, license, "renew", &request(Timestamp::ZERO)).await?,
+    };
+    let ends = when(done.license.expires);
+    report(global, &done, &format!("{license} ends {ends}"))
+}
+
+/// Adds time to a license. If somebody else changes it meanwhile, the time is added to what that left.
+async fn extend(
+    api: &Api,
+    license: LicenseId,
+    mut millis: u64,
+    request_for: impl Fn(Timestamp) -> Result<RenewLicense>,
+) -> Result<LicenseDone> {
+    let (interrupt, path) = (Interrupt::watch_write()?, format!("/v1/licenses/{license}"));
+    loop {
+        let read = interrupt.or_result_of(show(api, license)).await?;
+        let paid = read.paid_until().unwrap_or(read.expires);
+        if paid == Timestamp::ZERO && read.cancellation.is_some() {
+            let why = "had no end before its cancellation, so there is nothing to add days to; give --endless or --until";
+            return Err(coded(REFUSED, format!("{license} {why}")));
+        }
+        let (since, from) = (last_change(&read), paid.max(read.expires).max(now()));
+        let request = request_for(from.plus_millis(millis))?;
+        let write = async {
+            let is_changed = || async { Ok(last_change(&show(api, license).await?) > since) };
+            let done = api.post_unless_changed(&format!("{path}/renew"), &request, since, is_changed).await?;
+            let Some(mut done): Option<LicenseDone> = done else { return Ok(None) };
+            if !has_moved(&done) {
+                // The node may have answered before it applied the entry.
+                done.license = api.get_where(&path, &[("min_index", done.index.to_string())]).await?;
+            }
+            Ok(Some(done))
+        };
+        let done = interrupt.or_result_of(write).await.map_err(|error| match code_of(&error) {
+            REFUSED => error,
+            // A repeated command would count the days from the new end.
+            _ => error.context(format!(
+                "the days may have been added, which `muster license show` tells; to repeat this, give `--until {}` instead \
+                 of --days",
+                request.expires
+            )),
+        })?;
+        let Some(done) = done else { continue };
+        millis = millis.saturating_sub(added_millis(&done, from));
+        if millis == 0 {
+            return Ok(LicenseDone { duplicate: !has_moved(&done), ..done });
+        }
+    }
+}
+
+fn last_change(license: &LicenseView) -> LogIndex {
+    license.moves.last().map_or(license.created, |last| last.index)
+}
+
+/// The time that this renewal added to a license that ended at `from` when it was read. That is less than was asked for if a
+/// cluster of an earlier version let another renewal come between.
+fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
+    let mut before = from;
+    for moved in &done.license.moves {
+        match moved.what {
+            LicenseMove::Renewed { expires } if moved.index == done.index => {
+                return expires.millis_since(before);
+            }
+            // What came before a cancellation does not count any more.
+            LicenseMove::Renewed { .. } if moved.cancelled => before = from,
+            LicenseMove::Renewed { expires } => before = before.max(expires),
+            _ => {}
+        }
+    }
+    0
+}

@@ -1,0 +1,144 @@
+//! `muster license change-plan`, `top-up`, `pause` and `undo`.
+
+use super::{change, report, show};
+use crate::cli::code::code_or_id;
+use crate::cli::device::when;
+use crate::cli::{Global, Signature, now};
+use anyhow::Result;
+use clap::Args;
+use control::api::Api;
+use control::exit::{REFUSED, coded, usage};
+use control::times;
+use control::views::sales::{entitlements_text, license_status};
+use events::ids::{LicenseId, LogIndex};
+use nodes::api::shapes::{ChangePlan, PauseLicense, UndoLicenseChange};
+
+/// Change the plan and the entitlements, now or on a date
+///
+/// The end of the license stays. To drop a scheduled change, change to the present plan.
+#[derive(Args)]
+pub(crate) struct PlanArguments {
+    /// The license's id (lic_…)
+    license: LicenseId,
+    /// The name of the new plan
+    #[arg(long, value_name = "NAME")]
+    plan: String,
+    /// An entitlement of the plan; may be given again. "" is none [default: those of the latest codes with this plan]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    entitlement: Option<Vec<String>>,
+    /// Its first day, or a time [default: now]
+    #[arg(long, value_name = "TIME")]
+    on: Option<String>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+/// Add the term of an unused code to a license
+///
+/// Any unused code will do, and it is used up. The license keeps its plan. Type the code, or give it on standard input; on the
+/// command line it would stay in the shell's history.
+#[derive(Args)]
+pub(crate) struct TopUpArguments {
+    /// The license's id (lic_…)
+    license: LicenseId,
+    /// The code's id (lic_…) instead of its text, as `muster code list` shows it
+    #[arg(long, value_name = "ID")]
+    code_id: Option<LicenseId>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+/// Pause a license until a date
+///
+/// The terminal stops, and plays again by itself. The end of the license moves by the length of the pause. `muster license
+/// resume` ends the pause early.
+#[derive(Args)]
+pub(crate) struct PauseArguments {
+    /// The license's id (lic_…)
+    license: LicenseId,
+    /// The day on which it plays again, a time, or a span such as 60d
+    #[arg(long, value_name = "TIME")]
+    until: String,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+/// Take back a renewal, top-up, cancellation, refund, pause, suspension or plan change
+#[derive(Args)]
+pub(crate) struct UndoArguments {
+    /// The license's id (lic_…)
+    license: LicenseId,
+    /// The log index of the change, as `muster license show` lists it. Give it in scripts: without it, each run takes back one
+    /// more change [default: the latest]
+    #[arg(long, value_name = "INDEX")]
+    change: Option<LogIndex>,
+    #[command(flatten)]
+    signature: Signature,
+}
+
+pub(super) async fn change_plan(global: &Global, api: &Api, arguments: PlanArguments) -> Result<()> {
+    let PlanArguments { license, plan: name, entitlement, on, signature: Signature { reason, by } } =
+        arguments;
+    let starts = on.map(|text| times::start(&text, now(), false)).transpose();
+    let starts = starts.map_err(|why| usage(format!("--on: {why}")))?;
+    let names = |given: Vec<String>| {
+        given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
+    };
+    let request = ChangePlan { name, entitlements: entitlement.map(names), starts, by: Some(by), reason };
+    let done = change(api, license, "plan", &request).await?;
+    let (plan, next) = (&done.license.plan, done.license.next_plan.as_ref());
+    let next = next.map(|next| {
+        format!(", and from {} {} ({})", next.starts, next.name, entitlements_text(&next.entitlements))
+    });
+    let what = format!(
+        "{license} has the plan {} ({}){}",
+        plan.name,
+        entitlements_text(&plan.entitlements),
+        next.unwrap_or_default()
+    );
+    report(global, &done, &what)
+}
+
+pub(super) async fn top_up(global: &Global, api: &Api, arguments: TopUpArguments) -> Result<()> {
+    let TopUpArguments { license, code_id, signature } = arguments;
+    let done = change(api, license, "top-up", &code_or_id(code_id, signature)?).await?;
+    report(global, &done, &format!("{license} ends {}", when(done.license.expires)))
+}
+
+pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments) -> Result<()> {
+    let PauseArguments { license, until, signature: Signature { reason, by } } = arguments;
+    let until = times::start(&until, now(), false).map_err(|why| usage(format!("--until: {why}")))?;
+    let done = change(api, license, "pause", &PauseLicense { until, by: Some(by), reason }).await?;
+    report(
+        global,
+        &done,
+        &format!("{license} is paused until {until}, and ends {}", when(done.license.expires)),
+    )
+}
+
+pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -> Result<()> {
+    let UndoArguments { license, change: index, signature: Signature { reason, by } } = arguments;
+    let current = show(api, license).await?;
+    let nothing = || {
+        coded(
+            REFUSED,
+            format!("{license} has no change that can be undone; `muster license show` lists its changes"),
+        )
+    };
+    let index = index.or(current.undoable).ok_or_else(nothing)?;
+    let done =
+        change(api, license, "undo", &UndoLicenseChange { change: index, by: Some(by), reason }).await?;
+    let undone = current
+        .moves
+        .iter()
+        .find(|moved| moved.index == index)
+        .map(|moved| moved.summary())
+        .unwrap_or_default();
+    let (status, plan, ends) =
+        (license_status(&done.license), &done.license.plan.name, when(done.license.expires));
+    report(
+        global,
+        &done,
+        &format!("undone: {undone}. {license} is {status}, has the plan {plan}, and ends {ends}"),
+    )
+}

@@ -1,0 +1,143 @@
+//! Resellers and code batches, with the counts of their codes.
+
+use super::csv_file::download;
+use super::license::reseller_link;
+use super::parts::{address, table};
+use super::{Page, PageError, page};
+use crate::console::Shared;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use control::listing::pages;
+use control::output::{Column, thousands};
+use control::views::sales::{kind_text, term_text};
+use maud::{Markup, html};
+use nodes::api::shapes::{CodePage, Cursor, ResellerPage};
+use projector::names::same;
+use projector::view::{CodeBatchView, ResellerView};
+use serde::Deserialize;
+
+const BATCHES_SHOWN: usize = 50;
+/// The export has all.
+const RESELLERS_SHOWN: usize = 200;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(in crate::console) struct Selection {
+    reseller: Option<String>,
+    after: Option<String>,
+}
+
+impl Selection {
+    fn conditions(&self) -> Vec<(&'static str, String)> {
+        let reseller = self.reseller.clone().map(|name| ("reseller", name));
+        reseller.into_iter().chain([("descending", "true".to_owned())]).collect()
+    }
+}
+
+pub(in crate::console) async fn show(State(console): Shared, Query(selection): Query<Selection>) -> Page {
+    let mut resellers = pages::all::<ResellerPage>(&console.api, "/v1/resellers", &[]).await?;
+    resellers.retain(|one| selection.reseller.as_ref().is_none_or(|name| same(&one.reseller, name)));
+    resellers.sort_by_key(|one| std::cmp::Reverse(one.issued));
+    // A page of the API searches only a part of the batches.
+    let (mut batches, mut after) = (Vec::new(), selection.after.clone());
+    while batches.len() < BATCHES_SHOWN {
+        let mut query = selection.conditions();
+        query.push(("limit", (BATCHES_SHOWN - batches.len()).to_string()));
+        query.extend(after.map(|after| ("after", after)));
+        let found: CodePage = console.api.get_where("/v1/codes", &query).await?;
+        batches.extend(found.batches);
+        after = found.next.map(|Cursor(next)| next);
+        if after.is_none() {
+            break;
+        }
+    }
+    let own = || selection.reseller.as_deref().map(|name| ("reseller", name));
+    let main = html! {
+        div.title {
+            h1 { @match &selection.reseller { Some(name) => { "Reseller " bdi { (name) } } None => "Sales" } }
+            a.aside href=(address("/sales.csv", own())) download { @if own().is_some() { "Batches as CSV" } @else { "Resellers as CSV" } }
+        }
+        @if resellers.is_empty() {
+            div.nothing { h2 { "No codes were issued" } p.quiet { "Codes come from " code { "muster code issue" } ", or from a shop through the API." } }
+        } @else {
+            section.panel #resellers {
+                h2 { @if own().is_some() { "All its codes" } @else { "Resellers" } }
+                (table(&["Reseller", "Batches.number.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], resellers.iter().take(RESELLERS_SHOWN).map(reseller_row)))
+                p.quiet { "A reissued code counts once." @if resellers.len() > RESELLERS_SHOWN { " The CSV file also has the smaller resellers." } }
+            }
+            section.panel #batches {
+                h2 { "Batches, the latest first" }
+                (table(&["Batch", "Plan", "Kind.minor", "Reseller.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], batches.iter().map(batch_row)))
+            }
+        }
+        @if let Some(after) = &after { p.more { a.button.plain href=(address("/sales", own().into_iter().chain([("after", after.as_str())]))) { "Older batches" } } }
+    };
+    Ok(page(&console, "/sales", "Sales", &main))
+}
+
+/// Issued, used, void and unused.
+fn counts([issued, used, void, unused]: [u64; 4]) -> Markup {
+    html! { td.number { (thousands(issued)) } td.number { (thousands(used)) } td.number.minor { (thousands(void)) } td.number { (thousands(unused)) } }
+}
+
+fn reseller_row(one: &ResellerView) -> Markup {
+    html! {
+        tr {
+            td { strong { (reseller_link(&one.reseller)) } }
+            td.number.minor { (thousands(one.batches)) }
+            (counts([one.issued, one.used, one.void, one.unused()]))
+        }
+    }
+}
+
+fn batch_row(batch: &CodeBatchView) -> Markup {
+    html! {
+        tr {
+            td { a.id href={ "/batch/" (batch.batch) } { (batch.batch) } }
+            td { bdi { (batch.plan.name) } ", " (term_text(&batch.plan)) }
+            td.minor { (kind_text(batch.kind)) }
+            td.minor { (reseller_link(&batch.reseller)) }
+            (counts([batch.issued, batch.used, batch.void, batch.unused()].map(u64::from)))
+        }
+    }
+}
+
+const RESELLERS: &[Column<ResellerView>] = &[
+    ("reseller", |one| one.reseller.clone()),
+    ("batches", |one| one.batches.to_string()),
+    ("issued", |one| one.issued.to_string()),
+    ("used", |one| one.used.to_string()),
+    ("void", |one| one.void.to_string()),
+    ("unused", |one| one.unused().to_string()),
+];
+
+const BATCHES: &[Column<CodeBatchView>] = &[
+    ("batch", |batch| batch.batch.to_string()),
+    ("reseller", |batch| batch.reseller.clone()),
+    ("kind", |batch| kind_text(batch.kind).to_owned()),
+    ("plan", |batch| batch.plan.name.clone()),
+    ("term_seconds", |batch| batch.plan.term_seconds.to_string()),
+    ("issued", |batch| batch.issued.to_string()),
+    ("used", |batch| batch.used.to_string()),
+    ("void", |batch| batch.void.to_string()),
+    ("unused", |batch| batch.unused().to_string()),
+];
+
+/// All resellers, or the batches of one.
+pub(in crate::console) async fn export(
+    State(console): Shared,
+    Query(selection): Query<Selection>,
+) -> Result<Response, PageError> {
+    match selection.reseller {
+        None => download(
+            "resellers",
+            &pages::all::<ResellerPage>(&console.api, "/v1/resellers", &[]).await?,
+            RESELLERS,
+        ),
+        Some(_) => download(
+            "batches",
+            &pages::all::<CodePage>(&console.api, "/v1/codes", &selection.conditions()).await?,
+            BATCHES,
+        ),
+    }
+}

@@ -1,0 +1,54 @@
+//! Whether a device may play, from the typed `service` of the API.
+
+use super::parts::{standing, time};
+use control::views::search::service_text;
+use events::vocabulary::shared::Legitimacy;
+use maud::{Markup, html};
+use projector::view::{CustomerAction, DeviceSummary, PLAYS, Service, ServiceReason};
+
+/// Green only if the device may play. Its legitimacy is added where it says more.
+pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Markup {
+    let Some(service) = service else { return standing(legitimacy) };
+    html! {
+        (badge(service.reason, &service_text(Some(service))))
+        @if legitimacy == Legitimacy::Suspect { " " (standing(legitimacy)) }
+    }
+}
+
+/// A device that was given a license, and has not fetched it, is not green yet.
+pub(super) fn device_status(device: &DeviceSummary) -> Markup {
+    match &device.service {
+        Some(service) if service.may_play && device.epoch == 0 && device.pending.is_empty() => {
+            html! { span.state data-service=(PLAYS) { "not connected yet" } }
+        }
+        service => status(device.legitimacy, service.as_ref()),
+    }
+}
+
+pub(super) fn badge(reason: Option<ServiceReason>, text: &str) -> Markup {
+    let colour = match reason {
+        None => "legitimate",
+        Some(ServiceReason::NoLicense) => "provisioned",
+        Some(ServiceReason::Paused | ServiceReason::Suspended) => "suspect",
+        Some(_) => "restricted",
+    };
+    html! { span class={ "state " (colour) } data-service=(reason.map_or(PLAYS, ServiceReason::as_str)) { (text) } }
+}
+
+/// The reason and the next step, as the terminal gets them.
+pub(super) fn customer_view(service: &Service) -> Markup {
+    let Some(action) = service.action else { return html! {} };
+    let advice = match action {
+        CustomerAction::EnterCode => "type an activation code",
+        CustomerAction::Renew => "renew, or type a new code",
+        CustomerAction::Wait => "wait",
+        CustomerAction::ContactSupport | CustomerAction::Other => "contact support",
+    };
+    html! {
+        p data-action=(action) {
+            strong { "For the customer: " } "the terminal does not play (" (service_text(Some(service)))
+            @if let Some(until) = service.until { " until " (time(until)) }
+            "), and the next step is to " (advice) "."
+        }
+    }
+}

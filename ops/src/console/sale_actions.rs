@@ -1,0 +1,179 @@
+//! Handles the forms about codes, orders, and selections of licenses.
+
+use super::actions::signature;
+use super::form::Form;
+use super::license_actions::NEW_CODE;
+use super::pages::sale::{SHOWN, reference_of};
+use super::{Console, Notice};
+use anyhow::{Context as _, Result, bail, ensure};
+use control::api::confirmation::{Confirmation, Stop, as_one_list, note};
+use control::output::counted;
+use control::times;
+use control::views::sales::{Sale, is_included, left_out};
+use events::ids::LicenseId;
+use nodes::api::shapes::{
+    ChangeLicenses, CodeReplacement, Done, LicenseAction, LicenseRow, ROWS_MAX, RowDone, RowsDone, SaleDone,
+};
+use projector::large_change::FEW;
+use projector::view::Impact;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// More warnings of one form are only counted.
+const WARNINGS_SHOWN: usize = 5;
+
+/// Another code in the place of one that nobody redeemed.
+pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notice> {
+    let mut body = signature(console, form);
+    body["license"] = json!(form.get("code_id"));
+    let done: CodeReplacement = console.api.post("/v1/codes/replace", &body).await?;
+    Ok(Notice { code: done.code, ..format!("The old code has ended. {NEW_CODE}").into() })
+}
+
+pub(super) async fn void_code(console: &Console, form: &Form) -> Result<Notice> {
+    let row = LicenseRow {
+        license: form.get("code_id").parse()?,
+        action: LicenseAction::Void,
+        ends: None,
+        plan: None,
+    };
+    match post(console, form, &[row]).await?.pop().and_then(|row| row.refused) {
+        Some(refusal) => bail!("{}; {}", refusal.message, refusal.what_to_do),
+        None => Ok("The code is void.".to_owned().into()),
+    }
+}
+
+pub(super) async fn restore_code(console: &Console, form: &Form) -> Result<Notice> {
+    let mut body = signature(console, form);
+    body["code_id"] = json!(form.get("code_id"));
+    let _: Done = console.api.post("/v1/codes/restore", &body).await?;
+    Ok("The code is valid again.".to_owned().into())
+}
+
+pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice> {
+    let mut body = signature(console, form);
+    body["reference"] = json!(form.get("reference"));
+    let done: SaleDone = console.api.post("/v1/sales/void", &body).await?;
+    let (codes, licenses) = (counted(done.codes, "code"), counted(done.licenses, "license"));
+    let text = format!("The order is void: {codes} and {licenses} have ended.");
+    Ok(Notice { warnings: Vec::from_iter(done.warning), ..text.into() })
+}
+
+pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<Notice> {
+    let action: LicenseAction =
+        serde_json::from_value(json!(form.get("action"))).ok().context("choose an action")?;
+    let (date, now) = (form.get("until"), times::now());
+    let ends = match action {
+        LicenseAction::Renew | LicenseAction::Cancel | LicenseAction::Pause if date.is_empty() => {
+            bail!("this action needs a date")
+        }
+        LicenseAction::Renew | LicenseAction::Cancel => Some(times::end(date, now, true)?),
+        LicenseAction::Pause => Some(times::start(date, now, true)?),
+        _ => {
+            ensure!(
+                date.is_empty(),
+                "nothing was changed: this action takes effect now, so leave the date empty"
+            );
+            None
+        }
+    };
+    let plan = (action == LicenseAction::ChangePlan).then(|| form.get("plan").to_owned());
+    ensure!(plan.as_ref().is_none_or(|plan| !plan.is_empty()), "this action needs a plan");
+    let (licenses, others) = selected(console, form, action).await?;
+    let rows: Vec<_> = licenses
+        .into_iter()
+        .map(|license| LicenseRow { license, action, ends, plan: plan.clone() })
+        .collect();
+    let done = post_in_parts(console, form, &rows).await?;
+
+    let mut refused = BTreeMap::<_, usize>::new();
+    done.iter()
+        .filter_map(|row| row.refused.as_ref())
+        .for_each(|why| *refused.entry(&why.message).or_default() += 1);
+    let before = done.iter().filter(|row| row.duplicate).count();
+    let mut text = format!("{} changed.", done.len() - before - refused.values().sum::<usize>());
+    if before > 0 {
+        text += &format!(" {before} were so before.");
+    }
+    if others > 0 {
+        text += &format!(" {others} left out: {}.", left_out(action));
+    }
+    text.extend(refused.iter().map(|(why, count)| format!(" {count} refused: {why}.")));
+    let mut warnings: Vec<_> = done.iter().filter_map(|row| row.warning.clone()).collect();
+    if let Some(more @ 1..) = warnings.len().checked_sub(WARNINGS_SHOWN) {
+        warnings.splice(WARNINGS_SHOWN.., [format!("the same goes for {more} more")]);
+    }
+    warnings.extend(ends.and_then(|ends| times::far_off_warning(ends, now)));
+    Ok(Notice { is_error: !refused.is_empty(), warnings, ..text.into() })
+}
+
+/// The ticked codes. With “All”, those that the action applies to, and the number of the others.
+async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Result<(Vec<LicenseId>, usize)> {
+    let ticked = form.all("license").map(str::parse).collect::<Result<Vec<LicenseId>, _>>()?;
+    if form.get("every").is_empty() {
+        ensure!(!ticked.is_empty(), "select at least one line, or “All”");
+        return Ok((ticked, 0));
+    }
+    let sale = match form.get("batch") {
+        "" => Sale::Order(reference_of(&console.api, form.get("sale")).await?.1),
+        batch => Sale::Batch(batch.parse()?),
+    };
+    let codes = sale.codes(&console.api).await?;
+    ensure!(
+        ticked.is_empty() || ticked.len() == codes.len().min(SHOWN),
+        "nothing was changed: select either “All” or single lines"
+    );
+    let licenses: Vec<_> =
+        codes.iter().filter(|code| is_included(action, code)).map(|code| code.license).collect();
+    ensure!(!licenses.is_empty(), "nothing was changed: all codes are {}", left_out(action));
+    let others = codes.len() - licenses.len();
+    Ok((licenses, others))
+}
+
+/// The person confirms the number of all parts. Parts that wait for a second person do not stop the others.
+async fn post_in_parts(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec<RowDone>> {
+    let (confirmation, mut impact) = (Confirmation::current(), Impact::none());
+    for part in rows.chunks(ROWS_MAX).filter(|_| rows.len() > ROWS_MAX) {
+        match Confirmation::DryRun.during(post(console, form, part)).await {
+            (_, Some(Stop::DryRun(of_part))) => impact.add(of_part),
+            (posted, _) => drop(posted?),
+        }
+    }
+    if impact.count > FEW && !matches!(confirmation, Confirmation::Covers(covered) if covered >= impact.count)
+    {
+        note(Stop::NeedsNumber(impact));
+        bail!("the number is not confirmed");
+    }
+    let (mut done, mut waiting) = (Vec::new(), None);
+    let send = async {
+        for part in rows.chunks(ROWS_MAX) {
+            match confirmation.during(post(console, form, part)).await {
+                (Ok(rows), _) => done.extend(rows),
+                (Err(error), Some(stop @ Stop::Waits(_))) => waiting = Some((error, stop)),
+                (Err(error), stop) => {
+                    stop.into_iter().for_each(note);
+                    let count = done.len();
+                    return Err(if count == 0 {
+                        error
+                    } else {
+                        error.context(format!("only the first {count} were changed"))
+                    });
+                }
+            }
+        }
+        Ok(())
+    };
+    as_one_list(send).await?;
+    let Some((error, stop)) = waiting else { return Ok(done) };
+    note(stop);
+    Err(error)
+}
+
+async fn post(console: &Console, form: &Form, rows: &[LicenseRow]) -> Result<Vec<RowDone>> {
+    let request = ChangeLicenses {
+        changes: rows.to_vec(),
+        by: Some(console.by.clone()),
+        reason: form.get("reason").to_owned(),
+    };
+    Ok(console.api.post::<_, RowsDone>("/v1/license-changes", &request).await?.rows)
+}

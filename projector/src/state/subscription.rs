@@ -1,0 +1,132 @@
+//! What feature level 12 adds to licenses and codes: plan changes, pauses, and what an undo needs.
+
+use super::State;
+use super::license::License;
+use super::pages::Pages;
+use crate::vocabulary::LicenseState;
+use events::ids::{CodeDigest, LogIndex, Slot};
+use events::time::Timestamp;
+use events::vocabulary::license::Plan;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How long a valid code that a licensed terminal refused is shown to support.
+pub(crate) const TYPED_CODE_KEPT_MILLIS: u64 = 7 * 86_400_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    /// Index of the license change that has its plan; none for the plan of its code.
+    pub plan: Option<u32>,
+    /// Index of the license change that schedules another plan.
+    pub next_plan: Option<u32>,
+    /// Zero unless it is paused. The end of the license already includes the whole pause.
+    pub paused_until: Timestamp,
+    /// The paid time after its cancellation was refunded, or converted to a code.
+    pub is_repaid: bool,
+}
+
+/// The part of a license that an undo restores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Terms {
+    /// A suspension by automation counts as active, because it ends by its own rules.
+    pub state: LicenseState,
+    pub expires: Timestamp,
+    pub cancelled_from: Option<Timestamp>,
+    pub subscription: Subscription,
+}
+
+/// What a license change means beyond its `LicenseMove`, which is a closed list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ChangeDetail {
+    #[default]
+    None,
+    Plan {
+        plan: Box<Plan>,
+        starts: Timestamp,
+    },
+    TopUp(CodeDigest),
+    TopUpRefund(CodeDigest),
+    Pause {
+        until: Timestamp,
+    },
+    PauseEnd,
+    /// The end moved because a pause began, or ended early.
+    PauseShift,
+    Refund,
+    ConvertedTo(CodeDigest),
+}
+
+impl ChangeDetail {
+    /// The code that the change used up, voided or created.
+    pub(crate) const fn code(&self) -> Option<CodeDigest> {
+        match self {
+            ChangeDetail::TopUp(code) | ChangeDetail::TopUpRefund(code) | ChangeDetail::ConvertedTo(code) => {
+                Some(*code)
+            }
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CodeHistory {
+    /// In the order of the log.
+    pub voided: Pages<VoidedCode>,
+    /// The last unused code that each licensed terminal refused, and when.
+    pub typed: BTreeMap<Slot, (u32, Timestamp)>,
+}
+
+/// Codes are named by their index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VoidedCode {
+    pub index: LogIndex,
+    pub code: u32,
+    pub replaced_by: Option<u32>,
+    /// False if its value went elsewhere, so that restoring it would duplicate paid time.
+    pub is_restorable: bool,
+}
+
+/// Who reported a device stolen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Theft {
+    pub at: Timestamp,
+    pub by: String,
+    pub reason: String,
+    /// It stays revoked when the mark is lifted.
+    pub was_revoked: bool,
+}
+
+impl State {
+    /// The plan that a license has now.
+    pub(crate) fn plan_of(&self, license: &License) -> Option<&Plan> {
+        self.plan_with(license, license.subscription)
+    }
+
+    /// The plan that a license would have with this subscription.
+    pub(crate) fn plan_with(&self, license: &License, subscription: Subscription) -> Option<&Plan> {
+        let changed = self.plan_in(subscription.plan).map(|(plan, _)| plan);
+        changed.or_else(|| Some(&self.batch_of(license)?.plan))
+    }
+
+    /// The plan of a license change, and when it starts.
+    pub(crate) fn plan_in(&self, change: Option<u32>) -> Option<(&Plan, Timestamp)> {
+        match &self.moves.get(change?)?.detail {
+            ChangeDetail::Plan { plan, starts } => Some((plan, *starts)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn theft(&self, slot: Slot) -> Option<&Theft> {
+        self.records.get(slot)?.incidents.theft.as_deref()
+    }
+}
+
+/// Compares two ends of a license, of which zero is none.
+pub(crate) fn ends_before(end: Timestamp, other: Timestamp) -> bool {
+    end != Timestamp::ZERO && (other == Timestamp::ZERO || end < other)
+}
+
+/// Whether `to` lacks an entitlement of `from`.
+pub(crate) fn loses_entitlements(from: &[String], to: &[String]) -> bool {
+    from.iter().any(|entitlement| !to.contains(entitlement))
+}

@@ -1,0 +1,151 @@
+//! Codes, their batches, and the totals of resellers.
+
+use super::shapes::{CodeBatchView, CodeState};
+use crate::apply::projector::Projector;
+use crate::names::same;
+use crate::state::license::{CodeBatch, CodeStatus};
+use crate::vocabulary::CodeKind;
+use events::ids::{CodeBatchId, CodeDigest, LicenseId, Slot};
+use events::vocabulary::license::Plan;
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+
+/// The codes that one reseller got. Codes for the remaining time of a license are not counted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ResellerView {
+    pub reseller: String,
+    pub batches: u32,
+    pub issued: u64,
+    pub used: u64,
+    pub void: u64,
+}
+
+/// What a code that was sold was used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CodeUse {
+    Created(LicenseId),
+    Extended(LicenseId),
+}
+
+impl ResellerView {
+    pub fn add(&mut self, batch: &CodeBatchView) {
+        if batch.kind != CodeKind::Remainder {
+            self.batches += 1;
+            self.issued += u64::from(batch.issued);
+            self.used += u64::from(batch.used);
+            self.void += u64::from(batch.void);
+        }
+    }
+
+    #[must_use]
+    pub const fn unused(&self) -> u64 {
+        self.issued.saturating_sub(self.used + self.void)
+    }
+}
+
+impl CodeBatchView {
+    #[must_use]
+    pub const fn unused(&self) -> u32 {
+        self.issued.saturating_sub(self.used + self.void)
+    }
+}
+
+impl Projector {
+    #[must_use]
+    pub fn code(&self, digest: &CodeDigest) -> CodeState {
+        match self.state.code(digest).map(|code| code.status) {
+            None => CodeState::Unknown,
+            Some(CodeStatus::Unused) => CodeState::Unused,
+            Some(CodeStatus::Void | CodeStatus::Replaced(_)) => CodeState::Void,
+            Some(CodeStatus::Used(at) | CodeStatus::ToppedUp(at)) => {
+                match (self.state.licenses.get(at), self.state.id_of_license(at)) {
+                    (Some(license), Some(id)) => CodeState::Used { license: id, slot: license.slot },
+                    _ => CodeState::Unknown,
+                }
+            }
+        }
+    }
+
+    /// None for a code that was not used. A reissue does not change it.
+    #[must_use]
+    pub fn code_use(&self, digest: &CodeDigest) -> Option<CodeUse> {
+        match self.state.code(digest)?.status {
+            CodeStatus::Used(at) | CodeStatus::Replaced(at) => {
+                self.state.id_of_license(at).map(CodeUse::Created)
+            }
+            CodeStatus::ToppedUp(at) => self.state.id_of_license(at).map(CodeUse::Extended),
+            CodeStatus::Unused | CodeStatus::Void => None,
+        }
+    }
+
+    #[must_use]
+    pub fn is_restorable(&self, digest: &CodeDigest) -> bool {
+        self.state.code_at(digest).is_some_and(|at| self.state.restoration(at).is_ok())
+    }
+
+    /// The device that refused this unused code last, because it has a license.
+    #[must_use]
+    pub fn typed_at(&self, digest: &CodeDigest) -> Option<Slot> {
+        let code = self.state.code_at(digest)?;
+        let typed = self.state.additions.code_history.typed.iter();
+        let typed =
+            typed.filter(|(slot, (typed, _))| *typed == code && self.state.typed_code(**slot).is_some());
+        typed.max_by_key(|(_, (_, at))| *at).map(|(slot, _)| *slot)
+    }
+
+    /// The batch that a code belongs to.
+    #[must_use]
+    pub fn code_batch_of(&self, digest: &CodeDigest) -> Option<CodeBatchView> {
+        self.code_batch_numbered(self.state.code(digest)?.batch)
+    }
+
+    pub fn code_batches(&self) -> impl Iterator<Item = CodeBatchView> + '_ {
+        (0..).map_while(|at| self.code_batch_numbered(at))
+    }
+
+    #[must_use]
+    pub fn code_batch_count(&self) -> u32 {
+        u32::try_from(self.state.code_batches.len()).unwrap_or(u32::MAX)
+    }
+
+    #[must_use]
+    pub fn code_batch(&self, batch: &CodeBatchId) -> Option<CodeBatchView> {
+        self.code_batch_numbered(*self.state.index.code_batches.get(batch)?)
+    }
+
+    /// A batch by its place in the order in which they were issued.
+    #[must_use]
+    pub fn code_batch_numbered(&self, at: u32) -> Option<CodeBatchView> {
+        let CodeBatch { batch, plan, reseller, issued, used, void, kind } =
+            self.state.code_batches.get(at)?.clone();
+        let reissued = self.state.index.reissued.get(&at).copied().unwrap_or(0);
+        let (issued, used) = (issued.saturating_sub(reissued), used.saturating_sub(reissued));
+        Some(CodeBatchView { batch, plan, reseller, issued, used, void, kind })
+    }
+
+    /// The plan of the latest codes with this plan name, in any case.
+    #[must_use]
+    pub fn plan_named(&self, name: &str) -> Option<&Plan> {
+        let batches = (0..self.code_batch_count()).rev().filter_map(|at| self.state.code_batches.get(at));
+        let mut sold = batches.filter(|batch| batch.kind != CodeKind::Remainder);
+        sold.find(|batch| same(&batch.plan.name, name)).map(|batch| &batch.plan)
+    }
+
+    #[must_use]
+    pub fn code_count(&self) -> u32 {
+        u32::try_from(self.state.codes.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The codes of a batch among those with these numbers. Of a license it is its first code.
+    pub fn codes_of_batch(
+        &self,
+        batch: &CodeBatchId,
+        numbers: Range<u32>,
+    ) -> impl Iterator<Item = (u32, CodeDigest)> + use<'_> {
+        let (state, batch) = (&self.state, self.state.index.code_batches.get(batch).copied());
+        let codes = numbers.map_while(|at| Some((at, state.codes.get(at)?)));
+        let sold = codes.filter(move |(at, code)| Some(code.batch) == batch && state.code_sold(*at) == *at);
+        sold.map(|(at, code)| (at, code.digest))
+    }
+}

@@ -1,0 +1,125 @@
+//! Explains what a device's license means for its service.
+
+use super::DeviceView;
+use super::explain::{NextStep, Sentences};
+use crate::state::license::license_id;
+use crate::state::subscription::Theft;
+use crate::view::explanation::NextActionKind::{
+    LiftStolenMark, RenewLicense, ResumeLicense, TransferLicense,
+};
+use crate::view::explanation::UnusedCode;
+use crate::vocabulary::{LicenseMove, LicenseState};
+use events::time::Timestamp;
+use events::vocabulary::shared::OperationKind;
+
+impl DeviceView<'_> {
+    pub(super) fn legitimate(&self) -> Sentences {
+        if let Some((problem, next)) = self.without_service() {
+            return (format!("legitimate, but {problem}"), next);
+        }
+        let advice = |sentence: String, next: &str| (sentence, Some(NextStep::new(next, &[])));
+        if self.record.session.all().next().is_none() {
+            return advice(
+                "legitimate, but the terminal has not fetched its license yet".to_owned(),
+                "if it is switched on, it plays within a minute. If it still asks for a code then, its agent is older than \
+                 0.2.0: restart the terminal",
+            );
+        }
+        if self.is_silent() && self.ban().is_none() {
+            let silent = format!("legitimate, and silent: nothing was heard since {}", self.last_heard());
+            return match self.record.directives.iter().any(|open| open.view.kind == OperationKind::Reinstate)
+            {
+                true => advice(
+                    silent,
+                    "it has not learned yet that it was reinstated. Restart it, or wait for its next heartbeat: that takes \
+                     up to 15 minutes if a node older than 0.2.0 answered it last",
+                ),
+                false => advice(
+                    silent,
+                    "look at its power and its network; refusals, if there are any, say what was not taken",
+                ),
+            };
+        }
+        let heard = match self.last_heard() {
+            Timestamp::ZERO => "sent no heartbeat yet".to_owned(),
+            at => format!("was heard {at}"),
+        };
+        match self.state.license_at(self.slot).map(|license| license.expires) {
+            Some(Timestamp::ZERO) | None => (format!("legitimate, and {heard}"), None),
+            Some(until) => (format!("legitimate, licensed until {until}, and {heard}"), None),
+        }
+    }
+
+    /// Why its license gives no service; none if it is active, or there is none.
+    pub(super) fn without_service(&self) -> Option<Sentences> {
+        let (at, id, license) = (self.record.license?, self.license()?, self.state.license_at(self.slot)?);
+        let (problem, next, action) = match license.state {
+            LicenseState::Active => return None,
+            LicenseState::Suspended if license.is_paused() => (
+                format!("its license is paused until {}", license.subscription.paused_until),
+                format!("it resumes by itself then. `muster license resume {id}` ends the pause now"),
+                ResumeLicense,
+            ),
+            LicenseState::Suspended => match self.taken() {
+                Some(taken) => (
+                    format!("its license is suspended {}", self.why_and_until(&taken)),
+                    format!("`muster license resume {id}` gives it back"),
+                    ResumeLicense,
+                ),
+                None => {
+                    let suspension =
+                        self.state.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);
+                    let who = suspension.map(|change| {
+                        format!(" since {}: {} decided it, {}", change.stamp, change.by, change.reason)
+                    });
+                    (
+                        format!("its license is suspended{}", who.unwrap_or_default()),
+                        format!("`muster license resume {id}` ends it"),
+                        ResumeLicense,
+                    )
+                }
+            },
+            LicenseState::Expired => match self.state.cancellation(at) {
+                Some(done) => (
+                    format!(
+                        "its license ended {}: {} cancelled it, {}",
+                        license.expires, done.by, done.reason
+                    ),
+                    format!("only if the customer pays again: `muster license renew {id}`"),
+                    RenewLicense,
+                ),
+                None => (
+                    format!("its license ended {}", license.expires),
+                    format!("renew it: `muster license renew {id}`"),
+                    RenewLicense,
+                ),
+            },
+        };
+        Some((problem, Some(NextStep::new(next, &[action]))))
+    }
+
+    pub(super) fn stolen(&self, Theft { at, by, reason, .. }: &Theft) -> Sentences {
+        let sentence = format!("revoked, and accepts no code: {by} marked it as stolen at {at}, {reason}");
+        let found =
+            format!("if it is found, an operator lifts the mark: `muster device mark-found {}`", self.id());
+        let next = match self.license().filter(|_| self.has_customer()) {
+            Some(license) => NextStep::new(
+                format!(
+                    "move its license to the customer's new terminal: `muster license transfer {license} --to …`; {found}"
+                ),
+                &[TransferLicense, LiftStolenMark],
+            ),
+            None => NextStep::new(found, &[LiftStolenMark]),
+        };
+        (sentence, Some(next))
+    }
+
+    pub(super) fn unused_code(&self) -> Option<UnusedCode> {
+        let (code, at) = self.state.typed_code(self.slot)?;
+        Some(UnusedCode {
+            code: license_id(&code.digest),
+            plan: self.state.code_batches.get(code.batch)?.plan.clone(),
+            at,
+        })
+    }
+}

@@ -1,0 +1,255 @@
+//! Plan changes, top-ups, pauses, conversions, thefts, and their undo. No sequence of them creates or loses paid time.
+
+use crate::large_changes::{latest, make, undo as undo_large};
+use crate::terminal::Terminal;
+use crate::world::{DAY, HOUR, World, code, codes, plan};
+use events::ids::{CodeBatchId, LicenseId};
+use events::time::Timestamp;
+use events::vocabulary::license::Plan;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use events::vocabulary::*;
+use projector::view::{CodeState, LicenseState, LicenseView, NextActionKind, ServiceReason};
+use projector::{Decline, Outcome};
+
+/// The license of the first terminal.
+fn id() -> LicenseId {
+    LicenseId::from_bytes(*code(1).as_bytes())
+}
+
+macro_rules! signed {
+    ($event:ident { $($field:ident $(: $value:expr)?),* }) => {
+        $event { $($field $(: $value)?,)* by: "kim".into(), reason: "a call".into() }
+    };
+}
+
+fn customer() -> (World, Terminal) {
+    let mut world = World::new();
+    let terminal = Terminal::alive(&mut world, 1);
+    (world, terminal)
+}
+
+fn license(world: &World) -> LicenseView {
+    world.fold.license(&id()).unwrap()
+}
+
+fn reason(world: &World, terminal: &Terminal) -> Option<ServiceReason> {
+    world.fold.device(terminal.slot).unwrap().service().reason
+}
+
+fn undo(world: &mut World) -> Outcome {
+    let change = license(world).undoable.unwrap();
+    world.tell(signed!(LicenseChangeUndone { license: id(), change }))
+}
+
+/// Issues the top-up code with this number, for 30 days.
+fn top_up_card(world: &mut World, number: u32, plan_name: &str, same_plan: bool) {
+    let plan = Plan { name: plan_name.into(), term_seconds: 30 * 86_400, ..plan() };
+    let batch = CodeBatchId::from_bytes(u64::from(number).to_le_bytes());
+    world.accept(TopUpCodesIssued {
+        codes: CodesIssued { batch, plan, ..codes(number..number + 1) },
+        same_plan,
+    });
+}
+
+fn sports(starts: Timestamp) -> PlanChanged {
+    signed!(PlanChanged {
+        license: id(),
+        name: "sports".into(),
+        entitlements: vec!["football".into()],
+        starts
+    })
+}
+
+#[test]
+fn a_plan_changes_now_or_at_its_date_and_the_end_stays() {
+    let (mut world, _) = customer();
+    let end = license(&world).expires;
+    world.accept(sports(Timestamp::ZERO));
+    assert_eq!(world.tell(sports(Timestamp::ZERO)), Outcome::Duplicate);
+    assert_eq!(
+        (license(&world).plan.entitlements, license(&world).expires),
+        (vec!["football".to_owned()], end)
+    );
+    assert_eq!((undo(&mut world), license(&world).plan), (Outcome::Accepted, plan()));
+
+    world.accept(sports(world.now().plus_millis(DAY)));
+    world.wait(DAY - HOUR);
+    assert_eq!(
+        (license(&world).plan, license(&world).next_plan.unwrap().name),
+        (plan(), "sports".to_owned())
+    );
+    world.wait(HOUR);
+    assert_eq!(
+        (license(&world).plan.name, license(&world).next_plan, license(&world).expires),
+        ("sports".to_owned(), None, end)
+    );
+}
+
+#[test]
+fn only_a_fitting_top_up_code_extends_the_license_at_the_terminal() {
+    let (mut world, mut terminal) = customer();
+    let end = license(&world).expires;
+    top_up_card(&mut world, 5_000, "other", false);
+    top_up_card(&mut world, 5_001, "other", true);
+    terminal.activate(&mut world, code(5_000));
+    assert_eq!((license(&world).expires, license(&world).plan), (end.plus_millis(30 * DAY), plan()));
+    for (number, refusal) in [
+        (5_000, RejectionReason::NotLicensed),
+        (5_001, RejectionReason::CodeRefused),
+        (2, RejectionReason::CodeRefused),
+    ] {
+        assert_eq!(world.fold.judge_code(terminal.slot, Some(&code(number))), Err(refusal), "{number}");
+    }
+    assert_eq!((undo(&mut world), license(&world).expires), (Outcome::Accepted, end));
+    assert_eq!(world.fold.code(&code(5_000)), CodeState::Unused);
+}
+
+#[test]
+fn a_top_up_counts_from_the_paid_end_and_its_refund_takes_only_its_own_time() {
+    let (mut world, terminal) = customer();
+    let paid = license(&world).expires;
+    top_up_card(&mut world, 5_000, "basic", false);
+    world.accept(signed!(LicenseCancelled { license: id(), ends: Timestamp::ZERO }));
+    assert_eq!(license(&world).paid_until(), Some(paid));
+    let top_up = signed!(LicenseToppedUp { license: id(), code: code(5_000) });
+    assert_eq!([world.tell(top_up.clone()), world.tell(top_up)], [Outcome::Accepted, Outcome::Duplicate]);
+    assert_eq!((license(&world).expires, reason(&world, &terminal)), (paid.plus_millis(30 * DAY), None));
+    world.accept(signed!(SaleVoided { codes: vec![code(5_000)] }));
+    assert_eq!((license(&world).expires, world.fold.code(&code(5_000))), (paid, CodeState::Void));
+    assert!(!world.fold.is_restorable(&code(5_000)));
+}
+
+#[test]
+fn a_pause_costs_no_paid_time_however_it_ends() {
+    let ends: [fn(&mut World); 3] = [
+        |world| world.wait(50 * DAY),
+        |world| world.accept(signed!(LicenseResumed { license: id() })),
+        |world| assert_eq!(undo(world), Outcome::Accepted),
+    ];
+    for end_pause in ends {
+        let (mut world, terminal) = customer();
+        let left = |world: &World| license(world).expires.millis_since(world.now()).div_ceil(HOUR);
+        let (before, until) = (left(&world), world.now().plus_millis(60 * DAY));
+        world.accept(signed!(LicensePaused { license: id(), until }));
+        world.wait(10 * DAY);
+        assert_eq!(
+            (license(&world).state, reason(&world, &terminal)),
+            (LicenseState::Suspended, Some(ServiceReason::Paused))
+        );
+        end_pause(&mut world);
+        assert_eq!(
+            (left(&world), reason(&world, &terminal), license(&world).paused_until),
+            (before, None, None)
+        );
+    }
+}
+
+#[test]
+fn a_pause_cannot_end_a_suspension() {
+    let (mut world, _) = customer();
+    world.accept(signed!(LicenseSuspended { license: id() }));
+    let until = world.now().plus_millis(DAY);
+    assert_eq!(
+        world.tell(signed!(LicensePaused { license: id(), until })),
+        Outcome::Declined(Decline::LicenseSuspended)
+    );
+    assert_eq!(
+        world.tell(signed!(LicenseConvertedToCode { license: id(), code: code(5_000) })),
+        Outcome::Declined(Decline::LicenseSuspended)
+    );
+}
+
+#[test]
+fn the_remaining_time_is_in_the_code_or_in_the_license_and_never_in_both() {
+    let (mut world, _) = customer();
+    let end = license(&world).expires;
+    world.wait(100 * DAY);
+    let convert = |number| signed!(LicenseConvertedToCode { license: id(), code: code(number) });
+    world.accept(convert(5_000));
+    assert_eq!(
+        [world.tell(convert(5_000)), world.tell(convert(5_001))],
+        [Outcome::Duplicate, Outcome::Declined(Decline::NoPaidTime)]
+    );
+    assert_eq!(
+        (undo(&mut world), license(&world).expires, world.fold.code(&code(5_000))),
+        (Outcome::Accepted, end, CodeState::Void)
+    );
+    assert_eq!(
+        world.tell(signed!(CodeRestored { code: code(5_000) })),
+        Outcome::Declined(Decline::NothingToUndo)
+    );
+
+    world.accept(convert(5_001));
+    let change = world.applied();
+    Terminal::burned(&mut world, 2).activate(&mut world, code(5_001));
+    assert!(world.fold.license_numbered(1).unwrap().expires.millis_since(end) < 2_000);
+    assert_eq!(
+        world.tell(signed!(LicenseChangeUndone { license: id(), change })),
+        Outcome::Declined(Decline::CodeUsed)
+    );
+    assert_eq!(license(&world).paid_until(), None);
+}
+
+#[test]
+fn a_stolen_device_takes_no_code_license_or_reinstatement_until_the_mark_is_lifted() {
+    let (mut world, stolen) = customer();
+    let (device, spare) = (stolen.id, Terminal::burned(&mut world, 2).id);
+    world.accept(signed!(LicenseTransferred { license: id(), from: device, to: spare }));
+    let _ordered = world.tell(signed!(DeviceMarkedStolen { device }));
+    assert_eq!(
+        (world.legitimacy(device), reason(&world, &stolen)),
+        (Legitimacy::Revoked, Some(ServiceReason::Stolen))
+    );
+    assert!(world.fold.judge_code(stolen.slot, Some(&code(3))).is_err());
+    let declined = Outcome::Declined(Decline::DeviceStolen);
+    assert_eq!(world.by_hand(OperationKind::Reinstate, device, "it is mine"), declined);
+    assert_eq!(world.tell(signed!(LicenseTransferred { license: id(), from: spare, to: device })), declined);
+    let actions = world.fold.device(stolen.slot).unwrap().explain().actions;
+    assert_eq!(Vec::from_iter(actions.iter().map(|next| next.action)), [NextActionKind::LiftStolenMark]);
+    let _ordered = world.tell(signed!(StolenMarkLifted { device }));
+    assert_eq!(
+        (reason(&world, &stolen), world.fold.judge_code(stolen.slot, Some(&code(3)))),
+        (Some(ServiceReason::NoLicense), Ok(()))
+    );
+}
+
+#[test]
+fn restoring_a_replaced_code_voids_its_replacement() {
+    let mut world = World::new();
+    world.accept(signed!(CodeReplaced { code: code(7), new: code(5_000) }));
+    world.accept(signed!(CodeRestored { code: code(7) }));
+    assert_eq!([7, 5_000].map(|number| world.fold.code(&code(number))), [CodeState::Unused, CodeState::Void]);
+    assert_eq!(
+        world.tell(signed!(CodeRestored { code: code(5_000) })),
+        Outcome::Declined(Decline::NothingToUndo)
+    );
+}
+
+#[test]
+fn a_license_that_was_reissued_twice_counts_as_one_used_code() {
+    let (mut world, _) = customer();
+    for number in [5_000, 5_001] {
+        world.accept(signed!(LicenseReissued { license: id(), code: code(number) }));
+    }
+    let batch = world.fold.code_batch_numbered(0).unwrap();
+    assert_eq!((batch.issued, batch.used, batch.void), (1_000, 1, 0));
+    assert_eq!(world.fold.codes_of_batch(&batch.batch, 0..u32::MAX).count(), 1_000);
+}
+
+#[test]
+fn renewals_in_bulk_are_recorded_and_their_undo_leaves_what_was_paid_for_since() {
+    let mut world = World::new();
+    let _terminals = [1, 2, 3, 4, 5, 6].map(|unit| Terminal::alive(&mut world, unit));
+    let ends = |world: &World| Vec::from_iter(world.fold.licenses().map(|license| license.expires));
+    let (mut expected, expires) = (ends(&world), world.now().plus_millis(20_000 * DAY));
+    let renew = |license: LicenseView| signed!(LicenseRenewed { license: license.license, expires }).into();
+    let renewals: Vec<Event> = world.fold.licenses().map(renew).collect();
+    let change = make(&mut world, &renewals);
+    assert_eq!((change.impact.count, change.impact.total(), change.can_be_undone), (0, 6, true));
+    world.accept(signed!(LicenseToppedUp { license: id(), code: code(7) }));
+    expected[0] = license(&world).expires;
+    assert_eq!(world.fold.left_alone_by_undo(change.id).len(), 1);
+    undo_large(&mut world, change.id);
+    assert_eq!((ends(&world), latest(&world).can_be_undone), (expected, false));
+}

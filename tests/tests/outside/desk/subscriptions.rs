@@ -1,0 +1,288 @@
+//! Eight calls about subscriptions. Each is played with the least job that should suffice, and ends with what a real agent says
+//! on its socket.
+
+use super::calls::{Calls, Desk, code_in, finds, label, says, until};
+use control::times::{DAY_MILLIS, now};
+use events::ids::GATE;
+use events::time::Timestamp;
+use nodes::api::shapes::{CodeFate, CodesDone};
+use serde_json::{Value, json};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use testbed::agents::{AgentHome, RunningAgent};
+use testbed::cluster::sales::import;
+use testbed::dev::stage::Stage;
+use testbed::factory::burn_lot;
+
+pub(crate) const PEOPLE: [(&str, &str); 4] = [
+    super::calls::KIM,
+    ("lee", "jobs = [\"billing\"]"),
+    ("sam", "jobs = [\"reader\"]"),
+    ("olu", "jobs = [\"operator\"]"),
+];
+/// The hotel has more boxes than support may change at once.
+pub(crate) const DEVICES: u32 = 30;
+const HOUR_SECONDS: u64 = 3_600;
+const REASON: (&str, &str) = ("reason", "a call");
+
+/// A terminal with a real agent.
+struct Terminal {
+    /// Its place in [`Calls::boxes`].
+    at: usize,
+    home: AgentHome,
+    socket: PathBuf,
+}
+
+pub(crate) struct Subscriptions {
+    calls: Calls,
+    /// Three with a license, and two that are switched on and ask for a code.
+    terminals: Vec<Terminal>,
+    _spares: Vec<RunningAgent>,
+}
+
+impl Terminal {
+    fn state(&self) -> Option<Value> {
+        let (mut socket, mut line) = (UnixStream::connect(&self.socket).ok()?, String::new());
+        socket.write_all(b"{\"ask\":\"state\"}\n").ok()?;
+        BufReader::new(socket).read_line(&mut line).ok()?;
+        serde_json::from_str(&line).ok()
+    }
+
+    /// Waits until its socket answers with these fields.
+    async fn says(&self, fields: Value) {
+        let has_fields =
+            |state: Value| fields.as_object().unwrap().iter().all(|(name, value)| state[name] == *value);
+        until(&format!("{fields} from terminal {}", self.at), async || self.state().is_some_and(has_fields))
+            .await;
+    }
+
+    /// Waits until it can play for this many hours without a network.
+    async fn plays_for(&self, hours: u64) {
+        let left = |state: Value| Some(state["seconds_left"].as_u64()?.div_ceil(HOUR_SECONDS));
+        until(&format!("{hours} hours at terminal {}", self.at), async || {
+            self.state().and_then(left) == Some(hours)
+        })
+        .await;
+    }
+
+    fn label(&self) -> String {
+        label(self.at)
+    }
+}
+
+fn day_in(days: u64) -> (String, Timestamp) {
+    let begin = Timestamp::from_millis((now().as_millis() / DAY_MILLIS + days) * DAY_MILLIS);
+    (begin.to_string()[..10].to_owned(), begin)
+}
+
+impl Subscriptions {
+    pub(crate) async fn of(stage: &mut Stage) -> Self {
+        let mut calls = Calls::of(stage).await;
+        let burned = burn_lot(&stage.dir.join("spares"), &stage.public, 2, |_| ()).unwrap();
+        import(&stage.cluster.api, &burned).await.unwrap();
+        let (mut terminals, mut spares) = (Vec::new(), Vec::new());
+        let with_socket = |at: usize, home: &AgentHome| {
+            let socket = stage.dir.join(format!("{at}.sock"));
+            home.enable_license_socket(&socket).unwrap();
+            (Terminal { at, home: home.clone(), socket }, home.run().unwrap())
+        };
+        for (at, (home, running)) in stage.agents.iter_mut().enumerate() {
+            running.stop().await.unwrap();
+            let terminal;
+            (terminal, *running) = with_socket(at, home);
+            terminals.push(terminal);
+        }
+        let plan =
+            testbed::agents::AgentPlan { firmware: burned.firmware.clone(), ..stage.agent_plan.clone() };
+        for spare in &burned.terminals {
+            let at = calls.boxes.len();
+            calls.boxes.push(spare.device);
+            calls
+                .post("/v1/labels", json!({ "labels": [{ "device": spare.device, "label": label(at) }] }))
+                .await;
+            let (terminal, running) =
+                with_socket(at, &AgentHome::set_up(&plan, spare, &stage.users[GATE]).unwrap());
+            terminals.push(terminal);
+            spares.push(running);
+        }
+        Subscriptions { calls, terminals, _spares: spares }
+    }
+
+    pub(crate) async fn play(&self, desk: &mut impl Desk) {
+        let [first, second, third, spare, new] = &self.terminals[..] else { panic!("five terminals") };
+        desk.log_in("kim");
+        self.upgrade_my_plan(desk, first).await;
+        self.i_bought_a_top_up_card(desk, new).await;
+        self.pause_for_two_months(desk, second).await;
+        self.my_box_was_stolen(desk, third, spare).await;
+        self.i_sold_my_box(desk, first, third).await;
+        self.somebody_saw_my_card(desk, first).await;
+        self.one_end_date_for_the_hotel(desk, new).await;
+        self.how_many_of_my_cards_were_used(desk, second).await;
+    }
+
+    async fn upgrade_my_plan(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        self.sell(json!({ "name": "sports", "entitlements": ["tv", "football"] }), json!({})).await;
+        let end = self.calls.license(terminal.at).await.expires;
+        let page = finds(desk, &terminal.label(), "may play").await.to_lowercase();
+        assert!(!["epoch", "log index", "burned", "orders"].iter().any(|word| page.contains(word)), "{page}");
+        says(&desk.press("Change the plan", &[("plan", "sports"), REASON]), "tv, football");
+        terminal.says(json!({ "play": true, "plan": "sports", "entitlements": ["tv", "football"] })).await;
+        assert_eq!(self.calls.license(terminal.at).await.expires, end);
+        says(&desk.press("Undo the last change", &[REASON]), "The change is undone");
+        terminal.says(json!({ "play": true, "plan": "basic", "entitlements": ["tv"] })).await;
+    }
+
+    async fn i_bought_a_top_up_card(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        let hours = |hours: u64| json!({ "term_seconds": hours * HOUR_SECONDS });
+        terminal.home.activate(&self.sell(hours(2), json!({})).await[0]).await.unwrap();
+        terminal.plays_for(2).await;
+        terminal
+            .home
+            .activate(&self.sell(hours(10), json!({ "top_up": "any_plan" })).await[0])
+            .await
+            .unwrap();
+        terminal.plays_for(12).await;
+
+        let ordinary = self.sell(hours(5), json!({ "count": 2 })).await;
+        assert!(terminal.home.activate(&ordinary[0]).await.is_err());
+        finds(desk, &ordinary[0], "which already has a license").await;
+        let page = finds(desk, &terminal.label(), "because it already has a license").await;
+        assert!(!page.contains("Wrong"), "{page}");
+        assert_eq!(desk.next_buttons(), ["Apply the code"]);
+        desk.press("Apply the code", &[REASON]);
+        terminal.plays_for(17).await;
+        desk.press("Top up with a code", &[("code", &ordinary[1].to_lowercase()), REASON]);
+        terminal.plays_for(22).await;
+    }
+
+    async fn pause_for_two_months(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        let ((day, begin), end) = (day_in(61), self.calls.license(terminal.at).await.expires);
+        desk.find(&terminal.label());
+        says(&desk.press("Pause", &[("until", &day), REASON]), "The license is paused until");
+        terminal
+            .says(json!({ "play": false, "reason": "paused", "action": "wait", "resumes_at": begin }))
+            .await;
+        assert_eq!(self.calls.license(terminal.at).await.expires.millis_since(end) / DAY_MILLIS, 60);
+        assert_eq!(desk.next_buttons(), ["Resume"]);
+        desk.press("Resume", &[REASON]);
+        terminal.says(json!({ "play": true, "reason": null })).await;
+    }
+
+    async fn my_box_was_stolen(&self, desk: &mut impl Desk, stolen: &Terminal, spare: &Terminal) {
+        spare.says(json!({ "ask_code": true, "reason": "no_license" })).await;
+        desk.find(&stolen.label());
+        says(
+            &desk.press("Mark as stolen", &[("to", &spare.label()), REASON]),
+            "Your role may not use “Lift the stolen mark”",
+        );
+        spare.says(json!({ "play": true, "ask_code": false })).await;
+        stolen
+            .says(
+                json!({ "play": false, "reason": "stolen", "action": "contact_support", "ask_code": false }),
+            )
+            .await;
+        let code = self.sell(json!({}), json!({})).await.remove(0);
+        assert!(stolen.home.activate(&code).await.is_err());
+        assert_eq!(self.calls.fate(&code).await, Some(CodeFate::Unused));
+
+        desk.log_in("olu");
+        desk.find(&stolen.label());
+        desk.press("Lift the stolen mark", &[REASON]);
+        stolen.says(json!({ "play": false, "reason": "no_license", "ask_code": true })).await;
+        desk.log_in("kim");
+    }
+
+    async fn i_sold_my_box(&self, desk: &mut impl Desk, sold: &Terminal, next: &Terminal) {
+        let end = self.calls.license(sold.at).await.expires;
+        desk.find(&sold.label());
+        let code = code_in(&desk.press("End the license now", &[("rest", "code"), REASON]));
+        sold.says(json!({ "play": false, "why_not": "EXPIRED", "reason": "cancelled", "action": "renew" }))
+            .await;
+        next.home.activate(&code).await.unwrap();
+        next.says(json!({ "play": true, "plan": "basic" })).await;
+        let kept = self.calls.license(next.at).await.expires;
+        assert!(end <= kept && kept < end.plus_millis(HOUR_SECONDS * 1_000), "{end} {kept}");
+    }
+
+    async fn somebody_saw_my_card(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        let seen = self.sell(json!({}), json!({})).await.remove(0);
+        finds(desk, &seen, "is valid").await;
+        says(&desk.press("Void the code", &[REASON]), "This code is void");
+        says(&desk.press("Restore the code", &[REASON]), "This code is valid");
+        let new = code_in(&desk.press("Send a new code", &[REASON]));
+        assert!(terminal.home.activate(&seen).await.is_err());
+        terminal.says(json!({ "play": false, "code_refused": "CODE_REFUSED" })).await;
+        terminal.home.activate(&new).await.unwrap();
+        terminal.says(json!({ "play": true, "code_refused": null })).await;
+    }
+
+    async fn one_end_date_for_the_hotel(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        let (rooms, mut references) =
+            (Vec::from_iter((3..DEVICES as usize).chain([terminal.at])), Vec::new());
+        for at in &rooms {
+            references
+                .push(json!({ "license": self.calls.license_id(*at).await, "reference": "Hotel Adler" }));
+        }
+        self.calls.post("/v1/references", json!({ "references": references })).await;
+        let ((day, begin), (far_off, _)) = (day_in(400), day_in(27_000));
+        let renew = |day| [("every", "yes"), ("action", "renew"), ("until", day), REASON];
+        finds(desk, "hotel adler", "28 codes").await;
+        says(&desk.press("Apply", &renew(&day)), "may change 25 at once");
+
+        desk.log_in("lee");
+        desk.find("hotel adler");
+        says(&desk.press("Apply", &renew(&far_off)), "73 years from now");
+        terminal.plays_for(72).await;
+        says(&desk.open("Now"), "28 of 32 terminals got a later end of their license");
+        says(&desk.press("Undo", &[("reason", "the wrong year")]), "Type 28 to go on");
+        says(&desk.press("Do it now", &[("number", "28")]), "It is undone");
+        terminal.plays_for(22).await;
+
+        desk.find("hotel adler");
+        says(&desk.press("Apply", &renew(&day)), "28 changed");
+        for at in rooms {
+            assert_eq!(
+                self.calls.license(at).await.expires.millis_since(begin) / 1_000,
+                DAY_MILLIS / 1_000 - 1
+            );
+        }
+        assert_eq!(desk.download("Codes as CSV").matches(",active,").count(), 28);
+        terminal.plays_for(72).await;
+    }
+
+    async fn how_many_of_my_cards_were_used(&self, desk: &mut impl Desk, terminal: &Terminal) {
+        let cards =
+            self.sell(json!({ "name": "cards" }), json!({ "count": 3, "reseller": "=Süd, Kiosk" })).await;
+        let change = async |verb: &str| {
+            let license = self.calls.license_id(terminal.at).await;
+            self.calls.post(&format!("/v1/licenses/{license}/{verb}"), json!({ "reason": "a call" })).await;
+        };
+        change("cancel").await;
+        terminal.home.activate(&cards[0]).await.unwrap();
+        change("reissue").await;
+        change("reissue").await;
+
+        desk.log_in("sam");
+        desk.open("Sales");
+        says(&desk.download("Resellers as CSV"), "\n\"'=Süd, Kiosk\",1,3,1,0,2\n");
+        desk.open("=Süd, Kiosk");
+        let page = desk.open("cba_");
+        says(&page, "3 issued: 1 used, 0 void, 2 unused");
+        assert!(page.contains(&terminal.label()) && !page.contains("Apply"), "{page}");
+        terminal.says(json!({ "play": true, "plan": "cards" })).await;
+    }
+
+    /// `plan` and `order` replace fields of the usual ones.
+    async fn sell(&self, plan: Value, order: Value) -> Vec<String> {
+        let with = |mut usual: Value, other: Value| {
+            usual.as_object_mut().unwrap().extend(other.as_object().unwrap().clone());
+            usual
+        };
+        let usual = json!({ "name": "basic", "entitlements": ["tv"], "term_seconds": 31_536_000, "lease_seconds": 259_200 });
+        let order = with(json!({ "count": 1, "reseller": "north", "plan": with(usual, plan) }), order);
+        let done: CodesDone = self.calls.api.post("/v1/codes", &order).await.unwrap();
+        done.codes.iter().map(|code| code.0.to_string()).collect()
+    }
+}
