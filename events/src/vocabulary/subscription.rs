@@ -20,6 +20,7 @@ pub struct PlanChanged {
 /// Codes that extend the license of the terminal at which they are typed.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct TopUpCodesIssued {
+    #[serde(flatten)]
     pub codes: CodesIssued,
     /// A terminal accepts them only for a license whose plan has the same name.
     pub same_plan: bool,

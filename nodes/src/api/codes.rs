@@ -264,15 +264,21 @@ fn checked(plan: Plan) -> Result<Plan, Refused> {
     Ok(plan)
 }
 
-/// The name and the entitlements for a plan change. Without `entitlements`, the plan must be one that was sold.
+/// The name and the entitlements for a plan change. Without `entitlements`, the plan must be the license's own or one that was sold.
 pub(super) fn plan_for_change(
     state: &ApiState,
+    license: &events::ids::LicenseId,
     name: String,
     entitlements: Option<Vec<String>>,
 ) -> Result<(String, Vec<String>), Refused> {
+    let known = |fold: &projector::Projector| {
+        let present = fold.license(license).map(|license| license.plan);
+        let present = present.filter(|plan| projector::names::same(&plan.name, name.trim()));
+        present.or_else(|| fold.plan_named(name.trim()).cloned())
+    };
     let plan = match entitlements {
         Some(entitlements) => checked(Plan { name, entitlements, term_seconds: 0, lease_seconds: 1 })?,
-        None => state.read(|fold| fold.plan_named(name.trim()).cloned()).ok_or_else(|| {
+        None => state.read(known).ok_or_else(|| {
             let why = format!("no codes were issued with the plan `{}`", name.escape_debug());
             Refused::conflict(
                 "unknown_plan",

@@ -174,7 +174,8 @@ fn events_of(state: &ApiState, row: LicenseRow, by: String, reason: String) -> R
         (LicenseAction::Pause, None) => return Err(Refused::malformed("`pause` needs `ends`")),
         (_, Some(_)) => return Err(Refused::malformed("only `renew`, `cancel` and `pause` take `ends`")),
         (LicenseAction::ChangePlan, None) => {
-            let (name, entitlements) = codes::plan_for_change(state, plan.unwrap_or_default(), None)?;
+            let (name, entitlements) =
+                codes::plan_for_change(state, &license, plan.unwrap_or_default(), None)?;
             vec![PlanChanged { license, name, entitlements, starts: Timestamp::ZERO, by, reason }.into()]
         }
         (LicenseAction::Void, None) => vec![CodeVoided { code: codes::of_id(&license), reason }.into()],

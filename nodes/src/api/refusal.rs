@@ -144,7 +144,7 @@ impl Refused {
                 "nothing was changed; the license has ended, and its time was used or refunded"
             }
             Decline::ChangedSince => "undo the later changes first: `muster license show …` lists them",
-            Decline::DeviceLicensed => "choose a device without a license that holds",
+            Decline::DeviceLicensed => "choose a device without a license, or whose license has ended",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",

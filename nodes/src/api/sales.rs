@@ -15,7 +15,7 @@ use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
 use events::vocabulary::{CodeReplaced, SaleVoided};
 use projector::names::same;
-use projector::view::{CodeBatchView, CodeState, CodeUse};
+use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation};
 use projector::{Decline, Projector};
 use std::collections::BTreeSet;
 
@@ -72,6 +72,10 @@ pub(super) async fn void(
     let event = |some: &[CodeDigest]| {
         SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
     };
+    let mut converted = Vec::new();
+    for some in codes.chunks(CODES_PER_EVENT_MAX) {
+        state.read(|fold| converted.extend(some.iter().filter_map(|code| converted_top_up(fold, code))));
+    }
     let (index, outcomes) =
         propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await?;
     let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, warning: None };
@@ -88,13 +92,31 @@ pub(super) async fn void(
             foreign.extend(some.iter().flat_map(|code| foreign_top_ups(fold, code, &body.reference)));
         });
     }
-    answer.warning = foreign.first().map(|(license, code)| {
+    let ended = foreign.first().map(|(license, code)| {
         format!(
             "top-ups of other orders ended with these licenses ({}, the first is {code} on {license}); refund or replace them",
             foreign.len()
         )
     });
+    let kept = converted.first().map(|(license, code)| {
+        format!(
+            "the time of {} was not taken back, because it was converted to a new code (the first: {license} became {code}); \
+             void that code, or cancel its license on an earlier date",
+            if converted.len() == 1 { "1 top-up".to_owned() } else { format!("{} top-ups", converted.len()) }
+        )
+    });
+    answer.warning = ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"));
     Ok(Json(answer))
+}
+
+/// The license that this code has extended, and the code that the license was converted to afterwards.
+fn converted_top_up(fold: &Projector, code: &CodeDigest) -> Option<(LicenseId, LicenseId)> {
+    let CodeUse::Extended(license) = fold.code_use(code)? else { return None };
+    let moves = fold.license(&license)?.moves;
+    let later = moves.iter().rev().take_while(|done| done.code != Some(license_of(code)));
+    let conversions = later.filter(|done| done.operation == Some(LicenseOperation::ConvertedToCode));
+    let is_valid = |rest: &LicenseId| fold.code(&codes::of_id(rest)) != CodeState::Void;
+    conversions.filter_map(|done| done.code).find(is_valid).map(|rest| (license, rest))
 }
 
 /// The license of this code with each top-up on it that was sold under another reference.

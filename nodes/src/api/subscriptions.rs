@@ -24,7 +24,7 @@ pub(super) async fn change_plan(
     Write { body, caller, key, .. }: Write<ChangePlan>,
 ) -> Answer<LicenseDone> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let (name, entitlements) = codes::plan_for_change(&state, body.name, body.entitlements)?;
+    let (name, entitlements) = codes::plan_for_change(&state, &license, body.name, body.entitlements)?;
     let starts = body.starts.unwrap_or_default();
     let event = PlanChanged { license, name, entitlements, starts, by, reason };
     let Json(done) = commit(&state, key, license, event.into()).await?;

@@ -118,8 +118,8 @@ impl AccessRole {
         let rights: &[Right] = match self {
             AccessRole::Viewer => &[Look, Read, Support],
             AccessRole::Operator => &[Look, Read, Support, Assist, License, Name, Detect, Operate, Many],
-            // Only authorizers get the key that signs access tokens.
-            AccessRole::Admin => return right != Right::Authorize,
+            // Only authorizers get the key that signs access tokens. `Sales` is a part of rights that an admin has.
+            AccessRole::Admin => return !matches!(right, Right::Authorize | Sales),
             AccessRole::Factory => &[Look, Void, Sell, Name, Many, Provision],
             AccessRole::Seller => &[Void, Sell, Many],
             AccessRole::Shop => &[Void, Sell, License, Many, Sales],

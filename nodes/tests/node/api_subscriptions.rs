@@ -125,3 +125,21 @@ async fn new_operations_reach_receivers_as_the_kinds_that_they_know() {
     assert_eq!(Vec::from_iter(taken.iter().map(|it| it.field("type"))), ["code.voided", "code.restored"]);
     assert!(!served.asked(TOKEN, "/v1/events/past?after=0").await.1.contains("is_void"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_top_up_does_not_redefine_a_plan_and_its_refund_names_the_code_that_has_its_time() {
+    let served = served().await;
+    wait_for_level_12(&served).await;
+    let (_, license) = customer(&served).await;
+    let path = |verb: &str| format!("/v1/licenses/{license}/{verb}");
+    let plan = served.get::<Value>(&format!("/v1/licenses/{license}")).await["plan"].take();
+    let card = sell(&served, plan["name"].as_str().unwrap(), "order 2").await;
+    let (_, same) = shop(&served, &path("plan"), json!({ "name": plan["name"] })).await;
+    assert_eq!(same["license"]["plan"], plan);
+
+    shop(&served, &path("top-up"), json!({ "code": card })).await;
+    let (_, converted) = shop(&served, &path("convert-to-code"), json!({})).await;
+    let rest = converted["license"]["moves"].as_array().unwrap().last().unwrap()["code"].as_str().unwrap();
+    let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 2" })).await;
+    assert!(refund["warning"].as_str().unwrap().contains(rest), "{refund}");
+}

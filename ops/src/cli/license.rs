@@ -12,7 +12,7 @@ use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
-use control::exit::{REFUSED, coded, usage};
+use control::exit::{REFUSED, coded, refusal_of, usage};
 use control::listing::{Listing, pages};
 use control::output::{Column, counted};
 use control::times::{self, Unit};
@@ -22,8 +22,8 @@ use events::license::code::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use nodes::api::shapes::{
-    CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, ReissueLicense, SwitchLicense,
-    TokenLeft, TransferLicense,
+    CancelLicense, DeviceDetail, LicenseDone, LicensePage, PlainCode, RefusalCode, ReissueLicense,
+    SwitchLicense, TokenLeft, TransferLicense,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView, PlanChange};
@@ -313,10 +313,17 @@ async fn with_new_code(
     };
     let (plan, reseller) = (Plan { term_seconds, ..current.plan }, current.reseller);
     let interrupt = Interrupt::watch_write()?;
+    let is_new = !out.exists();
     let code = code_in(&out, SaleTerms { plan, reseller })?;
     let code = PlainCode(Zeroizing::new(code.to_string()));
     let request = ReissueLicense { code: Some(code), by: Some(by), reason };
     let done = interrupt.or_result_of(change(api, license, verb, &request)).await.map_err(|error| {
+        if verb != "reissue" && refusal_of(&error) == Some(RefusalCode::Declined) {
+            return match is_new && std::fs::remove_file(&out).is_ok() {
+                true => error,
+                false => error.context(format!("{} exists, and its code was not accepted", out.display())),
+            };
+        }
         error.context(format!(
             "the code in {} may not be valid yet; give the same file to try again",
             out.display()

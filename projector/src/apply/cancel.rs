@@ -37,7 +37,17 @@ impl WorkingState {
     pub(crate) fn paid_until(&self, at: u32) -> Timestamp {
         let Some(license) = self.licenses.get(at) else { return Timestamp::ZERO };
         let former = self.cancellation(at).and_then(|cancellation| cancellation.cancelled_from);
-        former.filter(|_| !license.subscription.is_repaid).unwrap_or(license.expires)
+        former.filter(|_| !self.is_repaid(at)).unwrap_or(license.expires)
+    }
+
+    /// Whether the customer has no claim to the time after the cancellation. Before level 12 a refund was stored as a cancellation
+    /// with immediate effect, so each of those counts as a refund.
+    pub(crate) fn is_repaid(&self, at: u32) -> bool {
+        let may_be_refund = |change: &LicenseChange| {
+            change.before.is_none() && change.new_end().is_some_and(|end| end <= change.stamp)
+        };
+        self.licenses.get(at).is_some_and(|license| license.subscription.is_repaid)
+            || self.cancellation(at).is_some_and(may_be_refund)
     }
 
     /// Until when a token from before the cancellation may be valid. An undo or a refund shortens a license in the same way.

@@ -109,6 +109,11 @@ impl License {
         self.subscription.paused_until != Timestamp::ZERO
     }
 
+    /// False if it is cancelled for a time within its pause.
+    pub(crate) fn outlasts_its_pause(&self) -> bool {
+        self.expires == Timestamp::ZERO || self.subscription.paused_until < self.expires
+    }
+
     /// Suspended by a person or by automation, and not by a pause.
     pub(crate) fn is_withheld(&self) -> bool {
         self.state == LicenseState::Suspended && !self.is_paused()

@@ -128,8 +128,9 @@ impl Projector {
     #[must_use]
     pub fn plan_named(&self, name: &str) -> Option<&Plan> {
         let batches = (0..self.code_batch_count()).rev().filter_map(|at| self.state.code_batches.get(at));
-        let mut sold = batches.filter(|batch| batch.kind != CodeKind::Remainder);
-        sold.find(|batch| same(&batch.plan.name, name)).map(|batch| &batch.plan)
+        let sold = batches.filter(|batch| batch.kind != CodeKind::Remainder && same(&batch.plan.name, name));
+        // Top-up codes are often issued without entitlements, so they count only if there are no others.
+        sold.min_by_key(|batch| batch.kind.is_top_up()).map(|batch| &batch.plan)
     }
 
     #[must_use]

@@ -176,8 +176,12 @@ impl Impact {
 impl WorkingState {
     pub(crate) fn impact(&self, hits: &Hits, is_past: bool) -> Impact {
         let effect = |words: &Words| {
-            let irreversible =
-                words.irreversible.filter(|_| words.harm != Harm::CodeVoided || !self.has_level(12));
+            let irreversible = match words.harm {
+                Harm::CodeVoided if self.has_level(12) => {
+                    Some("after an undo, customers whose code was refused meanwhile must type it again")
+                }
+                _ => words.irreversible,
+            };
             let (effect, irreversible) = (words.effect.to_owned(), irreversible.map(ToOwned::to_owned));
             Some(ImpactEffect { effect, count: *hits.harms.get(&words.harm)?, irreversible })
         };

@@ -42,7 +42,7 @@ impl Projector {
         let LicenseChange { index, stamp, by, reason, cancelled_from, .. } =
             self.state.cancellation(at)?.clone();
         let offline_until = self.state.token_before_cancellation_ends(at)?.max(self.license_expires(at));
-        let repaid = self.state.licenses.get(at)?.subscription.is_repaid;
+        let repaid = self.state.is_repaid(at);
         Some(Cancellation {
             index,
             stamp,

@@ -170,7 +170,8 @@ pub struct Cancellation {
     pub former_expires: Timestamp,
     /// A device that hears nothing after the cancellation can go on until then at the latest.
     pub offline_until: Timestamp,
-    /// The time until `former_expires` was refunded or converted to a code, so the customer has no claim to it.
+    /// The time until `former_expires` was refunded or converted to a code, so the customer has no claim to it. Also
+    /// true for a cancellation with immediate effect from before level 12, which may have been a refund.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repaid: bool,
 }

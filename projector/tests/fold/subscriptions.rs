@@ -253,3 +253,26 @@ fn renewals_in_bulk_are_recorded_and_their_undo_leaves_what_was_paid_for_since()
     undo_large(&mut world, change.id);
     assert_eq!((ends(&world), latest(&world).can_be_undone), (expected, false));
 }
+
+#[test]
+fn an_order_that_was_refunded_before_level_12_has_no_paid_time_to_keep() {
+    let mut world = World::of_level(11);
+    Terminal::alive(&mut world, 1);
+    world.accept(signed!(SaleVoided { codes: vec![code(1)] }));
+    world.accept(LevelRaised { level: 12 });
+    assert_eq!(license(&world).paid_until(), None);
+    let conversion = signed!(LicenseConvertedToCode { license: id(), code: code(6_000) });
+    assert_eq!(world.tell(conversion), Outcome::Declined(Decline::NoPaidTime));
+}
+
+#[test]
+fn nobody_is_told_to_wait_for_a_pause_that_a_cancellation_ends() {
+    let (mut world, terminal) = customer();
+    world.accept(signed!(LicensePaused { license: id(), until: world.now().plus_millis(60 * DAY) }));
+    world.accept(signed!(LicenseCancelled { license: id(), ends: world.now().plus_millis(DAY) }));
+    let service = world.fold.device(terminal.slot).unwrap().service();
+    assert_eq!(
+        (service.until, service.action),
+        (None, Some(projector::view::CustomerAction::ContactSupport))
+    );
+}

@@ -211,6 +211,8 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert_eq!(days(change("undo", &[])), 40);
     assert_eq!(change("cancel", &["--now", "--keep-code", "rest.csv"])["cancellation"]["repaid"], true);
     assert_eq!(days(change("undo", &[])), 40);
+    // The end was later during the pause.
+    assert_eq!(days(change("renew", &["--days", "5"])), 45);
     assert!(desk.ran(&["license", "show", id]).stdout.contains("entitlements  football"));
 
     desk.done(&["code", "void", "--batch", batch, "--reason", "lost in the mail"]);

@@ -124,7 +124,8 @@ fn added_millis(done: &LicenseDone, from: Timestamp) -> u64 {
             }
             // What came before a cancellation does not count any more.
             LicenseMove::Renewed { .. } if moved.cancelled => before = from,
-            LicenseMove::Renewed { expires } => before = before.max(expires),
+            // An undo, a refund or the end of a pause can move the end back, so only the latest one counts.
+            LicenseMove::Renewed { expires } => before = from.max(expires),
             _ => {}
         }
     }

@@ -55,6 +55,11 @@ impl DeviceView<'_> {
         let (at, id, license) = (self.record.license?, self.license()?, self.state.license_at(self.slot)?);
         let (problem, next, action) = match license.state {
             LicenseState::Active => return None,
+            LicenseState::Suspended if license.is_paused() && !license.outlasts_its_pause() => (
+                format!("its license is paused, and ends {} without resuming", license.expires),
+                format!("`muster license resume {id}` lets it play until then"),
+                ResumeLicense,
+            ),
             LicenseState::Suspended if license.is_paused() => (
                 format!("its license is paused until {}", license.subscription.paused_until),
                 format!("it resumes by itself then. `muster license resume {id}` ends the pause now"),

@@ -175,7 +175,9 @@ impl<'a> DeviceView<'a> {
         let license = match license.map(|license| license.state) {
             Some(LicenseState::Active) => None,
             Some(LicenseState::Suspended) if paused_until != Timestamp::ZERO => {
-                Some(Obstacle { reason: ServiceReason::Paused, until: paused_until, cause: None })
+                let resumes = license.is_some_and(|license| license.outlasts_its_pause());
+                let until = if resumes { paused_until } else { Timestamp::ZERO };
+                Some(Obstacle { reason: ServiceReason::Paused, until, cause: None })
             }
             Some(LicenseState::Suspended) => {
                 Some(ordered(ServiceReason::Suspended, incidents.license_held_by))

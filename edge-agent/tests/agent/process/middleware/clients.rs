@@ -124,6 +124,7 @@ fn flatten(prefix: &str, object: &Value, fields: &mut Fields) {
             Value::Null => continue,
             Value::Bool(is_set) => u8::from(*is_set).to_string(),
             Value::String(text) => text.clone(),
+            Value::Array(items) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(","),
             other => other.to_string(),
         };
         fields.insert(format!("{prefix}{name}"), text);

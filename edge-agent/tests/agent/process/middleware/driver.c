@@ -41,6 +41,9 @@ int main(int argc, char **argv) {
         printf("code_refused=%s\ncase_number=%s\ncase_reason=%s\ncase_kind=%s\ncase_until=%" PRIu64 "\n", s.code_refused,
                s.case_number, s.case_reason, s.case_kind, s.case_until);
         printf("device=%s\nconnected=%d\n", s.device, s.connected);
+        printf("reason=%s\naction=%s\nresumes_at=%" PRIu64 "\nplan=%s\nentitlements=", s.reason, s.action, s.resumes_at, s.plan);
+        for (size_t at = 0; at < s.entitlement_count; at++) printf("%s%s", at ? "," : "", s.entitlements[at]);
+        printf("\n");
     }
     printf("error=%s%s\nexplained=%s\n", names[result], client.refused, client.explained);
     return 0;

@@ -55,6 +55,14 @@ struct Customer {
     access_token: Option<String>,
 }
 
+impl Customer {
+    fn is_settled(&self, now: Timestamp) -> bool {
+        // A license token counts whole seconds, so it expires up to a second before its license.
+        let end = self.expected.as_ref().and_then(|(service, _)| service.until);
+        now.millis_since(self.since) >= FOLLOWS_WITHIN && end.is_none_or(|end| end.millis_since(now) >= 1000)
+    }
+}
+
 fn plan(name: &str) -> Plan {
     let entitlements = vec!["tv".to_owned(), name.to_owned()];
     Plan { name: name.to_owned(), entitlements, term_seconds: 15 * 60, lease_seconds: 10 * 60 }
@@ -343,8 +351,7 @@ fn api_console_agent_and_authorizer_agree_after_one_heartbeat_interval() {
             while !unchecked.is_empty() {
                 model.pass_second();
                 let now = model.fleet.now();
-                let is_due =
-                    |terminal: &usize| now.millis_since(model.customers[*terminal].since) >= FOLLOWS_WITHIN;
+                let is_due = |terminal: &usize| model.customers[*terminal].is_settled(now);
                 for terminal in Vec::from_iter(unchecked.extract_if(.., is_due)) {
                     agreed.insert(model.check(terminal, seed));
                 }
