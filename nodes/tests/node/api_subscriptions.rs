@@ -66,6 +66,14 @@ async fn a_shop_has_no_power_over_devices_and_only_an_operator_lifts_a_stolen_ma
     let transfer = json!({ "from": device, "to": events::ids::DeviceId::from_bytes([9; 16]) });
     assert_eq!(shop(&served, &format!("/v1/licenses/{license}/transfer"), transfer).await.0, 403);
 
+    for verb in ["suspend", "suspend", "resume"] {
+        assert_eq!(
+            shop(&served, &format!("/v1/licenses/{license}/{verb}"), json!({})).await.0,
+            200,
+            "{verb}"
+        );
+    }
+
     let (orders, support) = (format!("/v1/devices/{device}/operations"), token_of_job(Job::Support));
     let order = |kind| json!({ "kind": kind, "by": "kim", "reason": "a copy", "for_seconds": 3600 });
     let _: Value = served.done(&orders, &order("suspend-license")).await;

@@ -2,8 +2,8 @@
 
 use super::shapes::{CodeBatchView, CodeState};
 use crate::apply::projector::Projector;
-use crate::names::same;
 use crate::state::license::{CodeBatch, CodeStatus};
+use crate::text::names::same;
 use crate::vocabulary::CodeKind;
 use events::ids::{CodeBatchId, CodeDigest, LicenseId, Slot};
 use events::vocabulary::license::Plan;

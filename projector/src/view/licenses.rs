@@ -7,6 +7,7 @@ use crate::state::license::{CodeStatus, LicenseChange};
 use crate::vocabulary::LicenseMove;
 use events::ids::{CodeDigest, LicenseId, Slot};
 use events::time::Timestamp;
+use events::vocabulary::shared::OperationKind;
 
 impl Projector {
     pub(super) fn license_view(&self, at: u32) -> Option<LicenseView> {
@@ -65,13 +66,18 @@ impl Projector {
         self.state.license_by_id(license)
     }
 
-    /// Whether an order for its device has suspended the license, as policies do.
+    /// Whether an order for its device has suspended the license, as policies and operators give them. Such an order records no
+    /// change of the license, whereas a suspension of the license recalls its token by an order in the same entry.
     #[must_use]
     pub fn is_suspended_by_order(&self, license: &LicenseId) -> bool {
-        let license = self.state.license_by_id(license).and_then(|at| self.state.licenses.get(at));
-        let record =
-            license.filter(|license| license.is_withheld()).and_then(|it| self.state.records.get(it.slot));
-        record.is_some_and(|record| record.incidents.license_held_by.is_some())
+        let by_order = |at| {
+            let license = self.state.licenses.get(at).filter(|license| license.is_withheld())?;
+            let mut orders = self.operations_of(&self.state.records.get(license.slot)?.factory.device);
+            let order = orders.rfind(|order| order.directive.kind == OperationKind::SuspendLicense)?;
+            let change = self.state.changes_of(at).rfind(|change| change.what == LicenseMove::Suspended);
+            Some(change.is_none_or(|change| change.index < order.directive.id.index))
+        };
+        self.state.license_by_id(license).and_then(by_order).unwrap_or(false)
     }
 
     /// Of the license with this number; not known before level 11.

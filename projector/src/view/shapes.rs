@@ -153,7 +153,8 @@ pub struct LicenseView {
     /// A scheduled plan change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_plan: Option<PlanChange>,
-    /// The `index` of the move that an undo would take back.
+    /// The `index` of the move that an undo would take back. It also depends on codes and on the device, so it can change
+    /// without `changed_at`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoable: Option<LogIndex>,
 }

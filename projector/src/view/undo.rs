@@ -260,8 +260,15 @@ impl<'a> Undo<'a> {
         let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
         let at = state.license_by_id(&license)?;
         if done.has_terms() {
-            let undone = LicenseChangeUndone { license, change: done.index, by, reason };
-            return state.reversal(at, done.index).ok().map(|_| vec![undone.into()]);
+            // The undo of a restriction reinstates the device and suspends its license again, which is no change since.
+            let is_suspension = (done.what, &done.detail) == (LicenseMove::Suspended, &ChangeDetail::None);
+            match state.reversal(at, done.index) {
+                Ok(_) => {
+                    return Some(vec![LicenseChangeUndone { license, change: done.index, by, reason }.into()]);
+                }
+                Err(Outcome::Declined(Decline::ChangedSince)) if is_suspension => {}
+                Err(_) => return None,
+            }
         }
         let now = state.licenses.get(at)?;
         let moves = state.index.moves_of.get(&license)?.iter().rev().filter_map(|at| state.moves.get(*at));

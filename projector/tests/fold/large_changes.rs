@@ -226,7 +226,7 @@ fn an_undo_gives_back_only_what_the_change_took() {
 }
 
 #[test]
-fn suspended_and_cancelled_licenses_come_back_and_void_codes_say_that_they_do_not() {
+fn suspended_and_cancelled_licenses_come_back_and_void_codes_say_what_does_not() {
     let mut world = World::new();
     fleet(&mut world, 7);
     world.accept(suspension(7));
@@ -242,7 +242,7 @@ fn suspended_and_cancelled_licenses_come_back_and_void_codes_say_that_they_do_no
     let sale = SaleVoided { codes: (1..=10).map(code).collect(), by: "kim".into(), reason: "refund".into() };
     let impact = world.fold.impact_of(&guard("kim", "", &[]), None, &[sale.clone().into()]);
     assert_eq!(impact.says, "7 of 7 terminals lose their service now, and 3 codes become void");
-    assert!(impact.irreversible().any(|says| says.contains("cannot be undone")));
+    assert!(impact.irreversible().any(|says| says.contains("must type it again")));
     world.wait(HOUR);
     let change = make(&mut world, &[sale.into()]);
     assert_eq!(state_of(&world, 1), LicenseState::Expired);

@@ -21,7 +21,7 @@ impl Reading {
         });
         let licenses = fold.licenses().take(WATCHED).map(|it| {
             let changed_at = it.changed_at;
-            (format!("{:?}", LicenseView { leases: 0, changed_at: None, ..it }), changed_at)
+            (format!("{:?}", LicenseView { leases: 0, changed_at: None, undoable: None, ..it }), changed_at)
         });
         Reading([devices.collect(), licenses.collect()])
     }

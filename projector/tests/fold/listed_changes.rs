@@ -106,13 +106,16 @@ fn an_undo_names_the_license_that_it_leaves_alone_with_its_former_end() {
 }
 
 #[test]
-fn an_undo_names_the_renewals_of_a_list() {
+fn an_undo_takes_back_the_renewals_of_a_list() {
     let mut world = World::new();
     fleet(&mut world, 7);
+    let end = world.fold.license(&license(7)).unwrap().expires;
     make_part(&mut world, "a", &[renewal(7, Timestamp::ZERO)]);
     make_part(&mut world, "a", &(1..=6).map(suspension).collect::<Vec<_>>());
-    let left = world.fold.left_alone_by_undo(latest(&world).id);
-    assert_eq!(left, [format!("{} stays renewed, since an undo takes nothing away", license(7))]);
+    let id = latest(&world).id;
+    assert_eq!(world.fold.left_alone_by_undo(id), [""; 0]);
+    undo(&mut world, id);
+    assert_eq!(world.fold.license(&license(7)).unwrap().expires, end);
 }
 
 #[test]

@@ -66,6 +66,7 @@ async fn life_of_a_terminal(language: Language, seed: u64) {
     let given = client.activate(&format!(" {}\r\n", code.to_lowercase().replace('-', " ")));
     assert!(given.contains_key("code_pending") && !given.contains_key("code_refused"), "{given:?}");
     let playing = client.until(&[("play", "1"), ("why_not", ""), ("ask_code", ""), ("code_refused", "")]);
+    assert_eq!([&playing["plan"], &playing["entitlements"]], ["gold", "uhd"]);
 
     let token = client.token("player", 2);
     let number = |text: &String| text.parse::<u64>().unwrap();
