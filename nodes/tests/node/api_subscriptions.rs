@@ -75,7 +75,7 @@ async fn a_shop_has_no_power_over_devices_and_only_an_operator_lifts_a_stolen_ma
     }
 
     let (orders, support) = (format!("/v1/devices/{device}/operations"), token_of_job(Job::Support));
-    let order = |kind| json!({ "kind": kind, "by": "kim", "reason": "a copy", "for_seconds": 3600 });
+    let order = |kind| json!({ "kind": kind, "by": "kim", "reason": "a copy" });
     let _: Value = served.done(&orders, &order("suspend-license")).await;
     assert_eq!(shop(&served, &format!("/v1/licenses/{license}/resume"), json!({})).await.0, 403);
 

@@ -264,7 +264,9 @@ impl<'a> Undo<'a> {
             let is_suspension = (done.what, &done.detail) == (LicenseMove::Suspended, &ChangeDetail::None);
             match state.reversal(at, done.index) {
                 Ok(_) => {
-                    return Some(vec![LicenseChangeUndone { license, change: done.index, by, reason }.into()]);
+                    return Some(vec![
+                        LicenseChangeUndone { license, change: done.index, by, reason }.into(),
+                    ]);
                 }
                 Err(Outcome::Declined(Decline::ChangedSince)) if is_suspension => {}
                 Err(_) => return None,

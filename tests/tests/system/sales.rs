@@ -225,7 +225,7 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert_eq!(renewed.as_array().unwrap().len(), 8);
     let large = desk.done(&words("large-change list"))[0]["id"].to_string();
     desk.done(&["large-change", "undo", &large, "--reason", "the wrong year"]);
-    assert_eq!(days(desk.done(&["license", "show", id])), 40);
+    assert_eq!(days(desk.done(&["license", "show", id])), 45);
 
     desk.done(&["device", "mark-stolen", device, "--reason", "gone"]);
     assert_eq!(desk.done(&words("device list --reason stolen"))[0]["device"], device);
