@@ -30,8 +30,8 @@ pub(crate) struct RenewArguments {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct End {
-    /// Days after the end that was paid for, also if it is cancelled, or after now if that has passed; those of several people add up. To repeat a failed
-    /// command, give the time in its error message with --until
+    /// Days to add to the paid end, even after a cancellation, or to now if that end has passed. Concurrent renewals add up. To
+    /// retry a failed command, use --until with the time in its error message
     #[arg(long, value_name = "DAYS", value_parser = span(Unit::Days))]
     days: Option<u64>,
     /// The new end: a day or a time, such as 2027-12-31 or 2027-12-31T12:00:00Z
