@@ -35,6 +35,18 @@ pub enum Life {
 }
 
 impl Life {
+    pub(crate) const ALL: [Life; 9] = [
+        Life::Carrier,
+        Life::Hotel,
+        Life::Ferry,
+        Life::ShopSale,
+        Life::Repair,
+        Life::SecondHand,
+        Life::Family,
+        Life::EarlyCard,
+        Life::Home,
+    ];
+
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -7,7 +7,7 @@ use crate::life::Life;
 use crate::rules::Rules;
 use crate::world::Outcome;
 use events::vocabulary::shared::OperationKind;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
 /// What must not happen to an honest terminal.
@@ -58,6 +58,7 @@ pub struct RuleHits {
     pub stable: bool,
     pub findings: u64,
     /// The terminals that its findings name, by their life.
+    #[serde(serialize_with = "with_zero_counts")]
     pub lives: BTreeMap<Life, u64>,
     /// The terminals that each step hit.
     pub steps: BTreeMap<OperationKind, u64>,
@@ -65,6 +66,11 @@ pub struct RuleHits {
     pub held: u64,
     /// Findings for which people were asked to allow a step.
     pub asked: u64,
+}
+
+/// Writes every key, so that the fields of a report do not depend on the simulation's random numbers.
+fn with_zero_counts<S: Serializer>(counts: &BTreeMap<Life, u64>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(Life::ALL.map(|life| (life, counts.get(&life).copied().unwrap_or(0))))
 }
 
 impl RuleHits {

@@ -38,12 +38,6 @@ fn parsed(text: &str) -> Value {
 /// `is` may have more fields. In `was`, `"*"` stands for any text, `"**"` for any value, and a number for any number.
 fn differences(at: &str, was: &Value, is: &Value) -> Vec<String> {
     match (was, is) {
-        // Counts of a random simulation: a kind of terminal that was not hit has no key.
-        (Value::Object(_), Value::Object(counts))
-            if at.ends_with(".lives") && !counts.is_empty() && counts.values().all(Value::is_number) =>
-        {
-            Vec::new()
-        }
         (Value::Object(fields), Value::Object(today)) => {
             let of_field = |(name, was)| match today.get(name) {
                 Some(is) => differences(&format!("{at}.{name}"), was, is),
