@@ -40,6 +40,10 @@ impl Answer {
                 "UNAVAILABLE: this node runs an older version, which does not know this request; upgrade all members".to_owned(),
                 code,
             ),
+            StatusCode::UNPROCESSABLE_ENTITY if why.contains("unknown field") => Answer::Refused(
+                format!("{why}. This node may run an older version, which does not know an option; upgrade all members"),
+                code,
+            ),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Answer::Unavailable(why, code),
             _ if status.is_server_error() => Answer::Unavailable(why, code),
             _ => match refusal {

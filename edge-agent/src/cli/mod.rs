@@ -93,7 +93,7 @@ fn boot_check(config: &Config, output: Output) -> Result<(), Failure> {
 }
 
 async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Result<(), Failure> {
-    let code = read_code(wanted)?;
+    let (code, license) = (read_code(wanted)?, status::stored_license(config));
     let outcome =
         activate(config, code, Duration::from_secs(wanted.timeout)).await.map_err(|error| match error {
             ActivateError::Code(_) => Failure::new(exit::USAGE, error),
@@ -106,14 +106,20 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
             ActivateError::Control(_) => Failure::new(exit::FAILED, error),
         })?;
     output.answer(&outcome, || match &outcome {
-        ActivationOutcome::Granted { epoch } => format!("activated, epoch {epoch}"),
+        ActivationOutcome::Granted { epoch } => match license {
+            Some(license) if status::stored_license(config) == Some(license) => format!(
+                "activated, epoch {epoch}\nthis terminal keeps the license {license}; a top-up code has added its time to it"
+            ),
+            _ => format!("activated, epoch {epoch}"),
+        },
         ActivationOutcome::Refused { reason } => format!("refused: {reason}"),
     });
     match outcome {
         ActivationOutcome::Granted { .. } => Ok(()),
         ActivationOutcome::Refused { reason } if reason == RejectionReason::CodeRefused.as_str() => {
             // The cluster gives one answer for all causes, so that nobody can search for codes.
-            let why = "the code is unknown, void or used by another terminal, or this one has a license";
+            let why = "the code is unknown, void or already used (a top-up code counts once), or it is an ordinary code and this \
+                       terminal has a license";
             Err(Failure::new(exit::REFUSED, format!("{reason}: {why}")))
         }
         ActivationOutcome::Refused { reason } => Err(Failure::new(exit::REFUSED, reason)),

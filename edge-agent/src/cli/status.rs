@@ -11,6 +11,7 @@ use crate::platform::state_file::{self, StateFileError};
 use crate::shell::config::Config;
 use crate::shell::control::{self, NetworkState};
 use crate::shell::{boot, owner};
+use events::ids::LicenseId;
 use events::license::{Claims, TokenError};
 use events::service::ServiceReason;
 use events::time::Timestamp;
@@ -45,6 +46,11 @@ pub fn show(config: &Config, wanted: &StatusArgs, output: Output) -> Result<(), 
         true => Err(Failure::new(UNREACHABLE, "no running agent answers")),
         false => Ok(()),
     }
+}
+
+/// The license of the valid token on flash.
+pub fn stored_license(config: &Config) -> Option<LicenseId> {
+    Some(read(config).ok()?.token?.ok()?.license)
 }
 
 fn read(config: &Config) -> Result<Status, Failure> {

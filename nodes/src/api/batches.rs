@@ -13,7 +13,7 @@ use axum::Json;
 use events::ids::CodeBatchId;
 use projector::Projector;
 use projector::names::same;
-use projector::view::{CodeBatchView, ResellerView};
+use projector::view::{CodeBatchView, CodeKind, ResellerView};
 use std::collections::BTreeMap;
 
 /// Codes per read of the projection, where only their batch number is compared.
@@ -30,7 +30,9 @@ pub(super) async fn list(state: ApiState, QueryParams(query): QueryParams<BatchQ
         conditions => format!("codes {conditions:?}"),
     };
     let ask = PageRequest::new(&state, name, after.as_ref(), limit)?;
-    let is_wanted = |batch: &CodeBatchView| reseller.as_ref().is_none_or(|name| same(&batch.reseller, name));
+    let is_wanted = |batch: &CodeBatchView| {
+        reseller.as_ref().is_none_or(|name| same(&batch.reseller, name) && batch.kind != CodeKind::Remainder)
+    };
     let (batches, next) = state.read(|fold| match descending {
         Some(true) => {
             from_end(&ask, fold.code_batch_count(), |at| fold.code_batch_numbered(at).filter(is_wanted))

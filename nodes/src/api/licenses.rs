@@ -25,6 +25,9 @@ use projector::view::{LicenseState, LicenseView};
 use projector::{Decline, Order};
 
 const DAY_MILLIS: u64 = 86_400_000;
+/// The advice for a license that has ended, and whose device has redeemed another code since.
+const KEEP_PAID_TIME: &str = "turn its remaining paid time into a code (`muster license cancel … --now --keep-code FILE`), and top up \
+                              the new license with that";
 
 /// One license: its state, and what people did to it.
 #[utoipa::path(get, path = "/v1/licenses/{id}", tag = "licenses", params(("id" = LicenseId, Path)),
@@ -71,7 +74,7 @@ pub(super) async fn renew(
         true => Refused::out_of_bounds(format!(
             "`expires` is {expires}, expected a time to come, or 0 for no end"
         )),
-        false => refused,
+        false => refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME),
     })?;
     Ok(Json(LicenseDone { warning, ..answer(&state, license, done)?.0 }))
 }
@@ -271,7 +274,8 @@ pub(super) async fn commit(
     license: LicenseId,
     event: Event,
 ) -> Answer<LicenseDone> {
-    let Json(done) = super::write::commit(state, key, event).await?;
+    let done = super::write::commit(state, key, event).await;
+    let Json(done) = done.map_err(|refused| refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME))?;
     answer(state, license, done)
 }
 

@@ -105,7 +105,7 @@ impl Refused {
                 "tell the cluster of it first: `muster station register sta_….certificate`, from the lot's folder at the factory"
             }
             Decline::BreakerOpen => "look at the open flags; a person may order it",
-            Decline::CodeUsed => "suspend the license instead",
+            Decline::CodeUsed => "`muster find CODE` shows its license: cancel that, or undo the top-up",
             Decline::MemberConflict => {
                 "to move a member, give it its new address in `[[members]]` of every node.toml (docs/members.md); for another \
                  node, take an id that no member ever had: `muster cluster extend`"
@@ -130,7 +130,10 @@ impl Refused {
             Decline::LicenseElsewhere => "look who has it: `muster license show …`",
             Decline::LicenseEnded => "renew it first: `muster license renew …`",
             Decline::EndsLater => "give an end that is not before the present one, or cancel the license",
-            Decline::EndsEarlier => "give an end that is not after the present one, or renew the license",
+            Decline::EndsEarlier => {
+                "give an end that is not after the present one, or renew the license; to move a cancellation to a later date, \
+                 undo it first: `muster license undo …`"
+            }
             Decline::CodeVoid => {
                 "look at what else was sold under its reference: `muster code list --reference …`"
             }

@@ -15,7 +15,7 @@ use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
 use events::vocabulary::{CodeReplaced, SaleVoided};
 use projector::names::same;
-use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation};
+use projector::view::{CodeBatchView, CodeState, CodeUse, LicenseOperation, LicenseView};
 use projector::{Decline, Projector};
 use std::collections::BTreeSet;
 
@@ -72,20 +72,26 @@ pub(super) async fn void(
     let event = |some: &[CodeDigest]| {
         SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
     };
-    let mut converted = Vec::new();
+    let (mut converted, mut top_ups) = (Vec::new(), 0);
     for some in codes.chunks(CODES_PER_EVENT_MAX) {
-        state.read(|fold| converted.extend(some.iter().filter_map(|code| converted_top_up(fold, code))));
+        state.read(|fold| {
+            for code in some {
+                let kept = converted_top_up(fold, code);
+                top_ups += u32::from(kept.is_none() && matches!(fold.code_use(code), Some(CodeUse::Extended(_))));
+                converted.extend(kept);
+            }
+        });
     }
     let (index, outcomes) =
         propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await?;
-    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, warning: None };
+    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning: None };
     let mut foreign = Vec::new();
     for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
         answer.duplicate &= done(index, outcome)?.duplicate;
         state.read(|fold| {
             for code in some {
-                match fold.license_number(&license_of(code)) {
-                    Some(_) => answer.licenses += 1,
+                match fold.license(&license_of(code)) {
+                    Some(license) => answer.licenses += u32::from(!is_converted(&license)),
                     None => answer.codes += 1,
                 }
             }
@@ -107,6 +113,11 @@ pub(super) async fn void(
     });
     answer.warning = ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"));
     Ok(Json(answer))
+}
+
+/// The time of such a license is in another code, which is counted instead.
+fn is_converted(license: &LicenseView) -> bool {
+    license.moves.last().is_some_and(|done| done.operation == Some(LicenseOperation::ConvertedToCode))
 }
 
 /// The license that this code has extended, and the code that the license was converted to afterwards.

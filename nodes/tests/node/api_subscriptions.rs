@@ -150,4 +150,18 @@ async fn a_top_up_does_not_redefine_a_plan_and_its_refund_names_the_code_that_ha
     let rest = converted["license"]["moves"].as_array().unwrap().last().unwrap()["code"].as_str().unwrap();
     let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 2" })).await;
     assert!(refund["warning"].as_str().unwrap().contains(rest), "{refund}");
+    assert_eq!(refund["top_ups"], 0);
+    let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 1" })).await;
+    assert_eq!(refund["licenses"], 0, "it had ended with the conversion: {refund}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refund_counts_the_top_ups_that_it_takes_off() {
+    let served = served().await;
+    wait_for_level_12(&served).await;
+    let (_, license) = customer(&served).await;
+    let card = sell(&served, "sports", "order 2").await;
+    shop(&served, &format!("/v1/licenses/{license}/top-up"), json!({ "code": card })).await;
+    let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 2" })).await;
+    assert_eq!((&refund["top_ups"], &refund["licenses"]), (&json!(1), &json!(0)));
 }

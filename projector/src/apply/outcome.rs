@@ -86,7 +86,7 @@ pub enum Decline {
     UnknownDevice,
     #[error("the code is unknown")]
     UnknownCode,
-    #[error("the code was redeemed; suspend its license instead")]
+    #[error("the code was already used")]
     CodeUsed,
     #[error("one of the codes was issued in another batch")]
     CodeConflict,

@@ -95,8 +95,12 @@ pub struct SaleDone {
     pub duplicate: bool,
     /// How many of its codes are void now without having been redeemed.
     pub codes: u32,
-    /// How many of its licenses have ended now.
+    /// How many of its licenses have ended now, without those that were converted to a code before.
     pub licenses: u32,
+    /// How many of `codes` were top-ups whose time this request took off a license.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub top_ups: u32,
     /// Paid time of other orders that ended with these licenses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,

@@ -41,7 +41,7 @@ pub(crate) struct ReplaceArguments {
 const COLUMNS: &[Column<SoldCode>] = &[
     ("license", |code| code.license.to_string()),
     ("state", |code| code_status(code).to_owned()),
-    ("plan", |code| code.plan.name.clone()),
+    ("plan", |code| code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name.clone()),
     ("device", |code| code.redeemed.as_ref().map_or("-".to_owned(), |license| license.device.to_string())),
     ("reseller", |code| code.reseller.clone()),
 ];
@@ -76,8 +76,11 @@ pub(super) async fn void(global: &Global, reference: String, reason: String, con
     let done: SaleDone = api.post("/v1/sales/void", &VoidSale { reference, by: None, reason }).await?;
     pages::warn(done.warning.as_deref());
     global.print(&done, |done| {
-        let what =
+        let mut what =
             format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));
+        if done.top_ups > 0 {
+            what += &format!(", {} taken off", counted(done.top_ups, "top-up"));
+        }
         match done.duplicate {
             true => format!("{what}; this was already so, and nothing changed"),
             false => format!("{what}; done at log index {}", done.index),

@@ -122,7 +122,10 @@ pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -
     let nothing = || {
         coded(
             REFUSED,
-            format!("{license} has no change that can be undone; `muster license show` lists its changes"),
+            format!(
+                "{license} has no change that can be undone; `muster license show` lists its changes. If its time was converted \
+                 to a code that a refund made void, use `muster code restore`"
+            ),
         )
     };
     let index = index.or(current.undoable).ok_or_else(nothing)?;
