@@ -77,7 +77,8 @@ pub(super) async fn void(
         state.read(|fold| {
             for code in some {
                 let kept = converted_top_up(fold, code);
-                top_ups += u32::from(kept.is_none() && matches!(fold.code_use(code), Some(CodeUse::Extended(_))));
+                top_ups +=
+                    u32::from(kept.is_none() && matches!(fold.code_use(code), Some(CodeUse::Extended(_))));
                 converted.extend(kept);
             }
         });
@@ -117,7 +118,9 @@ pub(super) async fn void(
 
 /// The time of such a license is in another code, which is counted instead.
 fn is_converted(license: &LicenseView) -> bool {
-    license.moves.last().is_some_and(|done| done.operation == Some(LicenseOperation::ConvertedToCode))
+    let ends = [LicenseOperation::ConvertedToCode, LicenseOperation::Refunded];
+    let last = license.moves.iter().rev().filter_map(|done| done.operation).find(|done| ends.contains(done));
+    last == Some(LicenseOperation::ConvertedToCode)
 }
 
 /// The license that this code has extended, and the code that the license was converted to afterwards.
