@@ -15,6 +15,7 @@
 pub mod access;
 pub mod cli;
 pub mod doctor;
+pub mod hardware_key;
 pub mod hooks;
 pub mod license;
 pub mod machine;

@@ -63,6 +63,9 @@ open_enum! {
         Paused = 9 => "paused",
         /// It is revoked because it was reported stolen.
         Stolen = 10 => "stolen",
+        /// The terminal cannot sign with the hardware key that its device is bound to. It may be a copy, so this is the
+        /// reason of one terminal and never that of a device.
+        HardwareKey = 11 => "hardware_key",
     }
 }
 

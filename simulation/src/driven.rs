@@ -9,6 +9,7 @@ use crate::rules::Rules;
 use crate::terminal::{Place, StoredTerminal, Terminal};
 use edge_agent::license::TerminalState;
 use edge_agent::machine::{HandedLicense, RequestId};
+use events::identity::hardware_key::SoftwareKey;
 use events::identity::key::{DeviceKey, PublicKey, Signature};
 use events::ids::{AddressDigest, AppName, DeviceId, GATE};
 use events::keyring::Keyring;
@@ -36,6 +37,8 @@ pub struct DrivenFleet {
 
 struct Member {
     terminal: Terminal,
+    /// The number of the terminal that was provisioned with its identity.
+    original: usize,
     region: &'static str,
     is_connected: bool,
     /// When the agent's next timer is due.
@@ -69,7 +72,8 @@ impl DrivenFleet {
         let fold = base.found(LIMITS.heartbeat_ms);
         let cluster = Cluster::new(&base.keyring, &fold, &clock, Chance::of_stream(1, 2), true);
         let place = Place { region: 0, source: GATE.into(), network: [0; 8] };
-        let members = base.units.iter().zip(regions).map(|(unit, region)| Member {
+        let members = base.units.iter().zip(regions).enumerate().map(|(original, (unit, region))| Member {
+            original,
             terminal: Terminal::new(
                 unit.device,
                 unit.check.clone(),
@@ -155,6 +159,58 @@ impl DrivenFleet {
         self.members[terminal].due = None;
     }
 
+    /// A new terminal with the OTP memory, the hardware values and the flash of this one, and no chip. It is switched off.
+    pub fn copy(&mut self, terminal: usize) -> usize {
+        let Member { terminal: one, original, region, .. } = &self.members[terminal];
+        let terminal = Terminal::new(one.device, one.check.clone(), one.home.clone(), &one.stored());
+        self.members.push(Member {
+            terminal,
+            original: *original,
+            region,
+            is_connected: true,
+            due: None,
+            identity: None,
+        });
+        self.members.len() - 1
+    }
+
+    /// Cuts the power, and drops all that was written since the terminal was switched on, as a write filter does.
+    pub fn discard_writes(&mut self, terminal: usize) {
+        self.cut_power(terminal);
+        self.members[terminal].terminal.lose_writes();
+    }
+
+    /// Puts a chip into the terminal; none is one that has failed. The agent learns at its next start that it has one.
+    pub fn set_chip(&mut self, terminal: usize, key: Option<SoftwareKey>) {
+        self.members[terminal].terminal.chip = Some(key);
+    }
+
+    /// Lets time pass in which no agent acts.
+    pub fn skip_seconds(&mut self, seconds: u64) {
+        self.clock.set(self.clock.millis() + seconds * SECOND);
+        self.cluster.lead();
+    }
+
+    /// Whether the agent has a license token that the cluster's authorizers accept for a new session.
+    #[must_use]
+    pub fn is_served(&self, terminal: usize) -> bool {
+        let one = &self.members[terminal].terminal;
+        let Some(claims) =
+            one.machine().and_then(|machine| machine.license(one.now(self.clock.millis())).ok())
+        else {
+            return false;
+        };
+        let chip = one.chip.iter().flatten().map(SoftwareKey::public).next();
+        self.cluster.read(|fold| {
+            fold.slot_of(&one.device).and_then(|slot| fold.device(slot)).is_some_and(|device| {
+                let allowed = device.authorization();
+                allowed.refusal.is_none()
+                    && claims.lease_counter >= allowed.min_lease_to_open.into()
+                    && device.bound_key().is_none_or(|key| chip == Some(key))
+            })
+        })
+    }
+
     /// Whether the screen asks for the activation code.
     #[must_use]
     pub fn asks_for_code(&self, terminal: usize) -> bool {
@@ -163,7 +219,7 @@ impl DrivenFleet {
 
     /// The customer types the terminal's activation code.
     pub fn type_code(&mut self, terminal: usize) {
-        self.type_this_code(terminal, self.base.codes[terminal].clone());
+        self.type_this_code(terminal, self.base.codes[self.members[terminal].original].clone());
     }
 
     /// What the agent's socket answers; none if the terminal is off.
@@ -182,14 +238,14 @@ impl DrivenFleet {
     /// The identity that the agent proves to an app now; none if the terminal is off or the agent refuses. A clone of it is
     /// an offline copy. The agent is asked only when its token or its state has changed, which saves a verification.
     pub fn identity(&mut self, terminal: usize, app: &AppName) -> Option<&Identity> {
-        let Member { terminal: one, identity, .. } = &mut self.members[terminal];
+        let Member { terminal: one, identity, original, .. } = &mut self.members[terminal];
         let machine = one.machine()?;
         let is_current = identity.as_ref().is_some_and(|(licenses, _)| *licenses == one.licenses);
         if !is_current || machine.legitimacy() != Legitimacy::Legitimate {
             let HandedLicense { token, device_key, .. } =
                 machine.hand_out_license(app, [0; 32], one.now(self.clock.millis())).ok()?;
             let secret =
-                identity.take().map_or_else(|| self.base.units[terminal].device_key(), |old| old.1.secret);
+                identity.take().map_or_else(|| self.base.units[*original].device_key(), |old| old.1.secret);
             *identity = Some((one.licenses, Identity { token, device_key, secret }));
         }
         identity.as_ref().map(|(_, identity)| identity)

@@ -8,6 +8,7 @@ use edge_agent::machine::{
     AgentEvent, BootCheck, Command, Machine, Now, RequestId, Settings, Standing, Transmit,
 };
 use edge_agent::platform::state_file::StateFile;
+use events::identity::hardware_key::SoftwareKey;
 use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
 use events::license::ActivationCode;
@@ -54,6 +55,8 @@ pub(crate) struct Terminal {
     /// Its clock has no battery, and is wrong at each boot.
     pub clock_fails: bool,
     pub firmware: u32,
+    /// Stands in for its chip, if the agent is configured with one; none inside if the chip has failed.
+    pub chip: Option<Option<SoftwareKey>>,
     /// The codes that the customer has. The last one is typed when the terminal asks for a code.
     pub codes: Vec<ActivationCode>,
     /// Verified verdicts since the world began.
@@ -100,6 +103,7 @@ impl Terminal {
             clock: WallClock::right(0),
             clock_fails: false,
             firmware: switched_off.firmware,
+            chip: None,
             codes: Vec::new(),
             acknowledged: 0,
             licenses: 0,
@@ -150,7 +154,11 @@ impl Terminal {
             self.flash.fail_in(steps);
         }
         let Ok((state, found)) = StateFile::open(self.flash.clone()) else { return Power::Failed };
-        let settings = Settings { firmware: self.firmware, ..Settings::default() };
+        let settings = Settings {
+            firmware: self.firmware,
+            has_hardware_key: self.chip.is_some(),
+            ..Settings::default()
+        };
         let blank = || Machine::blank(settings.clone(), Arc::clone(cluster), self.check.clone());
         let restored = found.payload.as_ref().and_then(|payload| {
             Machine::restore(settings.clone(), Arc::clone(cluster), self.check.clone(), payload).ok()
@@ -205,6 +213,10 @@ impl Terminal {
                     return Power::Failed;
                 }
                 sent.push(transmit);
+            }
+            if let Some((digest, chip)) = machine.wants_signature().zip(self.chip.as_ref()) {
+                machine.handle_signature(digest, chip.as_ref().map(|key| (key.public(), key.sign(&digest))));
+                continue;
             }
             let Some(event) = machine.poll_event() else { return Power::On };
             match event {

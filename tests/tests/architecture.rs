@@ -199,7 +199,18 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
     ),
     (
         "edge-agent",
-        &["machine", "platform", "hooks", "license", "update", "access", "shell", "doctor", "cli"],
+        &[
+            "machine",
+            "platform",
+            "hooks",
+            "hardware_key",
+            "license",
+            "update",
+            "access",
+            "shell",
+            "doctor",
+            "cli",
+        ],
     ),
     (
         "control",

@@ -22,6 +22,8 @@ pub(super) struct Activity {
     pub since: u32,
     /// Few devices have any, so this is allocated on demand.
     pub violations: Option<Box<Violations>>,
+    /// Of a bound device: the first and the last report window of its current violations.
+    pub violating: Option<(u32, u32)>,
 }
 
 #[derive(Clone, Copy)]

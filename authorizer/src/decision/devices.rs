@@ -2,6 +2,7 @@
 
 use super::activity::Activity;
 use super::refusal::Refusal;
+use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, LicenseId};
 use events::time::Timestamp;
 use nodes::api::shapes::{AuthorizationPage, AuthorizedPlan, DeviceAuthorization};
@@ -41,6 +42,7 @@ pub(super) struct Device {
     min_lease_to_continue: u32,
     /// The listing in progress has not contained it yet.
     is_unlisted: bool,
+    pub hardware_key: Option<Box<HardwareKey>>,
     pub activity: Option<Box<Activity>>,
 }
 
@@ -56,6 +58,7 @@ impl Default for Device {
             min_lease_to_open: 0,
             min_lease_to_continue: 0,
             is_unlisted: false,
+            hardware_key: None,
             activity: None,
         }
     }
@@ -101,6 +104,10 @@ impl DeviceTable {
         self.shards.iter().map(Mutex::lock)
     }
 
+    pub(super) fn hardware_key(&self, device: &DeviceId) -> Option<HardwareKey> {
+        self.shard_of(device).get(device)?.hardware_key.as_deref().copied()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.shards().map(|shard| shard.len()).sum()
     }
@@ -123,6 +130,7 @@ impl DeviceTable {
             let mut shard = self.shard_of(&row.device);
             if row.refusal == Some(ServiceReason::NoLicense)
                 && row.license.is_none()
+                && row.hardware_key.is_none()
                 && !shard.contains_key(&row.device)
             {
                 continue;
@@ -137,6 +145,7 @@ impl DeviceTable {
             device.plan = row.plan.and_then(|at| plans.get(at as usize).copied()).unwrap_or(NO_PLAN);
             (device.min_lease_to_open, device.min_lease_to_continue) =
                 (row.min_lease_to_open, row.min_lease_to_continue);
+            device.hardware_key = row.hardware_key.map(Box::new);
             device.is_unlisted = false;
         }
         let Some(as_of) = page.as_of else { return };
@@ -173,6 +182,7 @@ impl DeviceTable {
                     plan: (device.plan != NO_PLAN).then(|| *numbers.entry(device.plan).or_insert(next)),
                     min_lease_to_open: device.min_lease_to_open,
                     min_lease_to_continue: device.min_lease_to_continue,
+                    hardware_key: device.hardware_key.as_deref().copied(),
                 }
             };
             let devices = shard.lock().iter().map(row).collect();

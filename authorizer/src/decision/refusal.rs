@@ -99,6 +99,12 @@ impl Refusal {
                 ServiceReason::NoLicense => (403, "no_license", "the device has no license"),
                 ServiceReason::Paused => (403, "paused", "the license is paused"),
                 ServiceReason::Stolen => (403, "stolen", "the device was reported stolen"),
+                ServiceReason::HardwareKey => (
+                    403,
+                    "hardware_key",
+                    "the device is bound to a hardware key, and the request has no valid proof by it; if the chip has failed, \
+                     support must unbind the device",
+                ),
                 ServiceReason::Other => {
                     (403, "other", "the device may not play; a newer authorizer can name the reason")
                 }

@@ -48,7 +48,14 @@ impl Authorizer {
         for mut shard in self.devices.shards() {
             for (id, device) in shard.iter_mut() {
                 let Some(activity) = &mut device.activity else { continue };
+                let before = violations.len();
                 self.collect_violations(*id, activity, since, &mut violations);
+                if violations.len() > before
+                    && device.hardware_key.is_some()
+                    && !self.outlasts_a_token(activity, now)
+                {
+                    violations.truncate(before);
+                }
                 activity.sessions.retain(|session| session.used.abs_diff(now) <= kept_for);
                 activity
                     .sessions
@@ -84,6 +91,16 @@ impl Authorizer {
         }
     }
 
+    /// A copy of a bound terminal's memory has its access token, but cannot renew it. So only violations that last longer than
+    /// a token show that the terminal itself takes part.
+    fn outlasts_a_token(&self, activity: &mut Activity, now: u32) -> bool {
+        let longest = self.config.token_lifetime + 2 * self.config.report_interval;
+        let going_on = activity.violating.filter(|(_, last)| now.saturating_sub(*last) <= longest);
+        let first = going_on.map_or(now, |(first, _)| first);
+        activity.violating = Some((first, now));
+        now.saturating_sub(first) > longest
+    }
+
     fn collect_violations(
         &self,
         device: DeviceId,
@@ -113,15 +130,16 @@ impl Authorizer {
     }
 
     /// Adds the sessions that were used in the window. If they do not fit, whole networks are drawn anew for each report, and
-    /// crowded networks get half of the room.
+    /// crowded networks get half of the room. The cluster looks for copies in them, so those of bound devices are left out.
     fn sample_sessions(&self, crowds: &Crowds, since: u32, now: u32, into: &mut Vec<ReportedSession>) {
         let room = (SESSIONS_MAX - SUPERSEDED_MAX) as u64;
         let [crowded, others] = crowds.totals();
         let room_for = |rest: u64| (room / 2).max(room.saturating_sub(rest));
         let mut taken = HashMap::<Network, u32>::new();
         for shard in self.devices.shards() {
+            let unbound = shard.iter().filter(|(_, device)| device.hardware_key.is_none());
             for (device, activity) in
-                shard.iter().filter_map(|(id, device)| Some((*id, device.activity.as_ref()?)))
+                unbound.filter_map(|(id, device)| Some((*id, device.activity.as_ref()?)))
             {
                 for session in activity.sessions.iter().filter(|session| session.used >= since) {
                     let (all, room) = match crowds.is_crowded(session.network) {

@@ -12,9 +12,11 @@ use super::refusal::Refusal;
 use super::token::Claims;
 use super::{Authorizer, seconds};
 use data_encoding::HEXLOWER_PERMISSIVE;
+use events::identity::hardware_key::HardwareSignature;
 use events::identity::key::{PublicKey, Signature};
 use events::ids::{AppName, DeviceId};
 use events::license::{self, KeyThumbprint, ProofStatement, TokenError};
+use events::service::ServiceReason;
 use events::time::Timestamp;
 use nodes::api::shapes::AuthorizedPlan;
 use serde::{Deserialize, Serialize};
@@ -34,6 +36,9 @@ pub struct SessionRequest {
     pub device_key: String,
     pub at: Timestamp,
     pub proof: String,
+    /// Needed if the device is bound to a hardware key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hardware_proof: Option<String>,
 }
 
 /// A session request that passed the cheap checks.
@@ -42,6 +47,7 @@ pub struct PendingSession {
     nonce: Nonce,
     device_key: [u8; 97],
     proof: Signature,
+    hardware_proof: Option<HardwareSignature>,
     client: IpAddr,
 }
 
@@ -95,9 +101,12 @@ impl Authorizer {
         if self.attempts.is_exhausted(pending.failures(), now) {
             enforce(self.config.limits.failed_attempts.mode, Refusal::TooManyAttempts)?;
         }
-        let license = self
-            .verify(pending, &keys, now)
-            .inspect_err(|_| self.attempts.charge(pending.failures(), now))?;
+        let license = self.verify(pending, &keys, now).inspect_err(|refusal| {
+            // A failed chip must not use up the attempts of the neighbors at its address.
+            let lacks_key = *refusal == Refusal::Device(ServiceReason::HardwareKey);
+            self.attempts
+                .charge(if lacks_key { self.uses_of_token(pending) } else { pending.failures() }, now);
+        })?;
         self.attempts.charge(self.uses_of_token(pending), now);
         self.grant(pending, license, &keys, now)
     }
@@ -120,16 +129,22 @@ impl Authorizer {
         let nonce = hex(&request.nonce, "`nonce` must be 64 hexadecimal digits")?;
         let device_key = hex(&request.device_key, "`device_key` must be 194 hexadecimal digits")?;
         let proof = Signature::from_bytes(hex(&request.proof, "`proof` must be 192 hexadecimal digits")?);
+        let hardware_proof = request.hardware_proof.as_deref().filter(|text| !text.is_empty());
+        let hardware_proof =
+            hardware_proof.map(|text| hex(text, "`hardware_proof` must be 128 hexadecimal digits"));
+        let hardware_proof = hardware_proof.transpose()?.map(HardwareSignature::from_bytes);
         self.app_number(&request.app)?;
         let nonce = Nonce::open(nonce, keys, &self.config.audience, now)?;
         if self.used_nonces.contains(&nonce) {
             return Err(Refusal::NonceUsed);
         }
-        Ok(PendingSession { request, nonce, device_key, proof, client })
+        Ok(PendingSession { request, nonce, device_key, proof, hardware_proof, client })
     }
 
     fn uses_of_token(&self, pending: &PendingSession) -> AttemptKey {
-        AttemptKey::new(pending.client, Scope::LicenseToken(self.hasher.hash_one(&pending.request.token)))
+        // A copy without the hardware key does not use up the attempts of an original at the same address.
+        let token = self.hasher.hash_one((&pending.request.token, pending.hardware_proof.is_some()));
+        AttemptKey::new(pending.client, Scope::LicenseToken(token))
     }
 
     fn limit_attempts(&self, keys: &[AttemptKey], now: Timestamp) -> Result<(), Refusal> {
@@ -160,6 +175,13 @@ impl Authorizer {
         statement
             .verify_with(&*self.engine, &device_key, &pending.proof)
             .map_err(|_| Refusal::InvalidProof)?;
+        if let Some(key) = self.devices.hardware_key(&claims.device) {
+            let verifies =
+                |proof| self.engine.verify_hardware(&key, &statement.for_hardware_key(), &proof).is_ok();
+            if !pending.hardware_proof.is_some_and(verifies) {
+                return Err(Refusal::Device(ServiceReason::HardwareKey));
+            }
+        }
         // Only now, so that a forged request cannot use up somebody's nonce.
         if self.used_nonces.insert(&pending.nonce, now) { Ok(claims) } else { Err(Refusal::NonceUsed) }
     }

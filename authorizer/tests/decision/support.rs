@@ -41,6 +41,7 @@ impl Terminal {
     /// Its row in the feed while it may play.
     pub fn row(&self) -> DeviceAuthorization {
         DeviceAuthorization {
+            hardware_key: None,
             device: self.id,
             refusal: None,
             license: Some(self.license),
@@ -146,6 +147,7 @@ impl World {
         let (app, at) = (authorizer.config().apps[0].clone(), self.now());
         let proof = ProofStatement { app: &app, nonce, at, token: &terminal.token }.sign(&terminal.key);
         SessionRequest {
+            hardware_proof: None,
             app,
             nonce: HEXLOWER.encode(&nonce),
             token: terminal.token.clone(),

@@ -142,7 +142,7 @@ pub fn warnings(impact: &Impact) -> Vec<String> {
     let second =
         impact.needs_second_person.then(|| "a second person must confirm it within an hour".to_owned());
     let irreversible = impact.irreversible().map(ToOwned::to_owned);
-    licensed.into_iter().chain(irreversible).chain(second).collect()
+    licensed.into_iter().chain(irreversible).chain(impact.warning.clone()).chain(second).collect()
 }
 
 /// Whether a person typed this number, perhaps with separators of thousands or with the digits of an Asian keyboard.

@@ -36,6 +36,11 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         Event::LicenseConvertedToCode(event) => owner(&event.license).into_iter().collect(),
         Event::LicenseChangeUndone(event) => owner(&event.license).into_iter().collect(),
         Event::DeviceMarkedStolen(event) => vec![event.device],
+        Event::HardwareKeyBound(event) => vec![event.device],
+        Event::HardwareKeyUnbound(event) => vec![event.device],
+        Event::HardwareKeyProvisioned(event) => vec![event.device],
+        Event::HardwareKeyProven(event) => vec![event.device],
+        Event::HardwareKeyRefused(event) => vec![event.device],
         Event::StolenMarkLifted(event) => vec![event.device],
         Event::SaleVoided(event) => {
             let licenses = event.codes.iter().map(|code| LicenseId::from_bytes(*code.as_bytes()));

@@ -10,7 +10,7 @@ pub const ROWS_SHOWN: usize = 12;
 pub type Figure = (&'static str, fn(&FindingCounts) -> String);
 
 /// The numbers of a whole month.
-pub const FIGURES: [Figure; 13] = [
+pub const FIGURES: [Figure; 15] = [
     ("found", |counts| thousands(counts.found)),
     ("confirmed", |counts| thousands(counts.confirmed)),
     ("wrong", |counts| thousands(counts.wrong)),
@@ -21,6 +21,8 @@ pub const FIGURES: [Figure; 13] = [
     ("honest ones still hit", |counts| thousands(counts.honest_hit_now)),
     ("honest ones hit for, together", honest_time),
     ("honest ones hit for, at most", |counts| if_hit(counts, counts.honest_hit_longest_ms)),
+    ("customers hit", |counts| thousands(counts.customers_hit)),
+    ("customers wrongly hit", |counts| thousands(counts.honest_customers_hit)),
     ("from attack to finding", |counts| delays(counts.to_finding)),
     ("from attack to automation's step", |counts| delays(counts.to_step)),
     ("from attack to a person's decision", |counts| delays(counts.to_decision)),

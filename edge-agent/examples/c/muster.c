@@ -302,13 +302,14 @@ static bool proves(const muster_token *token, const char *app, const uint8_t *no
 }
 #endif
 
-muster_result muster_get_token(muster_client *client, const char *app, const uint8_t nonce[MUSTER_NONCE_BYTES],
-                               muster_token *token) {
-    char question[QUESTION_BYTES_MAX + 1], answer[ANSWER_BYTES_MAX], after[96] = "\",\"nonce\":\"";
+/* `before` is the question up to the name of the app. */
+static muster_result ask_token(muster_client *client, const char *before, const char *app, const uint8_t *nonce,
+                               muster_token *token, char answer[ANSWER_BYTES_MAX]) {
+    char question[QUESTION_BYTES_MAX + 1], after[96] = "\",\"nonce\":\"";
     memset(token, 0, sizeof *token);
     for (int at = 0; at < MUSTER_NONCE_BYTES; at++) snprintf(after + strlen(after), 3, "%02x", nonce[at]);
     memcpy(after + strlen(after), "\"}\n", 4);
-    if (!write_question(question, "{\"app\":\"", app, after))
+    if (!write_question(question, before, app, after))
         return fail(client, MUSTER_REFUSED, "MALFORMED", "this is too long for the name of an app");
     muster_result result = ask(client, question, answer);
     if (result != MUSTER_OK) return result;
@@ -322,6 +323,24 @@ muster_result muster_get_token(muster_client *client, const char *app, const uin
         result = fail(client, MUSTER_BAD_PROOF, "", "the proof is not valid for this app and nonce");
 #endif
     if (result != MUSTER_OK) memset(token, 0, sizeof *token);
+    return result;
+}
+
+muster_result muster_get_token(muster_client *client, const char *app, const uint8_t nonce[MUSTER_NONCE_BYTES],
+                               muster_token *token) {
+    char answer[ANSWER_BYTES_MAX];
+    return ask_token(client, "{\"app\":\"", app, nonce, token, answer);
+}
+
+muster_result muster_get_session_proof(muster_client *client, const char *app, const uint8_t nonce[MUSTER_NONCE_BYTES],
+                                       muster_session_proof *proof) {
+    char answer[ANSWER_BYTES_MAX];
+    memset(proof, 0, sizeof *proof);
+    const muster_result result = ask_token(client, "{\"ask\":\"session\",\"app\":\"", app, nonce, &proof->license, answer);
+    /* Agents before 0.2.0 do not know this question. */
+    if (result == MUSTER_REFUSED && strcmp(client->refused, "MALFORMED") == 0)
+        return muster_get_token(client, app, nonce, &proof->license);
+    if (result == MUSTER_OK) COPY_TEXT(answer, "hardware_proof", proof->hardware_proof);
     return result;
 }
 
@@ -464,12 +483,12 @@ static muster_result post_to(exchange *x, const char *route, const char *bearer,
     return response.status == 200 ? MUSTER_OK : read_refusal(x, &response);
 }
 
-static muster_result ask_agent(exchange *x, const char *app, const uint8_t *nonce, muster_token *token) {
+static muster_result ask_agent(exchange *x, const char *app, const uint8_t *nonce, muster_session_proof *proof) {
     const int timeout_ms = x->client->timeout_ms;
     const int64_t left = x->deadline - now_ms();
     if (left <= 0) return out_of_time(x);
     x->client->timeout_ms = (int)left;
-    const muster_result result = muster_get_token(x->client, app, nonce, token);
+    const muster_result result = muster_get_session_proof(x->client, app, nonce, proof);
     x->client->timeout_ms = timeout_ms;
     return result;
 }
@@ -480,7 +499,8 @@ static muster_result attempt(exchange *x) {
     const char *app = session->app ? session->app : "player";
     char nonce_hex[2 * MUSTER_NONCE_BYTES + 1], body[SESSION_REQUEST_BYTES_MAX], granted[sizeof session->access_token];
     uint8_t nonce[MUSTER_NONCE_BYTES];
-    muster_token token;
+    muster_session_proof proof;
+    const muster_token *token = &proof.license;
     int64_t expires_in, renew_in;
     x->client->refused[0] = x->client->explained[0] = 0;
     x->retry_after = session->renewal.http_status = 0;
@@ -489,17 +509,19 @@ static muster_result attempt(exchange *x) {
     if (result != MUSTER_OK) return result;
     if (!COPY_TEXT(x->response, "nonce", nonce_hex) || !from_hex(nonce_hex, nonce, sizeof nonce)) return bad_response(x, 200);
 
-    result = ask_agent(x, app, nonce, &token);
+    result = ask_agent(x, app, nonce, &proof);
     if (strcmp(x->client->refused, "RATE_EXCEEDED") == 0 && x->deadline - now_ms() > AGENT_RATE_INTERVAL_MS) {
         poll(NULL, 0, AGENT_RATE_INTERVAL_MS);
-        result = ask_agent(x, app, nonce, &token);
+        result = ask_agent(x, app, nonce, &proof);
     }
     if (result != MUSTER_OK) return result;
 
     /* The agent accepted the name of the app, so it needs no escaping. */
     snprintf(body, sizeof body,
-             "{\"app\":\"%.64s\",\"nonce\":\"%s\",\"token\":\"%s\",\"device_key\":\"%s\",\"at\":%llu,\"proof\":\"%s\"}", app,
-             nonce_hex, token.token, token.device_key, (unsigned long long)token.at, token.proof);
+             "{\"app\":\"%.64s\",\"nonce\":\"%s\",\"token\":\"%s\",\"device_key\":\"%s\",\"at\":%llu,\"proof\":\"%s\","
+             "\"hardware_proof\":\"%s\"}",
+             app, nonce_hex, token->token, token->device_key, (unsigned long long)token->at, token->proof,
+             proof.hardware_proof);
     result = post_to(x, "session", NULL, body);
     if (result != MUSTER_OK) return result;
     /* The token goes into headers and URLs, so it may contain only the characters of a JWT. */

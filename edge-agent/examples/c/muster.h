@@ -73,6 +73,12 @@ typedef struct {
     uint64_t expires;
 } muster_token;
 
+/* What `POST /muster/session` of an authorizer needs. */
+typedef struct {
+    muster_token license;
+    char hardware_proof[129]; /* hexadecimal; empty if the terminal has no hardware key, or it failed */
+} muster_session_proof;
+
 /* A POST request with `Content-Type: application/json`. */
 typedef struct {
     const char *url;
@@ -130,6 +136,10 @@ muster_result muster_activate(muster_client *client, const char *code, muster_st
  * -lcrypto this also checks the proof. */
 muster_result muster_get_token(muster_client *client, const char *app, const uint8_t nonce[MUSTER_NONCE_BYTES],
                                muster_token *token);
+
+/* The same with a proof by the hardware key, for an app that talks to an authorizer itself. It may take some seconds. */
+muster_result muster_get_session_proof(muster_client *client, const char *app, const uint8_t nonce[MUSTER_NONCE_BYTES],
+                                       muster_session_proof *proof);
 
 /* Call this before each request to the site, and send `session->access_token`. It returns at once while the token is
  * fresh, and otherwise renews the session. If that fails, it returns the old token while that is valid, unless the

@@ -2,7 +2,7 @@
 
 use super::{AccessError, Refusal, Site};
 use crate::license::client::{Client, ClientError};
-use crate::license::wire::{Answer, Nonce};
+use crate::license::wire::{Answer, Nonce, SessionAnswer};
 use crate::platform::certificate_clock::CertificateClock;
 use crate::platform::entropy::Entropy;
 use crate::update::{HttpClient, ProxySetting};
@@ -79,7 +79,7 @@ impl Exchange {
                     let mut nonce = [0; NONCE_BYTES];
                     Entropy.fill_bytes(&mut nonce);
                     let Ok(answer) = self.ask_agent(Nonce(nonce)).await else { return Err(error) };
-                    clock.learn(answer.at);
+                    clock.learn(answer.license.at);
                 }
                 Err(error) if may_retry_nonce && error.is_about_nonce() => may_retry_nonce = false,
                 result => return result,
@@ -93,18 +93,20 @@ impl Exchange {
             nonce: Nonce,
         }
         let NonceResponse { nonce } = self.post(http, "nonce", previous, Vec::new()).await?;
-        let Answer { token, device_key, at, proof, .. } = self.ask_agent(nonce).await?;
+        let SessionAnswer { license: Answer { token, device_key, at, proof, .. }, hardware_proof } =
+            self.ask_agent(nonce).await?;
         let request = json!({
             "app": self.app, "nonce": nonce, "token": token, "device_key": device_key, "at": at, "proof": proof,
+            "hardware_proof": hardware_proof,
         });
         self.post(http, "session", None, request.to_string().into_bytes()).await
     }
 
-    async fn ask_agent(&self, nonce: Nonce) -> Result<Answer, ClientError> {
+    async fn ask_agent(&self, nonce: Nonce) -> Result<SessionAnswer, ClientError> {
         let ask = || async {
             let (socket, app, time_limit) = (self.socket.clone(), self.app.clone(), self.time_limit);
             let task = tokio::task::spawn_blocking(move || {
-                Client { socket: &socket, time_limit }.token(&app, nonce)
+                Client { socket: &socket, time_limit }.session(&app, nonce)
             });
             task.await
                 .map_err(|error| ClientError::Socket { path: self.socket.clone(), source: error.into() })?

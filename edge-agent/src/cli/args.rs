@@ -65,6 +65,12 @@ pub enum Verb {
     /// agent's user. Ends with 7 if there is a problem.
     #[command(after_help = "Example:\n  sudo -u muster muster-agent doctor --newest-cluster cluster.json")]
     Doctor(DoctorArgs),
+    /// Print the public hardware key, or sign a digest with it.
+    ///
+    /// These are the two commands of a helper, so a factory station can bind a board with `--hardware-key 'muster-agent
+    /// hardware-key --tpm /dev/tpmrm0'`.
+    #[command(after_help = "Example:\n  sudo -u muster muster-agent hardware-key public")]
+    HardwareKey(HardwareKeyArgs),
     /// Ask the running agent for the license token, as an app does, and check the proof.
     ///
     /// The agent's config must list the app with the user id that asks. Needs no config itself: apps cannot read it.
@@ -88,6 +94,26 @@ pub struct StatusArgs {
     /// checks.
     #[arg(long)]
     pub running: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct HardwareKeyArgs {
+    /// Use this TPM 2.0, and read no config.
+    #[arg(long, value_name = "DEVICE")]
+    pub tpm: Option<PathBuf>,
+    #[command(subcommand)]
+    pub operation: KeyOperation,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum KeyOperation {
+    /// Print the public key, in hexadecimal.
+    Public,
+    /// Print the ECDSA signature of a digest, in hexadecimal.
+    Sign {
+        /// A SHA-256 in 64 hexadecimal digits.
+        digest: Nonce,
+    },
 }
 
 #[derive(Debug, clap::Args)]

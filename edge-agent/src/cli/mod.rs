@@ -3,6 +3,7 @@
 mod access_token;
 mod args;
 mod exit;
+mod hardware_key;
 mod license;
 mod log;
 mod output;
@@ -65,6 +66,7 @@ fn dispatch(args: &Args) -> Result<(), Failure> {
         },
         Verb::Doctor(wanted) => block_on(examine(&args.config, wanted, output)),
         Verb::AccessToken(wanted) => access_token::run(wanted, &args.config, output),
+        Verb::HardwareKey(wanted) => block_on(hardware_key::run(wanted, &args.config, output)),
         Verb::License(wanted) => license::show(wanted, &args.config, output),
     }
 }
@@ -109,6 +111,9 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
         ActivationOutcome::Granted { epoch } => match license {
             Some(license) if status::stored_license(config) == Some(license) => format!(
                 "activated, epoch {epoch}\nthis terminal keeps the license {license}; a top-up code has added its time to it"
+            ),
+            _ if status::stored_license(config).is_none() => format!(
+                "activated, epoch {epoch}\nthe code was accepted, but this terminal has no license token; `muster-agent status` says why"
             ),
             _ => format!("activated, epoch {epoch}"),
         },

@@ -103,6 +103,9 @@ fn describe(status: &Status) -> String {
     if let Some(ShownService { reason, action, resumes_at }) = state.service {
         let until = resumes_at.map(|until| format!(" until {until}")).unwrap_or_default();
         text += &format!("service     does not play: {reason}{until}; next step: {action}\n");
+        if reason == ServiceReason::HardwareKey {
+            text += "            `muster-agent doctor` tests the chip; if it has failed, support must unbind the device\n";
+        }
     }
     if state.spooled > 0 {
         text += &format!("spooled     heartbeats of an outage: {}\n", state.spooled);

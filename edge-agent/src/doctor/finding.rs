@@ -64,6 +64,9 @@ findings! {
     BootCheckRestricted = "BOOT_CHECK_RESTRICTED", Problem, "if hardware differs, restore the part that was changed, or burn a new unit; if the record is invalid, check [otp] offset and profile, and ship the lot file of this terminal's lot, as it is since the station was certified";
     BootCheckUnread = "BOOT_CHECK_UNREAD", Problem, "everything that could be read is right: let the agent's user read what is named above; a running agent tries again by itself and reports nothing until then";
     ComponentDiffers = "COMPONENT_DIFFERS", Warning, "the lot's threshold still allows it; one more change may restrict the terminal";
+    HardwareKeyWorks = "HARDWARE_KEY_WORKS", Fine, "";
+    HardwareKeyFailed = "HARDWARE_KEY_FAILED", Problem, "correct [hardware_key] or the access to the chip. If the chip is broken, support must unbind the device (`muster device unbind`); a bound device gets no session until then";
+    HardwareKeyRefused = "HARDWARE_KEY_REFUSED", Problem, "if the chip has failed or was exchanged, support must unbind the device (`muster device unbind`); if [hardware_key] is missing or wrong, correct it and restart the agent";
     StateRead = "STATE_READ", Fine, "";
     StateNone = "STATE_NONE", Fine, "";
     StateUnreadable = "STATE_UNREADABLE", Problem, "let the agent's user own the state directory (mode 0700) on a writable file system";

@@ -9,6 +9,7 @@
 mod clock;
 mod finding;
 mod hardware;
+mod hardware_key;
 mod hooks;
 mod keys;
 pub(crate) mod license;
@@ -45,6 +46,7 @@ pub async fn examine(config_file: &Path, newest_cluster: Option<&Path>) -> Repor
     let check = firmware.and_then(|firmware| hardware::examine(&config, &firmware, &mut report));
     let device = check.as_ref().and_then(crate::machine::BootCheck::device);
     let state = state::examine(&config, device, &mut report);
+    hardware_key::examine(&config, state.as_ref(), &mut report).await;
     clock::examine(state.as_ref(), &mut report);
     if let (Some(cluster), Some(state)) = (&cluster, &state) {
         license::examine(&config, cluster, state, Clock::start().now().wall, &mut report);

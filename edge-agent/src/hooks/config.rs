@@ -49,6 +49,13 @@ impl HookCommand {
     pub fn arguments(&self) -> &[String] {
         &self.arguments
     }
+
+    /// The same command with these arguments after its own.
+    #[must_use]
+    pub fn followed_by(&self, more: &[&str]) -> Self {
+        let arguments = self.arguments.iter().map(String::as_str).chain(more.iter().copied());
+        HookCommand { program: self.program.clone(), arguments: arguments.map(str::to_owned).collect() }
+    }
 }
 
 const EXPECTED: &str = "expected a list of a program's absolute path and its arguments, such as [\"/usr/lib/vendor/hook\", \"--now\"]";

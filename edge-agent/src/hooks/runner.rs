@@ -36,6 +36,8 @@ pub struct HookOutcome {
     pub end: HookEnd,
     /// Standard output, then standard error: their first bytes.
     pub output: String,
+    /// The first bytes of standard output alone.
+    pub stdout: String,
     /// The last line of standard error, or of standard output if standard error is empty.
     pub last_words: String,
 }
@@ -64,6 +66,7 @@ pub async fn run_hook_with(
             return HookOutcome {
                 end: HookEnd::NotStarted(last_words.clone()),
                 output: String::new(),
+                stdout: String::new(),
                 last_words,
             };
         }
@@ -92,8 +95,9 @@ pub async fn run_hook_with(
         }
     };
     let last_words = Some(err.last_line()).filter(|line| !line.is_empty()).unwrap_or_else(|| out.last_line());
+    let stdout = String::from_utf8_lossy(&out.first).into_owned();
     out.first.extend_from_slice(&err.first);
-    HookOutcome { end, output: String::from_utf8_lossy(&out.first).into_owned(), last_words }
+    HookOutcome { end, stdout, output: String::from_utf8_lossy(&out.first).into_owned(), last_words }
 }
 
 /// Dropping this kills the hook with its process group.
@@ -266,7 +270,7 @@ mod tests {
     async fn a_hook_that_leaves_a_daemon_behind_does_not_hold_up_the_next_one() {
         let outcome = run(&["/bin/sh", "-c", "sleep 5 & echo left"], LONG).await;
         let (output, last_words) = ("left\n".into(), "left".into());
-        assert_eq!(outcome, HookOutcome { end: HookEnd::Done, output, last_words });
+        assert_eq!(outcome, HookOutcome { stdout: String::new(), end: HookEnd::Done, output, last_words });
     }
 
     #[tokio::test]

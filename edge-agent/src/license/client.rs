@@ -2,13 +2,13 @@
 
 use super::TerminalState;
 use super::wire::{
-    ANSWER_BYTES_MAX, Answer, CODE_MISTYPED, Nonce, QUESTION_BYTES_MAX, Question, Reply, StateQuestion,
-    StateReply,
+    ANSWER_BYTES_MAX, Answer, CODE_MISTYPED, Nonce, QUESTION_BYTES_MAX, Question, Reply, SessionAnswer,
+    SessionQuestion, StateQuestion, StateReply,
 };
 use events::ids::AppName;
 use events::license::LicenseRefusal;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -66,6 +66,24 @@ impl<'a> Client<'a> {
             Reply::Handed(answer) if answer.proves(app, nonce) => Ok(answer),
             Reply::Handed(_) => Err(ClientError::Proof(self.socket.to_owned())),
             Reply::Refused { refused, explained } => Err(ClientError::Refused { refused, explained }),
+        }
+    }
+
+    /// As [`Client::token`], with the proof by the hardware key that an authorizer needs for a bound device.
+    pub fn session(&self, app: &AppName, nonce: Nonce) -> Result<SessionAnswer, ClientError> {
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum SessionReply {
+            Handed(Box<SessionAnswer>),
+            Refused { refused: LicenseRefusal, explained: String },
+        }
+        match self.exchange(&SessionQuestion::Session { app: app.clone(), nonce })? {
+            SessionReply::Handed(answer) if answer.license.proves(app, nonce) => Ok(*answer),
+            SessionReply::Handed(_) => Err(ClientError::Proof(self.socket.to_owned())),
+            SessionReply::Refused { refused: LicenseRefusal::Malformed, .. } => {
+                Ok(SessionAnswer { license: self.token(app, nonce)?, hardware_proof: None })
+            }
+            SessionReply::Refused { refused, explained } => Err(ClientError::Refused { refused, explained }),
         }
     }
 

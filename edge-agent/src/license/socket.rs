@@ -1,13 +1,18 @@
 //! The server of the license socket. Connections, bytes, time and signatures are all bounded.
 
 use super::gate::{Gate, Peer};
-use super::wire::{CODE_MISTYPED, QUESTION_BYTES_MAX, Question, Reply, StateQuestion, StateReply};
+use super::wire::{
+    CODE_MISTYPED, QUESTION_BYTES_MAX, Question, Reply, SessionAnswer, SessionQuestion, StateQuestion,
+    StateReply,
+};
 use super::{LicenseConfig, TerminalState};
+use crate::hardware_key::KeyDevice;
 use crate::machine::HandedLicense;
 use crate::platform::clock::Clock;
+use events::identity::hardware_key::digest_of;
 use events::ids::AppName;
 use events::license::proof::NONCE_BYTES;
-use events::license::{ActivationCode, LicenseRefusal};
+use events::license::{ActivationCode, LicenseRefusal, ProofStatement};
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -36,9 +41,15 @@ pub struct LicenseSocketError {
 
 /// A question that passed the gate, and the channel for its answer.
 pub enum LicenseRequest {
-    Token { app: AppName, nonce: [u8; NONCE_BYTES], answer: Answering<HandedLicense> },
+    Token {
+        app: AppName,
+        nonce: [u8; NONCE_BYTES],
+        answer: Answering<HandedLicense>,
+    },
     State(Answering<TerminalState>),
     Activate(ActivationCode, Answering<TerminalState>),
+    /// The hardware key failed to sign for an app.
+    KeyFailed,
 }
 
 type Answering<T> = oneshot::Sender<Result<T, LicenseRefusal>>;
@@ -53,7 +64,10 @@ pub struct LicenseSocket {
 impl LicenseSocket {
     /// None if the config lists nobody. The caller must have the instance lock, because this removes the socket file
     /// of an agent that crashed.
-    pub fn listen(config: &LicenseConfig) -> Result<Option<Self>, LicenseSocketError> {
+    pub fn listen(
+        config: &LicenseConfig,
+        key: Option<KeyDevice>,
+    ) -> Result<Option<Self>, LicenseSocketError> {
         if !config.is_used() {
             return Ok(None);
         }
@@ -62,7 +76,7 @@ impl LicenseSocket {
         let (sender, questions) = mpsc::channel(WAITING_MAX);
         let gate = Arc::new(Mutex::new(Gate::new(config.clone())));
         let listening =
-            tokio::spawn(accept(listener, ConnectionHandler { gate, sender, clock: Clock::start() }));
+            tokio::spawn(accept(listener, ConnectionHandler { gate, sender, key, clock: Clock::start() }));
         Ok(Some(LicenseSocket { path, questions, listening }))
     }
 
@@ -94,6 +108,7 @@ fn bind(path: &Path) -> io::Result<UnixListener> {
 struct ConnectionHandler {
     gate: Arc<Mutex<Gate>>,
     sender: mpsc::Sender<LicenseRequest>,
+    key: Option<KeyDevice>,
     clock: Clock,
 }
 
@@ -141,6 +156,12 @@ impl ConnectionHandler {
         if let Ok(question) = serde_json::from_slice(question) {
             return line_of(&Reply::from(self.token(question, uid).await));
         }
+        if let Ok(SessionQuestion::Session { app, nonce }) = serde_json::from_slice(question) {
+            return match self.session(Question { app, nonce }, uid).await {
+                Ok(answer) => line_of(&answer),
+                Err(refused) => line_of(&Reply::from(Err(refused))),
+            };
+        }
         line_of(&match serde_json::from_slice(question) {
             Ok(StateQuestion::State {}) => self.ask_the_loop(LicenseRequest::State).await.into(),
             Ok(StateQuestion::Activate { code }) => {
@@ -154,6 +175,24 @@ impl ConnectionHandler {
         let Question { app, nonce } = question;
         locked(&self.gate).ask(uid, &app, self.clock.now().monotonic_millis)?;
         self.ask_the_loop(|answer| LicenseRequest::Token { app, nonce: nonce.0, answer }).await
+    }
+
+    /// If the hardware key fails, the app gets the answer without its proof, which is enough for an unbound device.
+    async fn session(&self, question: Question, uid: u32) -> Result<SessionAnswer, LicenseRefusal> {
+        let (app, nonce) = (question.app.clone(), question.nonce.0);
+        let handed = self.token(question, uid).await?;
+        let mut hardware_proof = None;
+        if let Some(key) = &self.key {
+            let statement = ProofStatement { app: &app, nonce, at: handed.at, token: &handed.token };
+            match key.sign(digest_of(&statement.for_hardware_key())).await {
+                Ok((_, signature)) => hardware_proof = Some(signature.to_string()),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot sign for an app with the hardware key");
+                    let _busy = self.sender.try_send(LicenseRequest::KeyFailed);
+                }
+            }
+        }
+        Ok(SessionAnswer { license: handed.into(), hardware_proof })
     }
 
     /// A typing mistake does not count against the client, and does not reach the cluster.

@@ -43,6 +43,40 @@ pub struct Question {
     pub nonce: Nonce,
 }
 
+/// The question for all that an authorizer needs. Agents before 0.2.0 refuse it as malformed.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum SessionQuestion {
+    Session { app: AppName, nonce: Nonce },
+}
+
+/// The answer to a [`SessionQuestion`]. Later versions may add fields.
+#[derive(Clone, Debug, Serialize)]
+pub struct SessionAnswer {
+    #[serde(flatten)]
+    pub license: Answer,
+    /// 64 bytes in hexadecimal; none if the terminal has no hardware key, or it failed.
+    pub hardware_proof: Option<String>,
+}
+
+impl<'de> Deserialize<'de> for SessionAnswer {
+    /// [`Answer`] refuses unknown fields, so it cannot be flattened here.
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        struct Fields {
+            token: String,
+            device_key: PublicKey,
+            at: Timestamp,
+            expires: Timestamp,
+            proof: String,
+            hardware_proof: Option<String>,
+        }
+        let Fields { token, device_key, at, expires, proof, hardware_proof } =
+            Fields::deserialize(deserializer)?;
+        Ok(SessionAnswer { license: Answer { token, device_key, at, expires, proof }, hardware_proof })
+    }
+}
+
 /// 32 random bytes from the app, in hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -127,7 +161,8 @@ pub fn explain(refused: LicenseRefusal) -> &'static str {
             "this terminal is restricted to software update; see `muster-agent status`"
         }
         LicenseRefusal::NoLicense => {
-            "the terminal has no license token; activate it, or ask again after it was online"
+            "the terminal has no license token: it is not activated, was not online yet, or its license is paused or suspended; \
+             see `muster-agent status`"
         }
         LicenseRefusal::Expired => {
             "the license has ended and must be renewed, or its lease ended while the terminal was offline"

@@ -8,7 +8,7 @@
 use super::awaiting_code::AwaitingCode;
 use super::backoff::full_jitter;
 use super::beating::{Beating, SessionGrant};
-use super::core::{Core, Refusals, World};
+use super::core::{Core, World};
 use super::effects::{AgentEvent, RequestId, SessionOrigin, TransmitKind};
 use super::exchange::Exchange;
 use super::hello::{Hello, Purpose};
@@ -240,14 +240,21 @@ fn may_wait(core: &Core) -> bool {
 /// Ends the activation. The agent goes on with the session on flash, if there is one.
 fn final_refusal(reason: RejectionReason, has_code: bool, core: &mut Core, world: &mut World<'_>) -> Phase {
     core.must_persist();
+    if core.lacks_hardware_key() {
+        // The request has passed the check of its signature.
+        core.show_service(None);
+    }
     core.rekey_due = None;
     core.rekey_owed = false;
     if !has_code {
         core.parts_were_told();
     }
-    core.refusals = Refusals::default();
-    if !has_code && core.settle_restore() && reason == RejectionReason::NotLicensed {
+    let has_lost_sessions = std::mem::take(&mut core.refusals).prove_loss();
+    let needs_code = !has_code && reason == RejectionReason::NotLicensed;
+    if !has_code && core.settle_restore() && needs_code {
         core.lose_activation();
+    } else if needs_code && has_lost_sessions {
+        core.await_code();
     }
     if has_code {
         core.events.push_back(AgentEvent::ActivationRefused { reason });

@@ -73,6 +73,17 @@ impl AwaitingCode {
     }
 }
 
+impl Core {
+    /// The cluster knows none of the sessions on flash, and allows no re-key: another terminal has typed the code, or the license
+    /// has moved. The terminal then is like a new one, so that its screen asks for the code.
+    pub fn await_code(&mut self) {
+        (self.saved.current, self.saved.next, self.saved.next_spoken) = (None, None, false);
+        (self.saved.restricted, self.saved.code_asked, self.rekey_tried_blank) = (false, false, true);
+        self.show_case(None);
+        self.delete_token();
+    }
+}
+
 fn pause(core: &Core, world: &mut World<'_>) -> u64 {
     let longest = core.status_interval.map_or(POLL_MILLIS_MAX, |interval| interval / 2);
     let longest = longest.clamp(INTERVAL_MILLIS_MIN, POLL_MILLIS_MAX);

@@ -261,6 +261,10 @@ impl Beating {
         self.leave(Purpose::Rekey, "the cluster asks for a proof of identity", core, world)
     }
 
+    pub fn resume(self: Box<Self>, why: &'static str, core: &mut Core, world: &mut World<'_>) -> Phase {
+        self.leave(Purpose::Resume, why, core, world)
+    }
+
     /// Leaves this epoch for a new one. If several epochs in a row were short-lived, then another terminal uses the
     /// same secret, or the cluster has a problem. The agent waits longer each time: a faster change would solve
     /// neither, and would wear the flash.

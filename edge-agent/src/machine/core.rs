@@ -10,6 +10,7 @@ use super::proving::Proving;
 use super::restore::PendingRestore;
 use super::saved::SavedState;
 use super::settings::Settings;
+use super::signing::Signing;
 use super::spooling::SpoolTimers;
 use bytes::Bytes;
 use events::case_notice::CaseNotice;
@@ -67,6 +68,9 @@ pub(super) struct Core {
     pub rekeys_after_status: u32,
     pub restore: Option<PendingRestore>,
     pub proving: Proving,
+    pub signing: Signing,
+    /// A request that has waited for the hardware key, and leaves next.
+    pub ready: Option<Transmit>,
     /// Consecutive short-lived epochs.
     pub young_deaths: u32,
     /// Heartbeats made in this boot, over all its epochs, sent or spooled.
@@ -89,6 +93,8 @@ pub(super) struct Refusals {
     pub count: u32,
     /// The sealed ones. Only the cluster can send them.
     pub sealed: u32,
+    /// The latest ones in a row that had a proof that the cluster does not know the epoch.
+    pub proven: u32,
     /// When the first of them came, in monotonic milliseconds.
     since: Option<u64>,
 }
@@ -98,6 +104,11 @@ impl Refusals {
         self.count = self.count.saturating_add(1);
         self.sealed = self.sealed.saturating_add(u32::from(sealed));
         self.since.get_or_insert(now.monotonic_millis);
+    }
+
+    /// Whether the cluster has proven that the sessions on flash are lost. Consecutive resumes try both of them.
+    pub fn prove_loss(&self) -> bool {
+        self.proven >= 2
     }
 
     /// Whether the sessions on flash seem to be useless. An attacker can send unsealed refusals, so many of them
@@ -144,6 +155,8 @@ impl Core {
             rekeys_after_status: 0,
             restore: None,
             proving: Proving::default(),
+            signing: Signing::default(),
+            ready: None,
             young_deaths: 0,
             heartbeats: 0,
             lease_asked: 0,
@@ -165,6 +178,7 @@ impl Core {
     /// A request that starts `delay` milliseconds from now.
     pub fn exchange(&mut self, kind: TransmitKind, bytes: Vec<u8>, delay: u64, now: Now) -> Exchange {
         self.requests += 1;
+        self.signing.forget_request();
         Exchange::starting_at(self.requests, kind, Bytes::from(bytes), now.monotonic_millis + delay)
     }
 
@@ -198,6 +212,9 @@ impl Core {
         exchange: &mut Exchange,
         world: &mut World<'_>,
     ) -> Option<RejectionReason> {
+        if self.take_key_refusal(bytes, exchange, world) {
+            return None;
+        }
         let refusal = Refusal::parse(bytes).ok()?;
         self.events.push_back(AgentEvent::Hinted { kind: exchange.kind, reason: refusal.reason });
         // A heartbeat in an epoch that a restore has lost must lead to a hello soon.
@@ -349,7 +366,14 @@ impl Core {
     }
 
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
-        if self.is_durable() { self.outbox.pop_front() } else { None }
+        while self.is_durable() && self.ready.is_none() {
+            let next = self.outbox.pop_front()?;
+            // Only the current request is signed. An earlier one that was never sent is dropped like a lost packet.
+            if next.request == self.requests || !self.settings.has_hardware_key {
+                self.ready = self.with_signature(next);
+            }
+        }
+        if self.is_durable() { self.ready.take() } else { None }
     }
 
     pub fn poll_event(&mut self) -> Option<AgentEvent> {

@@ -6,6 +6,7 @@ use events::envelope::HeartbeatStatus;
 use events::ids::{BootId, Epoch, Generation, LogIndex, Sequence};
 use events::license::ActivationCode;
 use events::time::Timestamp;
+use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind, Suite};
 use zeroize::Zeroizing;
@@ -107,6 +108,10 @@ pub enum AgentEvent {
     /// A sealed answer refused a re-key.
     RekeyRefused {
         reason: RejectionReason,
+    },
+    /// The device is bound to a hardware key, and the request lacked its signature. The agent keeps trying.
+    HardwareKeyRefused {
+        cause: KeyFailure,
     },
     /// The agent refused a command.
     CommandRefused {

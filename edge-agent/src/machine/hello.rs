@@ -7,6 +7,7 @@ use super::effects::{RequestId, TransmitKind};
 use super::exchange::Exchange;
 use super::phase::Phase;
 use super::resuming::Resuming;
+use events::envelope::signed_request::split_announcement;
 use events::envelope::{RestoreNotice, Ticket};
 use events::license::ActivationCode;
 
@@ -54,7 +55,10 @@ impl Hello {
         if request != self.exchange.request {
             return Phase::Hello(self);
         }
-        if let Some((ticket, notice)) = RestoreNotice::parse_answer(bytes) {
+        let (answer, is_announced) =
+            if core.settings.has_hardware_key { split_announcement(bytes) } else { (bytes, false) };
+        if let Some((ticket, notice)) = RestoreNotice::parse_answer(answer) {
+            core.signing.is_announced = is_announced;
             if let Some(notice) = notice {
                 core.take_restore_notice(&notice, &ticket, world);
             }

@@ -51,6 +51,7 @@ mod screen;
 mod service;
 mod session;
 mod settings;
+mod signing;
 mod spool;
 mod spooling;
 mod unread;

@@ -75,10 +75,15 @@ pub(super) fn after_refused_resume(
         });
         return Phase::Hello(Hello::start(Purpose::Rekey, core, wait.max(delay), world));
     }
-    if !core.refusals.are_enough(world.now, &core.settings) || !core.may_rekey() {
+    let is_lost = core.refusals.prove_loss();
+    if !(is_lost || core.refusals.are_enough(world.now, &core.settings)) || !core.may_rekey() {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }
-    let due = core.rekey_due.unwrap_or_else(|| own_rekey_due(core, world));
+    // Few terminals lose their sessions at once without a restore, so these need no jitter.
+    let due = core.rekey_due.unwrap_or_else(|| match is_lost {
+        true => world.now.monotonic_millis + rekey_rest(core.settings.rekey_interval, &core.saved, world),
+        false => own_rekey_due(core, world),
+    });
     core.rekey_due = Some(due);
     if world.now.monotonic_millis < due {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));

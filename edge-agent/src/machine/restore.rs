@@ -12,9 +12,9 @@ use super::backoff::below;
 use super::core::{Core, World};
 use super::effects::AgentEvent;
 use events::envelope::ticket::encode_hello;
-use events::envelope::{RestoreNotice, Ticket};
+use events::envelope::{Header, MessageKind, RestoreNotice, Ticket};
 use events::ids::Generation;
-use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
+use events::vocabulary::challenge::extensions::{HAS_HARDWARE_KEY, READS_RESTORE_NOTICES};
 
 /// A verified notice that no sealed answer has followed yet.
 #[derive(Clone, Copy)]
@@ -33,8 +33,14 @@ impl Core {
 
     pub fn hello(&self) -> Vec<u8> {
         let (device, offered) = (self.saved.device, self.settings.offered);
+        let key = if self.settings.has_hardware_key { HAS_HARDWARE_KEY } else { 0 };
         match self.known_generation().filter(|_| offered.extensions() & READS_RESTORE_NOTICES != 0) {
-            Some(known) => RestoreNotice::request(device, offered, known),
+            Some(known) => {
+                RestoreNotice::request(device, offered.with_extensions(offered.extensions() | key), known)
+            }
+            None if key != 0 => {
+                Header::offering(MessageKind::Hello, device, offered.with_extensions(key)).encode().to_vec()
+            }
             None => encode_hello(device),
         }
     }

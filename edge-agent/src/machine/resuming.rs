@@ -24,6 +24,7 @@ use super::plan;
 use super::saved::{SavedSession, SavedState};
 use super::session;
 use events::envelope::answer::GrantBody;
+use events::envelope::refusal::split_proof;
 use events::envelope::resume::{ResumeBody, ResumeHead};
 use events::envelope::{Answer, ResumptionSecret, Ticket, after_resume, open_resume_answer, seal_resume};
 use events::ids::LogIndex;
@@ -95,6 +96,10 @@ impl Resuming {
         if request != self.exchange.request {
             return Phase::Resuming(self);
         }
+        let key = core.check.identity.as_ref().map(|identity| &identity.pre_shared_key);
+        let (bytes, is_proven) =
+            key.map_or((bytes, false), |key| split_proof(bytes, key, &self.exchange.bytes));
+        core.refusals.proven = if is_proven { core.refusals.proven.saturating_add(1) } else { 0 };
         match open_resume_answer(&self.secret, &self.head, &self.exchange.bytes, bytes) {
             Ok((index, Answer::Granted(grant))) => self.handle_grant(index, &grant, core, world),
             Ok((_, Answer::Refused(reason))) => self.handle_refusal(reason, None, core, world),

@@ -24,6 +24,8 @@ pub enum WhyNot {
     NoLicense,
     Expired,
     NotAuthentic,
+    /// The device is bound to a hardware key that this terminal cannot sign with.
+    HardwareKey,
     /// A reason of a newer agent. Only clients read it.
     #[serde(other)]
     Other,
@@ -45,6 +47,7 @@ impl Machine {
         let (core, reason) = (&self.core, self.core.saved.service().map(|notice| notice.reason));
         match refused {
             _ if core.check.standing == Standing::Restricted => WhyNot::Hardware,
+            _ if core.lacks_hardware_key() => WhyNot::HardwareKey,
             LicenseRefusal::Restricted if core.saved.legitimacy == Legitimacy::Revoked => WhyNot::Revoked,
             LicenseRefusal::Restricted => WhyNot::Restricted,
             // Only a terminal without a session is revoked and not restricted.

@@ -42,6 +42,9 @@ pub(super) fn take_grant(
         // is useless.
         core.saved.keep(spoken);
     }
+    if core.lacks_hardware_key() {
+        core.show_service(None);
+    }
     core.saved.code_asked &= !core.saved.has_lost_activation();
     core.saved.next_spoken = false;
     core.saved.next = Some(SavedSession {

@@ -3,7 +3,9 @@
 use events::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
-use events::vocabulary::challenge::extensions::{READS_RESTORE_NOTICES, READS_SERVICE_NOTICES};
+use events::vocabulary::challenge::extensions::{
+    READS_REFUSAL_PROOFS, READS_RESTORE_NOTICES, READS_SERVICE_NOTICES,
+};
 
 /// All durations are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +14,8 @@ pub struct Settings {
     pub firmware: u32,
     /// Cipher suites that this terminal offers, of which the cluster chooses one, and what this agent can do.
     pub offered: SuiteSet,
+    /// The shell can sign with a hardware key: see [`Machine::wants_signature`](super::Machine::wants_signature).
+    pub has_hardware_key: bool,
     /// License keys that are valid besides the one in the cluster file, while license keys are rotated.
     pub license_keys: Vec<PublicKey>,
     /// A request without an answer is sent again after this long, plus back-off.
@@ -58,7 +62,8 @@ impl Default for Settings {
             firmware: 1,
             offered: SuiteSet::ALL
                 .with_abilities(ANSWERS_CHALLENGES | SHOWS_WORDS | SPREADS_LOGINS)
-                .with_extensions(READS_RESTORE_NOTICES | READS_SERVICE_NOTICES),
+                .with_extensions(READS_RESTORE_NOTICES | READS_SERVICE_NOTICES | READS_REFUSAL_PROOFS),
+            has_hardware_key: false,
             license_keys: Vec::new(),
             reply_timeout: 5_000,
             backoff_first: 1_000,

@@ -6,8 +6,10 @@ use super::config::Config;
 use super::control::NetworkState;
 use super::folder_origin::{self, FolderOrigin};
 use super::gate_login::GateLogin;
+use super::key_signer::KeySigner;
 use super::lock::{InstanceLock, LockError};
 use super::owner::{self, NotOwner};
+use crate::hardware_key::KeyDevice;
 use crate::hooks::TerminalStanding;
 use crate::machine::{AgentEvent, BootCheck, Command, HandedLicense, Machine, RequestId, StateSummary};
 use crate::platform::certificate_clock::CertificateClock;
@@ -66,6 +68,7 @@ pub struct Agent {
     /// Needed to read the hardware again.
     config: Config,
     hardware_read: Instant,
+    signer: KeySigner,
     /// Held until the agent ends.
     _lock: Option<InstanceLock>,
 }
@@ -155,6 +158,7 @@ impl Agent {
             answered: None,
             config: config.clone(),
             hardware_read: Instant::now(),
+            signer: KeySigner::new(config.key_device()),
             _lock: lock,
         })
     }
@@ -197,6 +201,7 @@ impl Agent {
                 }
                 self.machine.handle_reply(request, &bytes, self.clock.now(), &mut Entropy);
             }
+            (digest, signed) = self.signer.next() => self.machine.handle_signature(digest, signed),
             () = timeout => self.machine.handle_timeout(self.clock.now(), &mut Entropy),
         }
         Ok(())
@@ -233,6 +238,9 @@ impl Agent {
                 self.bus.publish(transmit).await;
             }
         }
+        if let Some(digest) = self.machine.wants_signature() {
+            self.signer.start(digest);
+        }
         let events: Vec<_> = std::iter::from_fn(|| self.machine.poll_event()).collect();
         if events.iter().any(is_sealed_answer) {
             self.answered = Some(Instant::now());
@@ -243,6 +251,17 @@ impl Agent {
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.state.is_none()
+    }
+
+    /// The hardware key, which the license socket shares with the machine.
+    #[must_use]
+    pub fn key_device(&self) -> Option<KeyDevice> {
+        self.signer.device().cloned()
+    }
+
+    /// The hardware key failed to sign for an app. Call [`Agent::settle`] after it.
+    pub fn handle_key_failure(&mut self) {
+        self.machine.handle_key_failure(self.clock.now(), &mut Entropy);
     }
 
     /// Whether this terminal reaches the cluster.

@@ -9,6 +9,7 @@ mod spool;
 pub use nats::{NatsConfig, NatsServers};
 pub use spool::SpoolConfig;
 
+use crate::hardware_key::{HardwareKeyConfig, KeyDevice};
 use crate::hooks::HooksConfig;
 use crate::license::LicenseConfig;
 use crate::machine::Settings;
@@ -85,6 +86,7 @@ pub struct Config {
     pub update: UpdateConfig,
     #[serde(default)]
     pub spool: SpoolConfig,
+    pub hardware_key: Option<HardwareKeyConfig>,
 }
 
 /// Where the OTP record is and, for the `seed` profile, the secret in the fuses.
@@ -161,6 +163,7 @@ impl Config {
         }
         self.nats.check()?;
         self.update.check()?;
+        self.hardware_key.iter().try_for_each(HardwareKeyConfig::check)?;
         if self.nats.user.is_some() && self.source.is_none() {
             return Err("field `source`: expected the name of the source that `[nats] user` is, got none");
         }
@@ -185,6 +188,7 @@ impl Config {
             .chain(&mut self.nats.ca_file)
             .chain(&mut self.update.ca_file)
             .chain(&mut self.update.proxy_file)
+            .chain(self.hardware_key.iter_mut().flat_map(|key| &mut key.tpm))
             .chain(self.components.values_mut());
         for path in paths {
             *path = folder.join(&*path);
@@ -195,6 +199,11 @@ impl Config {
     #[must_use]
     pub fn files_of_image(&self) -> [&Path; 2] {
         [&self.cluster_file, &self.lot_firmware_file]
+    }
+
+    #[must_use]
+    pub fn key_device(&self) -> Option<KeyDevice> {
+        self.hardware_key.as_ref()?.device()
     }
 
     /// The source in this terminal's subjects.
@@ -220,6 +229,7 @@ impl Config {
             offered: SuiteSet::of(&self.suites)
                 .with_abilities(defaults.offered.abilities())
                 .with_extensions(defaults.offered.extensions()),
+            has_hardware_key: self.hardware_key.is_some(),
             license_keys: self.license.keys.clone(),
             reply_timeout: or(self.timing.reply_timeout_ms, defaults.reply_timeout),
             backoff_first: or(self.timing.backoff_first_ms, defaults.backoff_first),

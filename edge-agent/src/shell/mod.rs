@@ -20,6 +20,7 @@ pub mod folder_origin;
 pub mod gate_login;
 pub mod hardware;
 mod home_server;
+mod key_signer;
 pub mod lock;
 pub mod owner;
 pub mod run;

@@ -103,7 +103,7 @@ async fn live(
         listening => Some(listening?),
     };
     make_folders(config);
-    let mut licenses = listen_for_apps(config);
+    let mut licenses = listen_for_apps(config, &agent);
     let mut listen_again = tokio::time::interval(LISTEN_AGAIN_AFTER);
     let mut announcer = Announcer::open(config);
     let hardware = boot::wait_for_hardware(config, agent.boot_check().clone());
@@ -145,11 +145,12 @@ async fn live(
                 UpdateEffect::Tell(event) => told.push(AgentEvent::Update(event)),
             },
             () = supervisor.due() => supervisor.alive(),
-            _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config),
+            _ = listen_again.tick(), if lacks_socket => licenses = listen_for_apps(config, &agent),
             Some(asked) = next_question(&mut licenses) => match asked {
                 LicenseRequest::Token { app, nonce, answer } => {
                     let _gone = answer.send(agent.hand_out_license(&app, nonce));
                 }
+                LicenseRequest::KeyFailed => agent.handle_key_failure(),
                 LicenseRequest::State(answer) => {
                     let _gone = answer.send(Ok(apps.state(&agent)));
                 }
@@ -212,8 +213,8 @@ fn make_folders(config: &Config) {
 }
 
 /// Without its socket the terminal still beats, obeys and updates.
-fn listen_for_apps(config: &Config) -> Option<LicenseSocket> {
-    let listening = LicenseSocket::listen(&config.license);
+fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
+    let listening = LicenseSocket::listen(&config.license, agent.key_device());
     listening.inspect_err(|error| tracing::error!(%error, "apps get no answer; trying again")).ok()?
 }
 
@@ -267,6 +268,13 @@ pub(super) fn outcome_of(event: &AgentEvent) -> Option<ActivationOutcome> {
         AgentEvent::ActivationRefused { reason } => {
             Some(ActivationOutcome::Refused { reason: reason.to_string() })
         }
+        AgentEvent::HardwareKeyRefused { cause } => Some(ActivationOutcome::Refused {
+            reason: format!(
+                "HARDWARE_KEY: the device is bound, and the request had {}; see `muster-agent doctor`. The code stays unused, \
+                 and a running agent keeps trying it",
+                cause.describe()
+            ),
+        }),
         AgentEvent::CommandRefused { why } => Some(ActivationOutcome::Refused { reason: (*why).to_owned() }),
         _ => None,
     }

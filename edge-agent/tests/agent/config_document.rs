@@ -50,7 +50,7 @@ fn every_field_of_the_code_is_in_the_document_and_no_other() {
     let said = load(&format!("bogus = 1\n{smallest}")).unwrap_err();
     assert!(said.contains("line 1, column 1: unknown field `bogus`"), "{said}");
     assert_eq!(expected(&said), documented("Top level"));
-    for name in ["nats", "otp", "timing", "license", "hooks", "update", "spool"] {
+    for name in ["nats", "otp", "timing", "license", "hooks", "update", "spool", "hardware_key"] {
         let header = format!("[{name}]\n");
         let with_bogus = match smallest.contains(&header) {
             true => smallest.replace(&header, &format!("{header}bogus = 1\n")),

@@ -31,6 +31,8 @@ plain_enum! {
         UpdatePlan = 13 => "update-plan",
         UpdateReport = 14 => "update-report",
         UpdateReported = 15 => "update-reported",
+        SignedRequest = 16 => "signed-request",
+        KeyRefusal = 17 => "key-refusal",
     }
 }
 

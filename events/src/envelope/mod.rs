@@ -5,6 +5,7 @@
 //!   hello ──▶ ticket                                    unsealed, stateless
 //!   activation ──▶ answer     HPKE (PSK) + ECDSA        Received → Ticketed → Gated → Verified
 //!   resume ──▶ answer         symmetric ratchet         Received → Ticketed → Verified
+//!   signed request            an activation or a resume, with the signature of a hardware key
 //!   heartbeat ──▶ verdict     a key per device, epoch and direction
 //!   tamper report             a key of the lot
 //!   anything ──▶ refusal      unsealed: changes nothing but the sender's back-off
@@ -20,6 +21,7 @@ pub mod refusal;
 mod restore_notice;
 pub mod resume;
 pub mod session;
+pub mod signed_request;
 mod status;
 pub mod tamper;
 pub mod ticket;

@@ -4,8 +4,14 @@
 
 use super::EnvelopeError;
 use super::header::{MessageKind, PROTOCOL_VERSION};
+use super::signed_request::keyed_mac;
+use crate::identity::key::PreSharedKey;
 use crate::reader::Reader;
 use crate::vocabulary::rejection::RejectionReason;
+use hmac::Mac as _;
+
+const PROOF_LABEL: &[u8] = b"muster v1 refusal proof";
+const PROOF_BYTES: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -35,10 +41,41 @@ impl Refusal {
     }
 }
 
+/// Ends a `NOT_AUTHENTIC` refusal of a resume, and proves that the cluster cannot open exactly this request. So the agent need not
+/// wait to see whether an attacker sends the refusals.
+#[must_use]
+pub fn append_proof(refusal: &[u8], pre_shared: &PreSharedKey, request: &[u8]) -> Vec<u8> {
+    let tag = keyed_mac(pre_shared, PROOF_LABEL, &[refusal, request]).finalize().into_bytes();
+    [refusal, &tag[..PROOF_BYTES]].concat()
+}
+
+/// The refusal without its proof, and whether it had a valid one.
+#[must_use]
+pub fn split_proof<'a>(message: &'a [u8], pre_shared: &PreSharedKey, request: &[u8]) -> (&'a [u8], bool) {
+    match message.split_last_chunk::<PROOF_BYTES>().filter(|(refusal, _)| Refusal::parse(refusal).is_ok()) {
+        Some((refusal, tag)) => (
+            refusal,
+            keyed_mac(pre_shared, PROOF_LABEL, &[refusal, request]).verify_truncated_left(tag).is_ok(),
+        ),
+        None => (message, false),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_proof_cannot_be_forged_or_used_for_another_request() {
+        let (key, other_key) = (PreSharedKey::from_bytes([1; 48]), PreSharedKey::from_bytes([2; 48]));
+        let refusal = Refusal { reason: RejectionReason::NotAuthentic, retry_after_millis: 0 }.encode();
+        let proven = append_proof(&refusal, &key, b"resume");
+        assert_eq!(split_proof(&proven, &key, b"resume"), (&refusal[..], true));
+        assert_eq!(split_proof(&proven, &key, b"another"), (&refusal[..], false));
+        assert_eq!(split_proof(&proven, &other_key, b"resume"), (&refusal[..], false));
+        assert_eq!(split_proof(&refusal, &key, b"resume"), (&refusal[..], false));
+    }
 
     #[test]
     fn every_reason_survives_its_bytes() {

@@ -4,6 +4,7 @@ pub mod certificate;
 pub mod fingerprint;
 #[cfg(test)]
 pub(crate) mod fixtures;
+pub mod hardware_key;
 pub mod key;
 pub mod lot;
 pub mod manifest;

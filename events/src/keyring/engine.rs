@@ -4,6 +4,7 @@
 //! Invariants, whatever the engine: a shared secret is the x coordinate, 48 bytes; a point that is compressed, at
 //! infinity or off the curve is refused; signatures are low-S, and one that is not is refused (protocol.md rule 17).
 
+use crate::identity::hardware_key::{HardwareKey, HardwareSignature, digest_of};
 use crate::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
 use crate::keyring::hpke::{ENCAPSULATED_BYTES, HpkeError, HpkeSecretKey};
 use hkdf::Hkdf;
@@ -33,6 +34,16 @@ pub trait P384Engine: Send + Sync {
 
     /// ECDSA with SHA-384. Whether it is deterministic depends on the engine.
     fn sign(&self, key: &SigningKey, message: &[u8]) -> Signature;
+
+    /// ECDSA P-256 with SHA-256, the only operation on another curve.
+    fn verify_hardware(
+        &self,
+        key: &HardwareKey,
+        message: &[u8],
+        signature: &HardwareSignature,
+    ) -> Result<(), BadSignature> {
+        key.verify_digest(&digest_of(message), signature)
+    }
 }
 
 /// The engine in pure Rust, which runs everywhere.

@@ -52,6 +52,12 @@ impl ProofStatement<'_> {
         engine.verify(device_key, &self.encode(), proof)
     }
 
+    /// What the hardware key of a bound device signs besides.
+    #[must_use]
+    pub fn for_hardware_key(&self) -> Vec<u8> {
+        [&b"muster v1 hardware key proof\0"[..], &self.encode()].concat()
+    }
+
     fn encode(&self) -> Vec<u8> {
         let app = self.app.as_str().as_bytes();
         let mut bytes = Vec::with_capacity(LABEL.len() + 1 + app.len() + NONCE_BYTES + 8 + 48);

@@ -46,8 +46,14 @@ pub mod extensions {
     pub const READS_RESTORE_NOTICES: u32 = 1;
     /// It reads verdicts that end with a service notice.
     pub const READS_SERVICE_NOTICES: u32 = 2;
+    /// A hardware key signed the request. Only the log has this bit: a node sets it, and ignores it in a header.
+    pub const SIGNED_IN_HARDWARE: u32 = 8;
     /// This hello is a status request.
     pub const REQUESTS_STATUS: u32 = 1 << 16;
+    /// This hello asks whether the cluster reads signed requests.
+    pub const HAS_HARDWARE_KEY: u32 = 1 << 17;
+    /// It reads the refusal of a resume that ends with a proof.
+    pub const READS_REFUSAL_PROOFS: u32 = 1 << 18;
 
     /// Whether the abilities in the log have this extension. The log keeps the first four.
     #[must_use]

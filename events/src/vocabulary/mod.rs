@@ -14,6 +14,7 @@ pub mod ban;
 pub mod challenge;
 pub mod cluster;
 pub mod flag;
+pub mod hardware_key;
 pub mod heartbeat;
 pub mod large_change;
 mod level;
@@ -41,6 +42,9 @@ pub use cluster::{
     CheckpointSigned, ClusterCreated, LevelRaised, MemberAdded, MemberPlace, MemberRemoved, Tick,
 };
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
+pub use hardware_key::{
+    HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused, HardwareKeyUnbound,
+};
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
 pub use large_change::{
     LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone, WriteGuarded, WriteListed,
@@ -247,6 +251,11 @@ vocabulary! {
     141 => CodeRestored since 12,
     142 => DeviceMarkedStolen since 12,
     143 => StolenMarkLifted since 12,
+    144 => HardwareKeyProvisioned since 12,
+    145 => HardwareKeyProven since 12,
+    146 => HardwareKeyRefused since 12,
+    147 => HardwareKeyBound since 12,
+    148 => HardwareKeyUnbound since 12,
     old:
 }
 

@@ -31,6 +31,16 @@ fn assert_golden(name: &str, bytes: &[u8]) {
     assert!(golden == bytes, "{name}: the bytes changed; give the changed event a new number and an upcast");
 }
 
+/// The same for a file of test vectors.
+pub fn assert_vectors(name: &str, computed: &serde_json::Value) {
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("vectors").join(name);
+    if !path.exists() && std::env::var_os("MUSTER_WRITE_GOLDEN").is_some() {
+        std::fs::write(&path, serde_json::to_string_pretty(computed).unwrap() + "\n").unwrap();
+    }
+    let kept: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(&path).unwrap()).unwrap();
+    assert_eq!(&kept, computed);
+}
+
 fn file_name(event: &Event) -> String {
     format!("{:03}-{}.hex", event.kind(), event.name())
 }

@@ -6,6 +6,7 @@ mod activation;
 mod envelope_vectors;
 mod factory_vectors;
 mod golden;
+mod hardware_key_vectors;
 mod hpke_cross;
 mod protocol_document;
 mod samples;

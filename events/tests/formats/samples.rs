@@ -474,5 +474,14 @@ fn subscriptions() -> Vec<Event> {
         CodeRestored { code, by: by(), reason: reason() }.into(),
         DeviceMarkedStolen { device: device(), by: by(), reason: reason() }.into(),
         StolenMarkLifted { device: device(), by: by(), reason: reason() }.into(),
+        HardwareKeyProvisioned { device: device(), key: key() }.into(),
+        HardwareKeyProven { device: device(), boot: BootId::from_bytes([3; 16]), key: key() }.into(),
+        HardwareKeyRefused { device: device(), cause: hardware_key::KeyFailure::OtherKey }.into(),
+        HardwareKeyBound { device: device(), key: Some(key()), by: by(), reason: reason() }.into(),
+        HardwareKeyUnbound { device: device(), by: by(), reason: reason() }.into(),
     ]
+}
+
+fn key() -> events::identity::hardware_key::HardwareKey {
+    events::identity::hardware_key::SoftwareKey::from_seed(b"golden").public()
 }

@@ -10,7 +10,6 @@ use events::time::Timestamp;
 use events::update::{Offer, SignedOffer, UpdateAnswer, UpdateRequest, UpdateScope, cohort};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha384};
-use std::path::Path;
 
 const ARTIFACT: &[u8] = b"a firmware, as far as the wire is concerned";
 
@@ -93,12 +92,7 @@ fn vectors() -> Value {
 
 #[test]
 fn the_vectors_of_software_update_are_what_this_code_computes() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("vectors/update.json");
-    if !path.exists() && std::env::var_os("MUSTER_WRITE_GOLDEN").is_some() {
-        std::fs::write(&path, serde_json::to_string_pretty(&vectors()).unwrap() + "\n").unwrap();
-    }
-    let golden: Value = serde_json::from_str(&std::fs::read_to_string(&path).unwrap()).unwrap();
-    assert_eq!(golden, vectors());
+    crate::golden::assert_vectors("update.json", &vectors());
 }
 
 #[test]

@@ -15,7 +15,7 @@ use events::identity::key::PublicKey;
 use events::identity::manifest::{EntryBody, Manifest, ManifestError, OpenEntries, OpenedManifest};
 use events::ids::LogIndex;
 use events::keyring::Purpose;
-use events::vocabulary::{DeviceProvisioned, Event};
+use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
 use projector::Outcome;
 
 /// Devices of one batch; far below what a batch may hold.
@@ -37,6 +37,10 @@ pub(super) async fn manifest(
         None => open()?,
     };
 
+    if opened.entries.iter().any(|entry| entry.hardware_key.is_some()) {
+        super::hardware_keys::require_level(&state).await?;
+    }
+
     let mut report = ImportReport {
         lot: opened.declaration.lot(),
         station: opened.station.station(),
@@ -46,7 +50,8 @@ pub(super) async fn manifest(
     };
     let mut index = announce(&state, &opened).await?;
     for some in opened.entries.chunks(DEVICES_PER_BATCH) {
-        let events: Vec<Event> = some.iter().map(|entry| provisioned(&state, entry).into()).collect();
+        let mut events: Vec<Event> = some.iter().map(|entry| provisioned(&state, entry).into()).collect();
+        events.extend(some.iter().filter_map(binding));
         let outcomes = append(&state, &events).await?;
         for (entry, outcome) in some.iter().zip(&outcomes.events) {
             report.count(entry, outcome);
@@ -104,6 +109,10 @@ async fn announce(state: &ApiState, opened: &OpenedManifest) -> Result<LogIndex,
     Ok(outcomes.index)
 }
 
+fn binding(entry: &EntryBody) -> Option<Event> {
+    Some(HardwareKeyProvisioned { key: entry.hardware_key?, device: entry.device() }.into())
+}
+
 fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
     let EntryBody {
         lot,
@@ -115,6 +124,7 @@ fn provisioned(state: &ApiState, entry: &EntryBody) -> DeviceProvisioned {
         ref components,
         record,
         burned_at,
+        hardware_key: _,
     } = *entry;
     let rng = &mut EntropyRng(state.deps.entropy.as_ref());
     let device = entry.device();

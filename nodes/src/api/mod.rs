@@ -31,6 +31,7 @@ mod extract;
 mod factory;
 mod findings;
 mod freshness;
+mod hardware_keys;
 mod health;
 mod held_steps;
 mod history;

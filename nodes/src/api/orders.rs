@@ -13,7 +13,7 @@ use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Factor, Legitimacy, OperationKind};
-use events::vocabulary::{ChallengeOrdered, Event, OperationOrdered};
+use events::vocabulary::{ChallengeOrdered, Event, OperationOrdered, WriteKeyed};
 use projector::{Decline, Outcome, Projector};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -70,18 +70,26 @@ pub(super) async fn order_many(
     state: ApiState,
     Write { body, caller, key, .. }: Write<OrderMany>,
 ) -> Answer<OrderedMany> {
-    let OrderMany { mut devices, order } = body;
+    let OrderMany { devices, order } = body;
     Refused::unless_some("devices", "devices", devices.len(), DEVICES_MAX)?;
+    let given = given(&state, &caller, &order)?;
+    for_each_device(&state, key, devices, |device| event(&order, device, &given), Some(&order)).await
+}
+
+/// Commits one event for each device, in one entry. `order` is the operation, if the events are one.
+pub(super) async fn for_each_device(
+    state: &ApiState,
+    key: Option<WriteKeyed>,
+    mut devices: Vec<DeviceId>,
+    event: impl Fn(DeviceId) -> Event,
+    order: Option<&OrderOperation>,
+) -> Answer<OrderedMany> {
     let mut named = BTreeSet::new();
     devices.retain(|device| named.insert(*device));
-    let given = given(&state, &caller, &order)?;
-    let (index, outcomes) = match super::unknown_items::devices(&state, &devices).await.len() == devices.len()
+    let (index, outcomes) = match super::unknown_items::devices(state, &devices).await.len() == devices.len()
     {
         true => (0, vec![Outcome::Declined(Decline::UnknownDevice); devices.len()]),
-        false => {
-            propose(&state, key, devices.iter().map(|device| event(&order, *device, &given)).collect())
-                .await?
-        }
+        false => propose(state, key, devices.iter().copied().map(event).collect()).await?,
     };
     let results = devices.into_iter().zip(&outcomes);
     let answers = state.read(|fold| {
@@ -90,11 +98,15 @@ pub(super) async fn order_many(
             Err(Refused(refusal)) => {
                 let known = fold.slot_of(&device).and_then(|slot| fold.device(slot));
                 let stands = known.map(|known| known.legitimacy());
-                if *outcome == Outcome::Declined(Decline::NotApplicable) && stands_so(fold, &order, stands) {
+                if *outcome == Outcome::Declined(Decline::NotApplicable)
+                    && order.is_some_and(|order| stands_so(fold, order, stands))
+                {
                     let done = OrderAnswer { index, directive: None, duplicate: true };
                     return OrderedDevice { device, done: Some(done), refused: None, reason: None };
                 }
-                let stands = stands.map_or_else(String::new, |stands| format!("; it is {stands}"));
+                let stands = stands
+                    .filter(|_| order.is_some())
+                    .map_or_else(String::new, |stands| format!("; it is {stands}"));
                 OrderedDevice {
                     device,
                     done: None,

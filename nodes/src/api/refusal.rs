@@ -149,6 +149,13 @@ impl Refused {
             Decline::ChangedSince => "undo the later changes first: `muster license show …` lists them",
             Decline::DeviceLicensed => "choose a device without a license, or whose license has ended",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
+            Decline::NoProvenKey => {
+                "configure `[hardware_key]` in its agent and restart it; `muster-agent doctor` tests the chip"
+            }
+            Decline::OtherHardwareKey => {
+                "`muster device explain …` shows its key; after a repair, unbind it and let it connect with the new chip first"
+            }
+            Decline::MayBeCloned => "bind it after its clone flag is closed and it is no longer suspect",
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
             Decline::UnknownUpdate => "check the id: `muster update status`",

@@ -7,10 +7,10 @@ use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
     ApiState, access, audit, bans, batches, breaker, cases, clock_times, cluster, codes, connections,
-    evidence, factory, findings, freshness, health, held_steps, import, large_changes, licenses, live,
-    logins, members, metrics, naming, openapi, orders, own_writes, past_events, policies, reads, report,
-    sales, scenarios, search, status, steering, subscriptions, theft, unread_body, updates, whole_story,
-    write_request,
+    evidence, factory, findings, freshness, hardware_keys, health, held_steps, import, large_changes,
+    licenses, live, logins, members, metrics, naming, openapi, orders, own_writes, past_events, policies,
+    reads, report, sales, scenarios, search, status, steering, subscriptions, theft, unread_body, updates,
+    whole_story, write_request,
 };
 use crate::config::Right;
 use axum::Router;
@@ -128,7 +128,18 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
         (Right::Identify, Bounds::Small, group![logins::me, logins::name_account]),
         (Right::Read, Bounds::Small, group![audit::list, logins::list, logins::access]),
         // An order that takes something from a device also needs `Right::Operate`.
-        (Right::Assist, Bounds::Small, group![orders::order, cases::decide, bans::unban, theft::mark_stolen]),
+        (
+            Right::Assist,
+            Bounds::Small,
+            group![
+                orders::order,
+                cases::decide,
+                bans::unban,
+                theft::mark_stolen,
+                hardware_keys::bind,
+                hardware_keys::unbind
+            ],
+        ),
         (
             Right::License,
             Bounds::Small,
@@ -164,6 +175,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
             Bounds::Small,
             group![
                 orders::order_many,
+                hardware_keys::change_bindings,
                 theft::mark_found,
                 breaker::reset_breaker,
                 breaker::trip_breaker,

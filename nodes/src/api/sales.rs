@@ -72,7 +72,7 @@ pub(super) async fn void(
     let event = |some: &[CodeDigest]| {
         SaleVoided { codes: some.to_vec(), by: by.clone(), reason: reason.clone() }.into()
     };
-    let (mut converted, mut top_ups) = (Vec::new(), 0);
+    let (mut converted, mut foreign, mut top_ups) = (Vec::new(), Vec::new(), 0);
     for some in codes.chunks(CODES_PER_EVENT_MAX) {
         state.read(|fold| {
             for code in some {
@@ -80,13 +80,18 @@ pub(super) async fn void(
                 top_ups +=
                     u32::from(kept.is_none() && matches!(fold.code_use(code), Some(CodeUse::Extended(_))));
                 converted.extend(kept);
+                foreign.extend(foreign_top_ups(fold, code, &body.reference));
             }
         });
     }
-    let (index, outcomes) =
-        propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await?;
-    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning: None };
-    let mut foreign = Vec::new();
+    let warning = refund_warning(&foreign, &converted);
+    let proposed = propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await;
+    // A dry run and a question for confirmation show the warning too, before the time is lost.
+    let (index, outcomes) = proposed.map_err(|mut refused| {
+        refused.0.impact.iter_mut().for_each(|impact| impact.warning.clone_from(&warning));
+        refused
+    })?;
+    let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };
     for (outcome, some) in outcomes.iter().zip(codes.chunks(CODES_PER_EVENT_MAX)) {
         answer.duplicate &= done(index, outcome)?.duplicate;
         state.read(|fold| {
@@ -96,24 +101,31 @@ pub(super) async fn void(
                     None => answer.codes += 1,
                 }
             }
-            foreign.extend(some.iter().flat_map(|code| foreign_top_ups(fold, code, &body.reference)));
         });
     }
+    Ok(Json(answer))
+}
+
+/// Each item is a license and a code: top-ups of other orders, and refunded top-ups whose time is in a new code.
+fn refund_warning(
+    foreign: &[(LicenseId, LicenseId)],
+    converted: &[(LicenseId, LicenseId)],
+) -> Option<String> {
     let ended = foreign.first().map(|(license, code)| {
         format!(
-            "top-ups of other orders ended with these licenses ({}, the first is {code} on {license}); refund or replace them",
+            "top-ups of other orders end with these licenses ({}, the first is {code} on {license}); refund those orders too, \
+             or give the customer new cards with `muster code issue --top-up`",
             foreign.len()
         )
     });
     let kept = converted.first().map(|(license, code)| {
         format!(
-            "the time of {} was not taken back, because it was converted to a new code (the first: {license} became {code}); \
+            "the time of {} is not taken back, because it was converted to a new code (the first: {license} became {code}); \
              void that code, or cancel its license on an earlier date",
             if converted.len() == 1 { "1 top-up".to_owned() } else { format!("{} top-ups", converted.len()) }
         )
     });
-    answer.warning = ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"));
-    Ok(Json(answer))
+    ended.into_iter().chain(kept).reduce(|first, second| format!("{first}. Also, {second}"))
 }
 
 /// The time of such a license is in another code, which is counted instead.

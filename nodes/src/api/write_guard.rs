@@ -195,6 +195,8 @@ fn in_words(event: &Event, now: Timestamp) -> Option<String> {
         Event::LicenseConvertedToCode(_) => "convert licenses to codes".to_owned(),
         Event::PlanChanged(_) => "change plans".to_owned(),
         Event::LicenseChangeUndone(_) => "undo license changes".to_owned(),
+        Event::HardwareKeyBound(_) => "bind devices to hardware keys".to_owned(),
+        Event::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
         Event::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),
         Event::CodeVoided(_) => "void codes".to_owned(),
         Event::CodeReplaced(_) => "replace codes".to_owned(),

@@ -4,8 +4,10 @@
 use aws_lc_rs::agreement::{self, ECDH_P384, PrivateKey};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
-    ECDSA_P384_SHA384_FIXED, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, UnparsedPublicKey,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
+    UnparsedPublicKey,
 };
+use events::identity::hardware_key::{HardwareKey, HardwareSignature};
 use events::identity::key::{BadSignature, PublicKey, Signature, SigningKey};
 use events::keyring::engine::P384Engine;
 use events::keyring::{HpkeError, HpkeSecretKey};
@@ -44,6 +46,17 @@ impl P384Engine for AwsLcEngine {
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> Result<(), BadSignature> {
         signature.check_low_s()?;
         let key = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, key.as_bytes());
+        key.verify(message, signature.as_bytes()).map_err(|_| BadSignature)
+    }
+
+    fn verify_hardware(
+        &self,
+        key: &HardwareKey,
+        message: &[u8],
+        signature: &HardwareSignature,
+    ) -> Result<(), BadSignature> {
+        signature.check_low_s()?;
+        let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key.to_bytes());
         key.verify(message, signature.as_bytes()).map_err(|_| BadSignature)
     }
 

@@ -229,18 +229,21 @@ impl IngressContext {
         self.rejections.lock().close(self.node, self.clock.now())
     }
 
-    /// Adds an event to the next batch, after `first`, which says more about it and is left out if there is place for one
-    /// only. Returns the refusals for who waits, if there is no place.
+    /// Adds an event to the next batch, after those in `first`, which say more about it. Returns the refusals for who waits,
+    /// if there is no place for all of them.
     pub fn propose(
         &self,
-        first: Option<Event>,
+        first: Vec<Event>,
         event: Event,
         tag: Option<MessageTag>,
         waiter: EventWaiter,
     ) -> Vec<Outgoing> {
         let placed = self.batcher.fill(self.applied(), |queue| {
-            if let Some(first) = first.filter(|_| tag.is_none_or(|tag| !queue.is_under_way(&tag))) {
-                let _lost = queue.event(&first, Favour::Common, None, EventWaiter::Nobody);
+            let is_new = tag.is_none_or(|tag| !queue.is_under_way(&tag));
+            for first in first.iter().filter(|_| is_new) {
+                if queue.event(first, Favour::Common, None, EventWaiter::Nobody).is_err() {
+                    return Err(NoPlace::Full(waiter));
+                }
             }
             queue.event(&event, Favour::Common, tag, waiter)
         });

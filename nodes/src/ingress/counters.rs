@@ -76,6 +76,8 @@ counters! {
     derived,
     /// Secrets that did not unwrap: this node's keyring lacks their key.
     lacking,
+    /// Requests of bound devices without a valid signature of their hardware key.
+    key_refusals,
 }
 
 #[derive(Debug, Default)]

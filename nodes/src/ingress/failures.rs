@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 
 /// A gateway whose terminals all lost their sessions at once stays far below this limit.
 pub(super) const FAILURES: Rate = Rate { burst: 4_096, every_millis: 2 };
+/// A P-256 verification costs about as much as this many decryptions.
+const SIGNATURE_WEIGHT: usize = 16;
 const SOURCES_MAX: usize = 65_536;
 
 pub(super) struct Failures(Mutex<Buckets<Box<str>>>);
@@ -20,7 +22,11 @@ impl Failures {
 
     /// Counts one more message of this source that was decrypted in vain.
     pub fn note(&self, received: &InboundMessage, now: u64) {
-        self.0.lock().take(received.source().into(), now);
+        let is_costly = received.signed.as_ref().is_some_and(|signed| signed.was_checked);
+        let mut buckets = self.0.lock();
+        for _ in 0..if is_costly { SIGNATURE_WEIGHT } else { 1 } {
+            buckets.take(received.source().into(), now);
+        }
     }
 
     /// Whether there were so many of this source that its messages are not decrypted any more.

@@ -5,6 +5,7 @@ use super::context::IngressContext;
 use super::inbound_message::InboundMessage;
 use crate::bus::Outgoing;
 use bytes::Bytes;
+use events::envelope::signed_request::{announce_support, is_support_requested};
 use events::envelope::ticket::parse_hello;
 use events::envelope::{DeviceStatus, RestoreNotice, Ticket};
 use events::ids::{DeviceId, Generation, LogIndex};
@@ -42,7 +43,9 @@ impl Hellos {
         } else {
             ticket
         };
-        Some(Outgoing::to(received.inbox, answer))
+        let announces =
+            is_support_requested(&header) && self.context.projector.read(|fold| fold.has_level(12));
+        Some(Outgoing::to(received.inbox, if announces { announce_support(&answer).into() } else { answer }))
     }
 
     /// An unknown device gets an answer of the same length under a decoy key (protocol.md rule 16).

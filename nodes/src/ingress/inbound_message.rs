@@ -5,6 +5,8 @@ use super::trace::Trace;
 use crate::bus::subject::{ReplyInbox, Sender, UpKind, UpSubject, source_of, terminal_of};
 use crate::bus::{Message, Subject};
 use bytes::Bytes;
+use events::envelope::signed_request::SignedRequest;
+use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, SourceId};
 use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::rejection::RejectionReason;
@@ -15,7 +17,9 @@ use std::ops::Range;
 pub struct InboundMessage {
     pub kind: UpKind,
     pub sender: Sender,
+    /// Of a signed request it is the activation or the resume inside.
     pub payload: Bytes,
+    pub signed: Option<Box<SignedMessage>>,
     pub inbox: ReplyInbox,
     pub trace: Option<Box<Trace>>,
     /// The time of its arrival, by this node's monotonic clock.
@@ -26,6 +30,16 @@ pub struct InboundMessage {
     /// Where the sender's id stands in the subject, if it came through the gate, where a terminal can name only
     /// itself.
     terminal: Option<Range<usize>>,
+}
+
+/// A request with the signature of a hardware key, as it arrived.
+#[derive(Debug)]
+pub struct SignedMessage {
+    pub bytes: Bytes,
+    /// The CPU time for its signature was spent.
+    pub was_checked: bool,
+    /// The key, once its signature is verified.
+    pub proven: Option<HardwareKey>,
 }
 
 /// A refused message, with what the refusal needs.
@@ -85,6 +99,15 @@ impl InboundMessage {
         let (region, source) = subject.ranges();
         let whose = region.start..terminal.as_ref().map_or(source.end, |terminal| terminal.end);
         let trace = message.trace.as_deref().filter(|_| traced(&message.subject[whose.clone()]));
+        let may_be_signed = matches!(subject.kind, UpKind::Activation | UpKind::Resume);
+        let (payload, signed) = match may_be_signed.then(|| SignedRequest::parse(&message.payload)).flatten()
+        {
+            Some(signed) => (
+                message.payload.slice_ref(signed.request),
+                Some(Box::new(SignedMessage { bytes: message.payload, was_checked: false, proven: None })),
+            ),
+            None => (message.payload, None),
+        };
         Ok(InboundMessage {
             kind: subject.kind,
             sender: subject.sender,
@@ -94,7 +117,8 @@ impl InboundMessage {
             region,
             source,
             terminal,
-            payload: message.payload,
+            payload,
+            signed,
             subject: message.subject,
         })
     }

@@ -36,6 +36,7 @@ mod dispatcher;
 mod explain;
 mod failures;
 mod grant;
+mod hardware_key;
 mod heartbeat;
 mod hello;
 mod in_progress;

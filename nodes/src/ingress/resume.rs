@@ -15,6 +15,7 @@ use super::activation::ATTEMPTS_MAX;
 use super::buckets::{Buckets, PairBuckets, Rate};
 use super::context::{IngressContext, SUITES_ALLOWED};
 use super::grant::{AnswerBasis, grant_body};
+use super::hardware_key::{KeyCheck, logged_about};
 use super::in_progress::{FirstRequest, JoinResult};
 use super::inbound_message::InboundMessage;
 use super::parking::WaitCondition;
@@ -23,13 +24,15 @@ use super::settle::{EventWaiter, Moment};
 use super::{AdmissionOutput, Patience};
 use crate::bus::Outgoing;
 use bytes::Bytes;
+use events::envelope::refusal::append_proof;
 use events::envelope::resume::{ReceivedResume, ResumeBody, VerifiedResume};
 use events::envelope::session::EpochBinding;
 use events::envelope::{Answer, EnvelopeError, ResumptionSecret, after_resume, seal_resume_answer};
-use events::identity::key::PublicKey;
+use events::identity::key::{PreSharedKey, PublicKey};
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, Slot};
 use events::keyring::Purpose;
 use events::time::Timestamp;
+use events::vocabulary::challenge::extensions::READS_REFUSAL_PROOFS;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
@@ -47,6 +50,7 @@ pub(super) struct Resumes {
     context: Arc<IngressContext>,
     buckets: Buckets<DeviceId>,
     repeated: PairBuckets,
+    keys: KeyCheck,
 }
 
 /// What the fold says about the device and epoch of a resume.
@@ -87,6 +91,7 @@ impl Resumes {
         Resumes {
             buckets: Buckets::new(RATE, DEVICES_MAX),
             repeated: PairBuckets::new(REPEATED_RATE, &*context.entropy),
+            keys: KeyCheck::new(Arc::clone(&context)),
             context,
         }
     }
@@ -141,6 +146,9 @@ impl Resumes {
         slot: Slot,
         admitted: &mut AdmissionOutput,
     ) {
+        let Some(received) = self.keys.pass(received, (slot, verified.head.offered), admitted) else {
+            return;
+        };
         let device = verified.head.device;
         let key = (slot, verified.head.from_epoch, verified.head.client_nonce);
         let suite = verified.head.offered.choose(SUITES_ALLOWED);
@@ -217,7 +225,9 @@ impl Resumes {
         expired: bool,
         admitted: &mut AdmissionOutput,
     ) {
-        let reason = match self.context.patience(received.arrived_millis, applied, expired) {
+        let patience = self.context.patience(received.arrived_millis, applied, expired);
+        let is_certain = matches!(patience, Patience::CaughtUp);
+        let reason = match patience {
             Patience::Waits => return admitted.waiting.push((received, WaitCondition::CaughtUp)),
             // The sender knows entries that this node has not applied, so this node cannot judge it.
             Patience::Over if ticket_applied(&received).is_some_and(|ticket| ticket > applied) => {
@@ -226,7 +236,23 @@ impl Resumes {
             Patience::CaughtUp | Patience::Over => RejectionReason::NotAuthentic,
         };
         self.context.failures.note(&received, self.context.now_millis());
-        self.refuse(received, reason, admitted);
+        let (key, request) =
+            (is_certain.then(|| self.key_for_proof(&received)).flatten(), received.payload.clone());
+        admitted.answers.extend(self.context.refuse(received.refused(reason)).map(|answer| match key {
+            Some(key) => Outgoing { payload: append_proof(&answer.payload, &key, &request).into(), ..answer },
+            None => answer,
+        }));
+    }
+
+    /// None if the agent reads no proof. An unknown device gets a decoy key (protocol.md rule 16).
+    fn key_for_proof(&self, received: &InboundMessage) -> Option<PreSharedKey> {
+        let head = *ReceivedResume::parse(&received.payload).ok()?.head();
+        (head.offered.extensions() & READS_REFUSAL_PROOFS != 0).then_some(())?;
+        let wrapped = self
+            .context
+            .projector
+            .read(|fold| Some(fold.device(fold.slot_of(&head.device)?)?.pre_shared_key()));
+        self.context.pre_shared_key(&head.device, wrapped.as_ref()).ok()
     }
 
     fn refuse(&self, received: InboundMessage, reason: RejectionReason, admitted: &mut AdmissionOutput) {
@@ -290,20 +316,18 @@ impl ResumeWaiter {
         context.propose(seen, event, tag, EventWaiter::Resume(Box::new(self)))
     }
 
-    /// The agent's abilities, if they differ from those that the log knows. This happens once per version.
-    fn abilities(&self, context: &IngressContext) -> Option<Event> {
+    /// The agent's abilities and its hardware key, if they differ from those that the log knows. This happens once per version.
+    fn abilities(&self, context: &IngressContext) -> Vec<Event> {
         let VerifiedResume { head, body } = &self.verified;
-        let abilities = head.offered.logged_abilities();
-        let is_news = |fold: &Projector| {
-            let known = fold.device(self.slot).and_then(|device| device.epoch_view(head.from_epoch));
-            (fold.policies().is_some() || fold.has_level(12))
-                && known.is_some_and(|known| known.abilities != abilities)
-        };
         let (device, boot, signed_ticket) = (head.device, body.boot, false);
-        context
-            .projector
-            .read(is_news)
-            .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into())
+        context.projector.read(|fold| {
+            let (abilities, key) = logged_about(fold, &self.received, (self.slot, boot), head.offered);
+            let known = fold.device(self.slot).and_then(|device| device.epoch_view(head.from_epoch));
+            let is_news = (fold.policies().is_some() || fold.has_level(12))
+                && known.is_some_and(|known| known.abilities != abilities);
+            let seen = is_news.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
+            key.into_iter().chain(seen).collect()
+        })
     }
 
     fn event(&self, context: &IngressContext, epoch: Epoch) -> SessionResumed {

@@ -107,7 +107,7 @@ impl TamperReports {
         let event =
             Event::from(TamperReported { lot, record, reason, mismatched, source: received.charged_id() });
         let (tag, waiter) = (received.tag(), EventWaiter::Tamper(Box::new(received)));
-        admitted.answers.extend(self.context.propose(None, event, Some(tag), waiter));
+        admitted.answers.extend(self.context.propose(Vec::new(), event, Some(tag), waiter));
     }
 }
 

@@ -7,6 +7,7 @@ mod allocations;
 mod challenge;
 mod explain;
 mod fuzz;
+mod hardware_key;
 mod heartbeat;
 mod lacking;
 mod lag;

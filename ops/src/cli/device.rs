@@ -1,5 +1,6 @@
 //! `muster device`: a device's identity, its state, and the reasons.
 
+mod binding;
 mod orders;
 mod theft;
 
@@ -52,6 +53,11 @@ pub(crate) enum DeviceCommand {
     /// The terminal answers by itself, within a heartbeat or two; `code` is for its customer to type. `muster device explain`
     /// shows what each terminal with this identity has proven.
     Challenge(ChallengeArguments),
+    Bind(binding::BindArguments),
+    /// Let a device open sessions without its hardware key, as after a repair
+    ///
+    /// Copies of the device then can too, so check the proof of purchase first. A waiting terminal plays again within a minute.
+    Unbind(OrderArguments),
     MarkStolen(theft::StolenArguments),
     MarkFound(theft::FoundArguments),
     Label(LabelArguments),
@@ -150,6 +156,8 @@ pub(crate) async fn run(global: &Global, command: DeviceCommand) -> Result<()> {
         DeviceCommand::Rekey(arguments) => orders::timed(global, OperationKind::Rekey, arguments).await,
         DeviceCommand::Notify(arguments) => orders::timed(global, OperationKind::Notify, arguments).await,
         DeviceCommand::Challenge(arguments) => orders::challenge(global, arguments).await,
+        DeviceCommand::Bind(arguments) => binding::bind(global, arguments).await,
+        DeviceCommand::Unbind(arguments) => binding::unbind(global, arguments).await,
         DeviceCommand::MarkStolen(arguments) => theft::mark_stolen(global, arguments).await,
         DeviceCommand::MarkFound(arguments) => theft::mark_found(global, arguments).await,
         DeviceCommand::Label(arguments) => super::naming::label(global, arguments).await,
@@ -303,6 +311,10 @@ pub(super) fn human_explanation(summary: &DeviceSummary, explanation: &Explanati
     next_step.iter().for_each(|step| say("next step", step.clone()));
     summary.label.iter().for_each(|label| say("label", label.clone()));
     offline_since.iter().for_each(|since| say("offline since", since.to_string()));
+    if let Some(key) = &explanation.hardware_key {
+        say("hardware key", key.to_string());
+        say("public key", key.key.to_string());
+    }
     if let Some(update) = update {
         let result = update.failure.clone().unwrap_or_else(|| control::output::name_of(&update.state));
         say("update", format!("to firmware {} by {}: {result}", update.firmware, update.rollout));

@@ -135,6 +135,10 @@ pub(crate) struct BurnArguments {
     /// Confirm that a burn into real fuses can never be undone
     #[arg(long)]
     burn_permanently: bool,
+    /// Bind the unit to the key of this helper command, such as 'muster-agent hardware-key --tpm /dev/tpmrm0'. With --board, it
+    /// runs on the board
+    #[arg(long, value_name = "COMMAND")]
+    hardware_key: Option<String>,
 }
 
 pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> {
@@ -240,8 +244,10 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
         true => BurnConsent::Permanently,
         false => BurnConsent::DevelopmentOnly,
     };
-    let unit = arguments.terminal.burn(|station, terminal| {
-        let burned = station.burn_unit(terminal, consent, &mut EntropyRng(&OsEntropy), now());
+    let mut hardware_key = None;
+    let unit = arguments.terminal.burn(arguments.hardware_key.as_deref(), |station, terminal, key| {
+        hardware_key = key;
+        let burned = station.burn_bound_unit(terminal, key, consent, &mut EntropyRng(&OsEntropy), now());
         burned.map_err(|error| match &error {
             BurnError::Seal(SealError::ComponentMissing(kind)) => {
                 usage(format!("{error}: give --component {kind}=FILE"))
@@ -251,8 +257,12 @@ fn burn(global: &Global, arguments: &BurnArguments) -> Result<()> {
     })?;
     let (unit, device, record, at, resumed) = (unit.unit, unit.device, unit.record, unit.at, unit.resumed);
     let before = if resumed { " (before the interruption)" } else { "" };
-    let text = format!("unit {unit} is {device}, burned at {at}{before}, read back and in the journal");
-    global.answer(fields! { unit, device, record, at, resumed }, &text)
+    // An interrupted unit keeps the manifest entry of its first attempt.
+    let hardware_key = hardware_key.filter(|_| !resumed);
+    let bound = if hardware_key.is_some() { "; it is bound to its hardware key" } else { "" };
+    let text =
+        format!("unit {unit} is {device}, burned at {at}{before}, read back and in the journal{bound}");
+    global.answer(fields! { unit, device, record, at, resumed, hardware_key }, &text)
 }
 
 fn verify(global: &Global, arguments: &TerminalArguments) -> Result<()> {

@@ -5,8 +5,10 @@ use clap::Args;
 use control::components::{SLOT_BYTES, Value, fingerprint_of, read_values, read_values_on};
 use control::exit::{check_failed, usage};
 use control::output::say;
+use events::identity::hardware_key::HardwareKey;
 use events::identity::otp::{FuseSecret, RECORD_BYTES};
 use events::vocabulary::shared::ComponentKind;
+use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::otp::{Board, FileOtp, Host, NvmemOtp, OtpMemory, ThisMachine};
 use provisioning::station::{Memory, Spellings, Station, Terminal, VerifiedUnit};
 use std::path::PathBuf;
@@ -46,12 +48,14 @@ pub(crate) struct TerminalArguments {
 }
 
 impl TerminalArguments {
-    /// Burns with `work`, unless a value has an unusual spelling that this station never burned.
+    /// Burns with `work`, unless a value has an unusual spelling that this station never burned. `work` gets the hardware
+    /// key that `key_helper` has proven.
     pub(super) fn burn<T>(
         &self,
-        work: impl FnOnce(&mut Station, &mut Terminal<'_>) -> Result<T>,
+        key_helper: Option<&str>,
+        work: impl FnOnce(&mut Station, &mut Terminal<'_>, Option<HardwareKey>) -> Result<T>,
     ) -> Result<T> {
-        let (host, values) = self.connect()?;
+        let (board, values) = self.connect()?;
         let mut station = super::station::open(&self.dir)?;
         let mut spellings = Spellings::open(&self.dir, &station)?;
         for value in
@@ -68,7 +72,17 @@ impl TerminalArguments {
                  this spelling: check that this terminal passes its boot check"
             ));
         }
-        let burned = self.with_terminal(&mut station, host, &values, work)?;
+        let burned = self.with_terminal(&mut station, board.clone(), &values, |station, terminal| {
+            let Some(helper) = key_helper else { return work(station, terminal, None) };
+            let shell = board.map_or_else(|| Board::connect("sh").map(Rc::new), Ok)?;
+            let key = station.read_hardware_key(
+                &self.dir,
+                (&shell, helper),
+                terminal.fingerprint,
+                &mut EntropyRng(&OsEntropy),
+            );
+            work(station, terminal, Some(key.context("nothing was burned")?))
+        })?;
         if let Err(error) = values.iter().try_for_each(|value| spellings.note(value.kind, &value.bytes)) {
             say(&format!("muster: warning: {error}"));
         }
@@ -77,9 +91,9 @@ impl TerminalArguments {
 
     /// The record decides, whatever the spelling of the values is. An unusual one is named if it may be why they differ.
     pub(super) fn verify(&self) -> Result<VerifiedUnit> {
-        let (host, values) = self.connect()?;
+        let (board, values) = self.connect()?;
         let verified =
-            self.with_terminal(&mut super::station::open(&self.dir)?, host, &values, |station, terminal| {
+            self.with_terminal(&mut super::station::open(&self.dir)?, board, &values, |station, terminal| {
                 station.verify_unit(terminal).map_err(|error| check_failed(&error))
             });
         let may_differ =
@@ -90,25 +104,25 @@ impl TerminalArguments {
         verified
     }
 
-    /// The machine that has the fuses, and the values of the components.
-    fn connect(&self) -> Result<(Rc<dyn Host>, Vec<Value>)> {
+    /// The board that has the fuses, unless this machine does, and the values of the components.
+    fn connect(&self) -> Result<(Option<Rc<Board>>, Vec<Value>)> {
         let Some(command) = &self.board else {
-            return Ok((Rc::new(ThisMachine), read_values(&self.components)?));
+            return Ok((None, read_values(&self.components)?));
         };
         let board = Board::connect(command).context("--board gives no shell that a station can use")?;
         let values = read_values_on(&board, &self.components)?;
-        Ok((Rc::new(board), values))
+        Ok((Some(Rc::new(board)), values))
     }
 
     fn with_terminal<T>(
         &self,
         station: &mut Station,
-        host: Rc<dyn Host>,
+        board: Option<Rc<Board>>,
         values: &[Value],
         work: impl FnOnce(&mut Station, &mut Terminal<'_>) -> Result<T>,
     ) -> Result<T> {
         let fingerprint = fingerprint_of(values)?;
-        let mut slot = self.slot(host)?;
+        let mut slot = self.slot(board.map_or(Rc::new(ThisMachine), |board| board as Rc<dyn Host>))?;
         let memory = match &self.record {
             None => Memory::Full(&mut *slot),
             Some(record) => Memory::Seed { fuses: &mut *slot, record },

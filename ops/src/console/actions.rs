@@ -46,6 +46,8 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "license-end" => license_actions::end_now(&console, &form).await,
         "stolen" => license_actions::mark_stolen(&console, &form).await,
         "found" => license_actions::mark_found(&console, &form).await,
+        "bind" => license_actions::change_binding(&console, &form, true).await,
+        "unbind" => license_actions::change_binding(&console, &form, false).await,
         "code-apply" => license_actions::apply_code(&console, &form).await,
         "code-replace" => sale_actions::replace_code(&console, &form).await,
         "code-void" => sale_actions::void_code(&console, &form).await,

@@ -80,6 +80,20 @@ pub(super) async fn mark_found(console: &Console, form: &Form) -> Result<Notice>
     Ok("The stolen mark is lifted.".to_owned().into())
 }
 
+pub(super) async fn change_binding(console: &Console, form: &Form, is_bound: bool) -> Result<Notice> {
+    let mut body = signature(console, form);
+    let (verb, text) = match is_bound {
+        true => {
+            // The key that the page showed, in case the device has proven another since.
+            body["key"] = json!(form.get("key"));
+            ("bind", "The device is bound to its hardware key.")
+        }
+        false => ("unbind", "The device is unbound. A waiting terminal plays again within a minute."),
+    };
+    let _: Done = console.api.post(&format!("/v1/devices/{}/{verb}", device(form)?), &body).await?;
+    Ok(text.to_owned().into())
+}
+
 async fn license_of(console: &Console, device: DeviceId) -> Result<LicenseId> {
     let detail: DeviceDetail = console.api.get(&format!("/v1/devices/{device}")).await?;
     detail.summary.license.context("that device has no license")

@@ -31,6 +31,9 @@ impl Step<'_> {
             return answer;
         }
         let seen = self.take_seen(&event.device, &event.boot);
+        if self.lacks_hardware_key(slot, &event.boot, seen.as_ref().map_or(0, |seen| seen.abilities)) {
+            return Outcome::Refused(RejectionReason::Unavailable);
+        }
         // Anybody can buy a top-up code, so it proves no ownership.
         let brings_code = event.code.is_some_and(|code| self.state.extended_by(slot, &code).is_none());
         let license = self.state.records.get(slot).and_then(|record| record.license);

@@ -42,6 +42,8 @@ impl WorkingState {
             Event::LicenseConvertedToCode(event) => of_license(&event.license),
             Event::LicenseChangeUndone(event) => of_license(&event.license),
             Event::DeviceMarkedStolen(event) => vec![event.device],
+            Event::HardwareKeyBound(event) => vec![event.device],
+            Event::HardwareKeyUnbound(event) => vec![event.device],
             Event::StolenMarkLifted(event) => vec![event.device],
             Event::SaleVoided(event) => event.codes.iter().filter_map(of_code).collect(),
             Event::ReferenceSet(event) => event.codes.iter().filter_map(of_code).collect(),

@@ -135,6 +135,8 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         Event::LicenseChangeUndone(event) => (event.license.to_string(), &event.reason),
         Event::CodeRestored(event) => (none(), &event.reason),
         Event::DeviceMarkedStolen(event) => (none(), &event.reason),
+        Event::HardwareKeyBound(event) => (none(), &event.reason),
+        Event::HardwareKeyUnbound(event) => (none(), &event.reason),
         Event::StolenMarkLifted(event) => (none(), &event.reason),
         Event::TopUpCodesIssued(event) => {
             (format!("{} in {}", event.codes.codes.len(), event.codes.batch), "")

@@ -1,5 +1,6 @@
 //! Challenges: what every terminal that uses an identity must prove, and what it has proven. `contest` judges it.
 
+use super::decide::POLICY;
 use super::operation::clipped;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
@@ -18,6 +19,8 @@ use events::vocabulary::{AbilitiesSeen, ChallengeOrdered, DeviceActivated, Opera
 
 /// After a pause of the log of this length, in milliseconds, a terminal has its whole time for an answer again.
 const OUTAGE_MILLIS: u64 = 3 * 3_600_000;
+/// A clone flag within this time after the last one counts as a repetition, in milliseconds.
+const REPEATED_WITHIN_MILLIS: u64 = 30 * 24 * 3_600_000;
 
 impl WorkingState {
     /// Whether one of those who use the identity answers challenges.
@@ -37,6 +40,27 @@ impl WorkingState {
         let names = rung.map(|rung| rung.factors.as_slice()).unwrap_or_default();
         let named = |factor: &Factor| names.iter().any(|name| name == factor.as_str());
         Factor::ALL.iter().copied().filter(named).collect()
+    }
+
+    /// The clone flag that caused this order, if the last one was closed a short time ago because only one terminal answered. A
+    /// copy that takes turns with its original passes every other challenge, so only the code can decide.
+    fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
+        let at = self.open_clone(slot).filter(|_| self.has_level(12))?;
+        let flag = self.flags.get(at).filter(|flag| {
+            self.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag.id))
+        })?;
+        let earlier = self.index.flags_of.get(&flag.subject)?.iter().rev().filter(|earlier| **earlier != at);
+        let (last, earlier) = earlier
+            .filter_map(|at| Some((*at, self.flags.get(*at)?)))
+            .find(|(_, earlier)| earlier.kind == flag.kind)?;
+        let closed = earlier.cleared.as_ref().filter(|closed| closed.by == POLICY)?;
+        let had_no_step = self.case_of_flag(last).is_none_or(|(_, case)| case.step.is_none());
+        (had_no_step && self.stamp.millis_since(closed.stamp) < REPEATED_WITHIN_MILLIS).then_some(at)
+    }
+
+    fn policy_on(&self, flag: u32) -> Option<String> {
+        let subject = self.subject_of(flag)?;
+        self.climbs_of(&subject).find(|(_, climb)| climb.flag == flag).map(|(key, _)| key.1.clone())
     }
 
     /// What the terminal with this epoch must prove now. An agent that cannot answer challenges gets none.
@@ -118,8 +142,14 @@ impl Step<'_> {
     pub(crate) fn challenge(&mut self, slot: Slot, order: u32, factors: Factors, until: Timestamp) {
         let (now, since) = (self.now, self.index);
         self.end_challenge(slot, Settlement::Expired);
+        let repeated = self.state.repeated_clone(slot, order);
+        if let Some(flag) = repeated.filter(|flag| self.state.case_of_flag(*flag).is_none()) {
+            let policy = self.state.policy_on(flag);
+            self.add_case(flag, policy, None, Timestamp::ZERO, None);
+        }
         let Some(record) = self.state.records.get_mut(slot) else { return };
-        let factors = if record.incidents.contest.coded != 0 { Factors::CODE } else { factors };
+        let factors =
+            if record.incidents.contest.coded != 0 || repeated.is_some() { Factors::CODE } else { factors };
         let within_ms = until.millis_since(now);
         let judged = ChallengeResult::NotYet;
         record.incidents.contest.challenge =

@@ -4,6 +4,7 @@ use super::changes::Change;
 use super::effects::Notice;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use super::working_state::WorkingState;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::flag::{Flag, Review, ScenarioMatch};
 use crate::state::story::HistoryEvent;
@@ -11,13 +12,27 @@ use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{FlagId, LogIndex, Slot};
 use events::time::Timestamp;
+use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::{FlagKind, Legitimacy};
+use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 use sha2::{Digest, Sha256};
 
 /// Log indices that a flag lists as its evidence.
 const EVIDENCE_KEPT: usize = 16;
+
+impl WorkingState {
+    /// The device that automation restricts for this flag, if its owner could end that by the code or another answer. Once the flag
+    /// is closed nothing is asked any more, so the restriction must end with it.
+    fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
+        let flag = self.flags.get(at).filter(|_| self.has_level(12))?;
+        let slot = self.slot_of_subject(&flag.subject)?;
+        let order = self.operations.get(self.records.get(slot)?.incidents.bound_by?)?;
+        let is_answerable = flag.kind == FlagKind::Clone || self.answerable_usage_flags(slot).contains(&at);
+        let is_restricted = self.legitimacy_at(slot) == Some(Legitimacy::Restricted);
+        (is_answerable && is_restricted && order.cause == Cause::Flag(flag.id)).then_some(slot)
+    }
+}
 
 impl Step<'_> {
     /// Raises a flag, or adds to the open one of the same kind and subject. True if it was raised.
@@ -108,7 +123,19 @@ impl Step<'_> {
         if self.state.flags.get(at).is_none_or(|flag| flag.cleared.is_some()) {
             return Outcome::Duplicate;
         }
+        let restricted = self.state.restricted_until_answer(at);
         self.close_finding(at, &event.by, &event.reason);
+        if self.state.has_level(12)
+            && self.state.case_of_flag(at).is_some_and(|(_, case)| case.step.is_none())
+        {
+            self.end_case(at);
+        }
+        if let Some(slot) = restricted {
+            self.withdraw(slot, |kind| kind == OperationKind::Restrict);
+            self.give_back_for(slot, event.flag);
+            self.end_case(at);
+            self.unbind(slot);
+        }
         Outcome::Accepted
     }
 

@@ -65,7 +65,9 @@ impl Step<'_> {
     /// A new heartbeat in the current or a pending epoch; the first one in a pending epoch confirms it.
     fn commit(&mut self, slot: Slot, event: &HeartbeatObserved) -> Outcome {
         let HeartbeatBody { firmware, condition, obeyed, number: _, uptime_seconds: _ } = event.body;
-        self.hear(slot, event.epoch, event.seen);
+        if self.state.bound_key(slot).is_none() {
+            self.hear(slot, event.epoch, event.seen);
+        }
         self.confirm(slot, event.epoch);
         let source = self.source(&event.source);
         let Some(row) = self.state.rows.get_mut(slot) else {

@@ -130,6 +130,15 @@ impl WorkingState {
             Event::DeviceMarkedStolen(event) => {
                 targets.terminals.extend(self.hit(&event.device, Harm::LosesService))
             }
+            Event::HardwareKeyBound(event) => {
+                let binds = |slot| self.bound_key(slot).is_none() && self.may_bind(slot, event.key).is_ok();
+                let slot = self.slot_of(&event.device).filter(|slot| binds(*slot));
+                targets.terminals.extend(slot.zip(Some(Harm::KeyBound)));
+            }
+            Event::HardwareKeyUnbound(event) => {
+                let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
+                targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));
+            }
             _ if self.has_level(12) => targets.terminals.extend(self.hit_in_subscription(event)),
             _ => {}
         }

@@ -85,7 +85,7 @@ impl WorkingState {
     }
 
     /// Evidence of a clone counts until there is enough; then the result is `otherwise`. The holder of a key could
-    /// produce it without end.
+    /// produce it without end. For a bound device it never counts: the sender is told to resume, which only the original can.
     fn unless_shown(
         &self,
         record: &Record,
@@ -96,7 +96,8 @@ impl WorkingState {
             return judged;
         }
         let flag = self.open_flag(FlagKind::Clone, &FlagSubject::Device(record.factory.device));
-        if flag.is_some_and(|flag| flag.evidence.len() >= CLONE_EVIDENCE_ENOUGH) {
+        let is_bound = record.incidents.hardware_key.as_ref().is_some_and(|key| key.is_bound);
+        if is_bound || flag.is_some_and(|flag| flag.evidence.len() >= CLONE_EVIDENCE_ENOUGH) {
             otherwise()
         } else {
             judged

@@ -27,6 +27,7 @@ pub(crate) mod effects;
 mod factory;
 mod flag;
 mod grant;
+mod hardware_key;
 mod heartbeat;
 pub(crate) mod held_terms;
 mod holder;
@@ -189,6 +190,11 @@ impl Step<'_> {
             Event::StationCertified(event) => self.station_certified(event),
             Event::StationRevoked(event) => self.station_revoked(&event),
             Event::DeviceProvisioned(event) => self.device_provisioned(event),
+            Event::HardwareKeyProvisioned(event) => self.hardware_key_provisioned(&event),
+            Event::HardwareKeyProven(event) => self.hardware_key_proven(event),
+            Event::HardwareKeyRefused(event) => self.hardware_key_refused(&event),
+            Event::HardwareKeyBound(event) => self.hardware_key_bound(&event),
+            Event::HardwareKeyUnbound(event) => self.hardware_key_unbound(&event),
             Event::SecretsRewrapped(event) => self.secrets_rewrapped(event),
             Event::UnitsLabelled(event) => self.units_labelled(&event),
             Event::CodesIssued(event) => self.codes_issued(event, CodeKind::Activation),

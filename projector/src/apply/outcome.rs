@@ -183,6 +183,12 @@ pub enum Decline {
     NoPaidTime,
     #[error("the license was changed again after that change")]
     ChangedSince,
+    #[error("the device's latest session was not opened with a hardware key")]
+    NoProvenKey,
+    #[error("the device has another hardware key")]
+    OtherHardwareKey,
+    #[error("another terminal may use this identity, so the key may be that of a copy")]
+    MayBeCloned,
 }
 
 /// A granted session, with everything that the answer needs.

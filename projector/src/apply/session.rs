@@ -54,6 +54,9 @@ impl Step<'_> {
             Ok(resumption) => resumption,
             Err(reason) => return Outcome::Refused(reason),
         };
+        if self.lacks_hardware_key(slot, &event.boot, seen.unwrap_or(resumption.abilities)) {
+            return Outcome::Refused(RejectionReason::Unavailable);
+        }
         let expected = self.state.rows.get(slot).map_or(0, |row| row.next_epoch);
         if expected == Epoch::MAX {
             return Outcome::Refused(RejectionReason::EpochStale);
@@ -174,6 +177,7 @@ impl Step<'_> {
             // This token replaces a recalled one, and the recall would delete it instead.
             self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
         }
+        self.note_hardware_key(slot, &link);
         if let Some((row, record)) = self.state.device_mut(slot) {
             row.next_epoch = link.epoch + 1;
             record.session.grant(link);
@@ -258,7 +262,10 @@ impl Step<'_> {
         let epoch = current.epoch;
         let first = record.session.alternates(&resumed.link, &fork);
         let until = self.now.plus_millis(self.state.settings.suspicion_ms);
+        let counts = self.state.has_level(12);
         if let Some((row, record)) = self.state.device_mut(slot) {
+            let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
+            record.incidents.forks = before.saturating_add(counts.into());
             record.session.remember_fork(from, fork);
             row.set(marks::FORKED, true);
         }

@@ -17,8 +17,8 @@ use crate::state::story::HistoryEvent;
 use crate::vocabulary::LicenseState;
 use events::ids::{BootId, DeviceId, LogIndex, Slot, SourceId};
 use events::time::Timestamp;
-use events::vocabulary::AbilitiesSeen;
 use events::vocabulary::shared::Legitimacy;
+use events::vocabulary::{AbilitiesSeen, HardwareKeyProven};
 
 /// A lease is renewed after an eighth of its time, so that several attempts may fail before it ends.
 pub(crate) const RENEWALS_PER_LEASE: u64 = 8;
@@ -41,6 +41,7 @@ pub(crate) struct Step<'a> {
     pub guarded: GuardedWrite,
     /// What a node reported about the next resume or activation.
     pub seen: Option<AbilitiesSeen>,
+    pub proven_key: Option<HardwareKeyProven>,
     /// Another terminal with the device's identity is in its row while that one is judged.
     pub beside: bool,
     /// Of each source whether too many use it to ban it, once that was asked.
@@ -66,6 +67,7 @@ impl<'a> Step<'a> {
             keyed: RequestStatus::No,
             guarded: GuardedWrite::default(),
             seen: None,
+            proven_key: None,
             beside: false,
             shared_sources: None,
         };

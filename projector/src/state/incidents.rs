@@ -1,5 +1,6 @@
 //! Data that few devices have: re-keys without a code, suspicion, orders, updates. For others it costs one pointer.
 
+use super::hardware_key::KeyRecord;
 use super::holder::Contest;
 use super::level::Since;
 use super::rare_list::RareList;
@@ -41,6 +42,11 @@ pub(crate) struct Incidents {
     pub usage: RareList<UsageRecord>,
     #[serde(with = "Since::<12>")]
     pub theft: Option<Box<Theft>>,
+    #[serde(with = "Since::<12>")]
+    pub hardware_key: Option<Box<KeyRecord>>,
+    /// Forks since the device last had none.
+    #[serde(with = "Since::<12>")]
+    pub forks: u16,
 }
 
 /// A longer heartbeat interval for a while.
@@ -95,6 +101,8 @@ static NONE: Incidents = Incidents {
     differing_parts: 0,
     usage: RareList::EMPTY,
     theft: None,
+    hardware_key: None,
+    forks: 0,
 };
 
 impl EmptyValue for Incidents {

@@ -46,6 +46,8 @@ pub(crate) enum Harm {
     UnitRefused,
     /// Since level 12.
     LosesEntitlements,
+    KeyBound,
+    KeyUnbound,
     /// This and the following ones give service. They are recorded, and need no confirmation or approval.
     Extended,
     Resumed,

@@ -25,6 +25,7 @@ pub(crate) mod detection;
 pub(crate) mod device;
 pub(crate) mod factory;
 pub(crate) mod flag;
+pub(crate) mod hardware_key;
 mod hash_index;
 pub(crate) mod holder;
 pub(crate) mod incidents;

@@ -161,6 +161,12 @@ pub(crate) enum HistoryEvent {
     Stolen {
         is_marked: bool,
     },
+    KeyBound {
+        is_bound: bool,
+    },
+    KeyRefused {
+        cause: events::vocabulary::hardware_key::KeyFailure,
+    },
 }
 
 impl HistoryEvent {

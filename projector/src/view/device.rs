@@ -3,6 +3,7 @@
 pub(super) mod authorization;
 mod explain;
 mod explain_license;
+mod hardware_key;
 mod holders;
 mod order_in_force;
 mod restore;

@@ -2,6 +2,7 @@
 
 use super::shapes::RolloutDeviceState;
 use events::case_number::CaseNumber;
+use events::identity::hardware_key::HardwareKey;
 use events::ids::{Epoch, LicenseId, RolloutId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
@@ -34,6 +35,44 @@ pub struct Explanation {
     /// A valid code that the terminal refused within the last week, because it has a license.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unused_code: Option<UnusedCode>,
+    /// The hardware key that it is bound to, or has proven.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hardware_key: Option<HardwareKeyView>,
+}
+
+/// A P-256 key in a TPM or a secure element.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct HardwareKeyView {
+    pub key: HardwareKey,
+    /// The device gets no session without a signature of this key.
+    pub bound: bool,
+    /// When the key was first proven, or last bound or unbound.
+    pub since: Timestamp,
+    /// A request that was refused after the device's latest session began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<KeyRefusalView>,
+}
+
+/// A request with the secrets of a bound device, but without the signature of its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct KeyRefusalView {
+    /// `unsigned`, `other_key` or `invalid_signature`. Later versions may add more.
+    pub cause: String,
+    pub at: Timestamp,
+    /// The device has sent heartbeats since, so the request came from a copy.
+    pub heard_since: bool,
+}
+
+impl std::fmt::Display for HardwareKeyView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} since {}", if self.bound { "bound" } else { "known and not bound" }, self.since)?;
+        match self.refused.as_ref().filter(|refused| refused.heard_since) {
+            Some(refused) => write!(f, "; a copy without the key was refused at {}", refused.at),
+            None => Ok(()),
+        }
+    }
 }
 
 /// One thing that a person can do for a device.
@@ -41,8 +80,8 @@ pub struct Explanation {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct NextAction {
     /// `unban_source`, `reverse_case`, `approve_step`, `ask_for_code`, `reinstate`, `restrict`, `lift_stolen_mark`,
-    /// `retry_update`, `move_license_here`, `transfer_license`, `reissue_code`, `resume_license`, `renew_license` or
-    /// `apply_code`. Ignore those that you do not know.
+    /// `retry_update`, `move_license_here`, `transfer_license`, `reissue_code`, `resume_license`, `renew_license`,
+    /// `apply_code` or `unbind_key`. Ignore those that you do not know.
     #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub action: NextActionKind,
     /// For `unban_source`.
@@ -71,6 +110,7 @@ pub enum NextActionKind {
     ResumeLicense,
     RenewLicense,
     ApplyCode,
+    UnbindKey,
     /// An action of a later version.
     #[serde(other)]
     Other,

@@ -24,6 +24,9 @@ pub struct Impact {
     pub needs_second_person: bool,
     /// Such as `297 of 304 terminals lose their service now`.
     pub says: String,
+    /// Something else to know before confirming, such as paid time that the write does not give back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// One thing that a write does, and to how many.
@@ -31,8 +34,9 @@ pub struct Impact {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ImpactEffect {
     /// `loses_service`, `loses_service_later`, `throttled`, `challenged`, `rekeyed`, `readmitted`, `updated`,
-    /// `hit_by_rules`, `code_voided`, `unit_refused` or `loses_entitlements`. `extended`, `resumed` and `upgraded` give
-    /// service, and are not in the `count` of the impact. Later versions may add more.
+    /// `hit_by_rules`, `code_voided`, `unit_refused`, `loses_entitlements`, `key_bound` or `key_unbound`.
+    /// `extended`, `resumed` and `upgraded` give service, and are not in the `count` of the impact.
+    /// Later versions may add more.
     pub effect: String,
     pub count: u32,
     /// What an undo cannot give back, in words; none if it gives back everything.
@@ -53,7 +57,7 @@ const fn words(harm: Harm, effect: &'static str, will: &'static str, did: &'stat
     Words { harm, effect, will, did, irreversible: None }
 }
 
-const WORDS: [Words; 14] = [
+const WORDS: [Words; 16] = [
     words(Harm::LosesService, "loses_service", "{} lose their service now", "{} lost their service"),
     words(
         Harm::LosesServiceLater,
@@ -74,6 +78,18 @@ const WORDS: [Words; 14] = [
         "upgraded",
         "{} get another plan and lose nothing",
         "{} got another plan and lost nothing",
+    ),
+    words(
+        Harm::KeyBound,
+        "key_bound",
+        "{} get no session without their hardware key",
+        "{} were bound to their hardware key",
+    ),
+    words(
+        Harm::KeyUnbound,
+        "key_unbound",
+        "{} lose the protection of their hardware key",
+        "{} were unbound from their hardware key",
     ),
     words(Harm::Throttled, "throttled", "{} are throttled", "{} were throttled"),
     Words {
@@ -139,6 +155,7 @@ impl Impact {
         self.count = self.count.saturating_add(part.count);
         self.licensed = self.licensed.saturating_add(part.licensed);
         self.fleet = part.fleet;
+        self.warning = self.warning.take().or(part.warning);
         self.needs_second_person |= part.needs_second_person;
         self.says = self.sentence(false);
     }

@@ -53,7 +53,8 @@ pub use device::authorization::Authorization;
 pub use device::service::{BannedDevices, PLAYS, Service};
 pub use events::service::{CustomerAction, ServiceReason};
 pub use explanation::{
-    Explanation, HolderView, NextAction, NextActionKind, RefusedView, UnfinishedUpdate, UnusedCode, UsageView,
+    Explanation, HardwareKeyView, HolderView, KeyRefusalView, NextAction, NextActionKind, RefusedView,
+    UnfinishedUpdate, UnusedCode, UsageView,
 };
 pub use impact::{Impact, ImpactEffect};
 pub use large_change::{LargeChangeStep, LargeChangeView};

@@ -63,6 +63,14 @@ pub struct FindingCounts {
     pub hit_undecided: u32,
     /// Those of them that were honest: the finding was wrong, or the owner of a copied terminal proved himself later.
     pub honest_hit: u32,
+    /// The licenses behind `hit`. An owner and a copy are two terminals and one customer.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schema(required = false))]
+    pub customers_hit: u32,
+    /// The licenses behind `honest_hit`.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schema(required = false))]
+    pub honest_customers_hit: u32,
     /// Honest ones that are still hit.
     pub honest_hit_now: u32,
     /// For how long the honest ones were hit, all together.
@@ -247,6 +255,7 @@ impl FindingCounts {
     /// Adds the hits of one device or source. Its terminals count once, however often they were hit.
     fn add_hits(&mut self, hits: &[(Option<bool>, &Hit)], now: Timestamp) {
         let (mut terminals, mut undecided, mut honest, mut honest_now) = (0, 0, 0, 0);
+        let (mut customers, mut honest_customers) = (0, 0);
         for (is_right, hit) in hits {
             let owner = u32::from(hit.owner_freed_at.is_some());
             let others = match is_right {
@@ -262,9 +271,13 @@ impl FindingCounts {
             terminals = hit.reach.terminals.max(terminals);
             undecided = undecided.max(if is_right.is_none() && owner == 0 { hit.reach.licensed } else { 0 });
             honest = honest.max(owner + others);
+            customers = hit.reach.licensed.max(customers);
+            honest_customers = hit.reach.licensed.min(owner + others).max(honest_customers);
             honest_now = honest_now.max(if hit.ended_at.is_none() { others } else { 0 });
         }
         self.hit += terminals;
+        self.customers_hit += customers;
+        self.honest_customers_hit += honest_customers;
         self.hit_undecided += undecided;
         self.honest_hit += honest;
         self.honest_hit_now += honest_now;

@@ -104,6 +104,11 @@ impl std::fmt::Display for HistoryEvent {
                 write!(f, "license {license} reissued: another code opens it")
             }
             HistoryEvent::PlanChanged { license } => write!(f, "plan of license {license} changed"),
+            HistoryEvent::KeyBound { is_bound: true } => write!(f, "bound to a hardware key"),
+            HistoryEvent::KeyBound { is_bound: false } => write!(f, "unbound from its hardware key"),
+            HistoryEvent::KeyRefused { cause } => {
+                write!(f, "a request with {} was refused", cause.describe())
+            }
             HistoryEvent::Stolen { is_marked: true } => write!(f, "reported stolen"),
             HistoryEvent::Stolen { is_marked: false } => write!(f, "no longer marked as stolen"),
             HistoryEvent::Simulated { kind } => {

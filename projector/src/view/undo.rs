@@ -2,7 +2,7 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
-use crate::state::large_change::LargeChange;
+use crate::state::large_change::{Harm, LargeChange};
 use crate::state::license::LicenseChange;
 use crate::state::order::Order;
 use crate::state::subscription::ChangeDetail;
@@ -13,9 +13,9 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    CaseDecided, CodeRestored, Event, LicenseCancelled, LicenseChangeUndone, LicenseRenewed, LicenseResumed,
-    LicenseSuspended, LicenseTokenRecalled, LicenseTransferred, OperationOrdered, SourceUnbanned,
-    StolenMarkLifted, UpdateAborted,
+    CaseDecided, CodeRestored, Event, HardwareKeyBound, HardwareKeyUnbound, LicenseCancelled,
+    LicenseChangeUndone, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
+    LicenseTransferred, OperationOrdered, SourceUnbanned, StolenMarkLifted, UpdateAborted,
 };
 use std::collections::BTreeSet;
 
@@ -44,6 +44,7 @@ impl Projector {
             undo.bans_and_rollouts(change)
                 .chain(findings)
                 .chain(codes)
+                .chain(undo.bindings(change))
                 .map(|event| vec![event])
                 .chain(orders)
                 .chain(moves)
@@ -173,6 +174,25 @@ impl<'a> Undo<'a> {
             let (code, (by, reason)) = (state.code_digest_at(record.code)?, self.signature());
             (last == record && state.restoration(record.code).is_ok())
                 .then(|| CodeRestored { code, by, reason }.into())
+        })
+    }
+
+    /// Takes back the bindings and unbindings that nobody has changed since. It reads every device.
+    fn bindings(self, change: &'a LargeChange) -> impl Iterator<Item = Event> + 'a {
+        let state = &self.fold.state;
+        let has_any =
+            [Harm::KeyBound, Harm::KeyUnbound].iter().any(|harm| change.hits.harms.contains_key(harm));
+        state.records.numbered().take_while(move |_| has_any).filter_map(move |(slot, record)| {
+            let known =
+                state.key_record(slot).filter(|key| change.entries.binary_search(&key.changed).is_ok())?;
+            let (device, key, (by, reason)) = (record.factory.device, Some(known.key), self.signature());
+            match known.is_bound {
+                true => Some(HardwareKeyUnbound { device, by, reason }.into()),
+                false => state
+                    .may_bind(slot, key)
+                    .is_ok()
+                    .then(|| HardwareKeyBound { device, key, by, reason }.into()),
+            }
         })
     }
 

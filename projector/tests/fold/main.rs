@@ -22,6 +22,7 @@ mod cool_downs;
 mod explain;
 mod factory;
 mod guessed_codes;
+mod hardware_keys;
 mod heartbeats;
 mod hits;
 mod honest;

@@ -155,6 +155,7 @@ fn the_owner_of_a_copied_terminal_was_hit_until_he_typed_his_code_and_not_at_all
     world.wait(2 * DAY);
     let total = report(&world, 0).total;
     assert_eq!((total.wrong, total.hit, total.honest_hit, total.honest_hit_ms / MINUTE), (0, 2, 1, 180));
+    assert_eq!((total.customers_hit, total.honest_customers_hit), (1, 1));
 
     let (mut world, mut honest) = asking_before(RESTRICT, ANSWERS_CHALLENGES);
     lose_a_challenge(&mut world, &mut honest);

@@ -55,3 +55,15 @@ fn each_documented_rule_finds_its_fraud_and_no_rule_finds_the_honest_case_beside
     assert_eq!(raised, documented.iter().map(|one| one.name.clone()).collect());
     assert!(honest >= documented.len());
 }
+
+/// If this fails because a rule has improved, move the case to the shipped ones.
+#[test]
+fn each_known_miss_is_missed_by_all_stable_scenarios_and_is_documented() {
+    let misses = cases::read(include_str!("../../../docs/frauds/known-misses.cases.toml")).unwrap();
+    for case in &misses {
+        let tried = case.run(&shipped()).unwrap();
+        let is_reported_only = |flag: &FlagView| flag.found.as_ref().is_some_and(|found| found.reports_only);
+        assert!(tried.flags.iter().all(is_reported_only), "{}: {:#?}", case.name, tried.flags);
+        assert!(include_str!("../../../docs/red-team.md").contains(&case.name), "{}", case.name);
+    }
+}

@@ -274,7 +274,7 @@ impl Terminal {
         self.seen = self.seen.max(index);
     }
 
-    fn boot_id(&self) -> BootId {
+    pub(crate) fn boot_id(&self) -> BootId {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&self.boot.to_le_bytes());
         BootId::from_bytes(bytes)

@@ -63,6 +63,14 @@ impl Board {
         }
     }
 
+    /// The standard output of a command. Its standard error is shown only if it fails.
+    pub fn output_of(&self, command: &str) -> io::Result<String> {
+        let command = format!(
+            "exec 3>&1; said=$( ( {command} ) 2>&1 >&3 ) || {{ echo \"$said\" | tail -n 3; exit 1; }}; echo"
+        );
+        Ok(self.run(&command)?.iter().map(|line| format!("{}\n", **line)).collect())
+    }
+
     /// Runs `command` with the one file that matches `file` as `$1`.
     fn run_on(&self, file: &Path, command: &str) -> io::Result<Vec<Line>> {
         let pattern = quoted(file).replace('*', "'*'");

@@ -18,6 +18,7 @@ use super::step::{Bytes, PlannedUnit, Step, UnitNumber, VoidReason};
 use super::terminal::{PlannedContents, Terminal, TerminalError};
 use crate::files::FileError;
 use crate::otp::OtpMemoryError;
+use events::identity::hardware_key::HardwareKey;
 use events::identity::key::DeviceSeed;
 use events::identity::manifest::{EntryBody, ManifestError, seal_entry};
 use events::identity::otp::{FuseSecret, OtpProfile, OtpRecord, SealError, SealParams};
@@ -104,6 +105,18 @@ impl Station {
         rng: &mut impl CryptoRng,
         now: Timestamp,
     ) -> Result<BurnedUnit, BurnError> {
+        self.burn_bound_unit(terminal, None, consent, rng, now)
+    }
+
+    /// As [`Station::burn_unit`]. The manifest binds the unit to `key`, which [`Station::read_hardware_key`] returned.
+    pub fn burn_bound_unit(
+        &mut self,
+        terminal: &mut Terminal<'_>,
+        key: Option<HardwareKey>,
+        consent: BurnConsent,
+        rng: &mut impl CryptoRng,
+        now: Timestamp,
+    ) -> Result<BurnedUnit, BurnError> {
         self.check_consent(terminal, consent)?;
         if let Some(burned) = self.settle_unfinished(terminal, now)? {
             return Ok(burned);
@@ -111,7 +124,7 @@ impl Station {
         self.check_allowed(terminal, now)?;
         let mut why = None;
         for _ in 0..ATTEMPTS_MAX {
-            let (unit, failed) = self.attempt(terminal, rng, now)?;
+            let (unit, failed) = self.attempt(terminal, key, rng, now)?;
             why = failed;
             if let Some(burned) = self.settle(unit, terminal, now, false)? {
                 return Ok(burned);
@@ -169,10 +182,11 @@ impl Station {
     fn attempt(
         &mut self,
         terminal: &mut Terminal<'_>,
+        key: Option<HardwareKey>,
         rng: &mut impl CryptoRng,
         now: Timestamp,
     ) -> Result<(UnitNumber, Option<BlankCause>), BurnError> {
-        let (planned, contents) = self.plan(terminal, rng, now)?;
+        let (planned, contents) = self.plan(terminal, key, rng, now)?;
         let unit = planned.unit;
         self.journal.record_all(now, &[Step::Planned(planned), Step::Burning { unit }])?;
         let failed = match terminal.memory.prepare(&contents) {
@@ -187,6 +201,7 @@ impl Station {
     fn plan(
         &self,
         terminal: &mut Terminal<'_>,
+        hardware_key: Option<HardwareKey>,
         rng: &mut impl CryptoRng,
         now: Timestamp,
     ) -> Result<(PlannedUnit, PlannedContents), BurnError> {
@@ -210,6 +225,7 @@ impl Station {
         };
         let record = OtpRecord::seal(&params, &seed, terminal.fingerprint, &self.key)?;
         let body = EntryBody::new(&seed, terminal.fingerprint, &record, self.ledger().not_before_last(now));
+        let body = EntryBody { hardware_key, ..body };
         let entry = seal_entry(rng, self.cluster.cluster, &self.cluster.import_key, &body)?;
         let contents = PlannedContents::new(&record, fuses);
         let planned = PlannedUnit {

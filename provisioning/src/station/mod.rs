@@ -20,6 +20,7 @@
 
 mod burn;
 mod export;
+mod hardware_key;
 mod journal;
 mod ledger;
 mod medium;
@@ -34,6 +35,7 @@ mod verify;
 
 pub use burn::{BurnConsent, BurnError, BurnedUnit};
 pub use export::{ExportError, ExportedUnits};
+pub use hardware_key::HardwareKeyError;
 pub use journal::JournalError;
 pub use ledger::{ExportedManifest, Ledger, LedgerError, Unit, UnitState};
 pub use medium::{FileMedium, Medium};

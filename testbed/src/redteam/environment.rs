@@ -39,7 +39,7 @@ const ALL_SPEAK_WITHIN: Duration = Duration::from_secs(15 * 60);
 const TOWN: &str = "town";
 /// Sources that the nats-server accepts by itself. It uses the system's clock, so that no other login works after the nodes' clock
 /// was moved.
-const LATER_SOURCES: u32 = 14;
+const LATER_SOURCES: u32 = 18;
 const INBOX_TOKEN: &str = "heard";
 
 pub struct Environment {

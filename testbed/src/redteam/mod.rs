@@ -45,6 +45,8 @@ pub struct Attack {
     pub does: &'static str,
     /// Any of these findings counts as detection.
     pub raises: &'static [FlagKind],
+    /// How many messages, codes or terminals it uses. The number does not depend on any rule, so a looser rule misses the attack.
+    pub size: u32,
     /// Scenarios just below whose thresholds it is played first.
     pub below: &'static [&'static str],
     #[serde(skip)]

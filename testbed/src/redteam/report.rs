@@ -27,7 +27,14 @@ pub struct Report {
 #[derive(Serialize, Debug, Clone)]
 pub struct Outcome {
     pub name: String,
+    /// It was detected.
     pub found: bool,
+    /// See [`Attack::size`](super::Attack::size).
+    pub size: u32,
+    /// Only experimental scenarios detected it, so no policy reacts.
+    pub reported_only: bool,
+    /// When the attack ended, the attacker had no service and no effect on others. Detection alone does not stop it.
+    pub stopped: bool,
     /// Honest terminals that this attack or the reaction to it harmed.
     pub honest_harmed: u32,
     /// Log time from the first step of the attack to the first finding.
@@ -129,12 +136,25 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table =
-            Table::with_head(&["attack", "found", "flag after", "followed by", "after", "honest harmed"]);
+        let mut table = Table::with_head(&[
+            "attack",
+            "detected",
+            "stopped",
+            "flag after",
+            "followed by",
+            "after",
+            "honest harmed",
+        ]);
         for attack in &self.attacks {
             table.row([
                 attack.name.clone(),
-                if attack.found { "yes" } else { "NO" }.to_owned(),
+                match (attack.found, attack.reported_only) {
+                    (false, _) => "NO",
+                    (true, true) => "experimental",
+                    (true, false) => "yes",
+                }
+                .to_owned(),
+                if attack.stopped { "yes" } else { "no" }.to_owned(),
                 span(attack.millis_to_flag),
                 attack.reaction.clone().unwrap_or_else(|| "-".to_owned()),
                 span(attack.millis_to_reaction),
@@ -152,6 +172,15 @@ impl fmt::Display for Report {
         for what in &self.not_held {
             writeln!(f, "failed: {what}")?;
         }
+        let count = |is_counted: fn(&&Outcome) -> bool| self.attacks.iter().filter(is_counted).count();
+        writeln!(
+            f,
+            "of {} attacks, {} were detected ({} only by experimental rules), and {} were stopped",
+            self.attacks.len(),
+            count(|attack| attack.found),
+            count(|attack| attack.reported_only),
+            count(|attack| attack.stopped)
+        )?;
         write!(f, "{}; took {:.0} s", if self.ok { "Success" } else { "Failure" }, self.seconds)
     }
 }
@@ -175,6 +204,9 @@ mod tests {
         Outcome {
             name: "replay".to_owned(),
             found: true,
+            size: 25,
+            reported_only: false,
+            stopped: true,
             honest_harmed: 0,
             millis_to_flag: Some(2_340),
             millis_to_reaction: None,

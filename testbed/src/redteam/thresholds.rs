@@ -166,6 +166,16 @@ mod tests {
     }
 
     #[test]
+    fn no_shipped_scenario_lets_a_whole_attack_pass() {
+        let set = projector::scenario::shipped();
+        for attack in attacks() {
+            for scenario in attack.below.iter().map(|name| set.get(name).unwrap()) {
+                assert!(scenario.capacity < attack.size, "`{}` misses {}", scenario.name, attack.name);
+            }
+        }
+    }
+
+    #[test]
     fn a_patient_guesser_below_one_threshold_is_found_by_another() {
         let thresholds = shipped();
         let one = thresholds.iter().find(|one| one.scenario == "code-guessing-source").unwrap();

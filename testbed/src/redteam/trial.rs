@@ -11,7 +11,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use projector::scenario::Scenario;
-use projector::view::FlagSubject;
+use projector::view::{FlagSubject, HolderView};
 use projector::{Flag, Projector};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -37,6 +37,10 @@ pub struct Trial<'a> {
     victims: Vec<Victim>,
     /// Devices of this attack whose holder is honest.
     honest: BTreeSet<DeviceId>,
+    /// Identities that the attacker uses for service.
+    used: BTreeSet<DeviceId>,
+    /// The nodes or the boot check refused what the attacker sent.
+    was_refused: bool,
     below: Vec<BelowThreshold>,
     gained: String,
     error: Option<String>,
@@ -54,6 +58,8 @@ impl<'a> Trial<'a> {
             attack,
             victims: Vec::new(),
             honest: BTreeSet::new(),
+            used: BTreeSet::new(),
+            was_refused: false,
             below: Vec::new(),
             gained: String::new(),
             error: None,
@@ -70,6 +76,26 @@ impl<'a> Trial<'a> {
         self.begun = self.environment.now();
         self.flags_before = self.environment.read(Projector::flag_count)?;
         Ok(())
+    }
+
+    pub fn size(&self) -> u32 {
+        self.attack.size
+    }
+
+    /// The attack's size in two parts: as much as the scenario lets pass, and the rest.
+    pub fn split(&self, scenario: &Scenario) -> (u32, u32) {
+        let below = scenario.capacity.min(self.size());
+        (below, self.size() - below)
+    }
+
+    /// The attack counts as stopped only if authorizers refuse the attacker's use of this identity in the end.
+    pub fn uses(&mut self, device: DeviceId) {
+        self.used.insert(device);
+    }
+
+    /// Records whether an attack that uses no identity was refused.
+    pub fn set_refused(&mut self, was_refused: bool) {
+        self.was_refused = was_refused;
     }
 
     /// Describes what the attacker gains.
@@ -101,7 +127,9 @@ impl<'a> Trial<'a> {
         lines: &[Connection],
         reason: RejectionReason,
     ) -> Result<()> {
-        self.until_counted(&scenario.name, scenario.capacity, |fold| refused(fold, lines, reason)).await?;
+        self.until_counted(&scenario.name, self.split(scenario).0, |fold| refused(fold, lines, reason))
+            .await?;
+        self.was_refused = self.environment.read(|fold| refused(fold, lines, reason))? > 0;
         self.is_below(scenario, gains)
     }
 
@@ -128,7 +156,7 @@ impl<'a> Trial<'a> {
 
     /// Checks that the attack so far raised no flag by this scenario.
     pub fn is_below(&mut self, scenario: &Scenario, gains: impl Into<String>) -> Result<()> {
-        let raised = self.new_flags()?.iter().any(|flag| is_by(flag, &scenario.name));
+        let raised = self.is_found_by(scenario)?;
         self.below.push(BelowThreshold {
             scenario: scenario.name.clone(),
             unseen: !raised,
@@ -151,6 +179,10 @@ impl<'a> Trial<'a> {
         Ok(self.new_flags()?.iter().any(|flag| self.is_meant(flag)))
     }
 
+    pub fn is_found_by(&self, scenario: &Scenario) -> Result<bool> {
+        Ok(self.new_flags()?.iter().any(|flag| is_by(flag, &scenario.name)))
+    }
+
     /// Waits until the cluster detected this attack.
     pub async fn wait_until_found(&self) -> Result<bool> {
         self.wait_for(|flag| self.is_meant(flag)).await
@@ -158,7 +190,8 @@ impl<'a> Trial<'a> {
 
     /// Waits until this scenario has raised a flag, and describes what the attacker gained until then.
     pub async fn end_at(&mut self, scenario: &Scenario, gains: impl Into<String>) -> Result<()> {
-        self.wait_for(|flag| is_by(flag, &scenario.name)).await?;
+        let is_found = self.wait_for(|flag| is_by(flag, &scenario.name)).await?;
+        ensure!(is_found, "`{}` did not detect an attack of size {}", scenario.name, self.size());
         self.gains(gains);
         Ok(())
     }
@@ -192,10 +225,17 @@ impl<'a> Trial<'a> {
         let raised = self.environment.read(raised)?;
         let no_threshold = self.no_threshold(&meant)?;
         let harmed = self.harmed(&flags).await?;
+        let is_denied = match self.used.is_empty() {
+            true => self.was_refused,
+            false => self.environment.read(|fold| self.used.iter().all(|device| is_denied(fold, device)))?,
+        };
         let since_begun = |at: Timestamp| at.millis_since(self.begun);
         Ok(Outcome {
             name: self.attack.name.to_owned(),
             found,
+            size: self.attack.size,
+            reported_only: found && meant.iter().all(|flag| flag.reports_only()),
+            stopped: is_denied && harmed.is_empty() && self.error.is_none(),
             honest_harmed: u32::try_from(harmed.len()).unwrap_or(u32::MAX),
             millis_to_flag: first.map(since_begun),
             millis_to_reaction: reaction.as_ref().map(|reaction| since_begun(reaction.at)),
@@ -268,6 +308,17 @@ impl<'a> Trial<'a> {
 pub fn refused(fold: &Projector, lines: &[Connection], reason: RejectionReason) -> u64 {
     let of = |line: &Connection| fold.source(&line.source().ok()?)?.refused.get(reason.as_str()).copied();
     lines.iter().filter_map(of).sum()
+}
+
+/// Whether authorizers refuse the device, or at least the license tokens of its copies.
+fn is_denied(fold: &Projector, device: &DeviceId) -> bool {
+    fold.slot_of(device).and_then(|slot| fold.device(slot)).is_none_or(|device| {
+        let allowed = device.authorization();
+        let copy_is_restricted = device.explain().holders.iter().any(HolderView::has_lost_service);
+        allowed.refusal.is_some()
+            || allowed.min_lease_to_continue > 0
+            || copy_is_restricted && allowed.min_lease_to_open > 0
+    })
 }
 
 fn is_by(flag: &Flag, scenario: &str) -> bool {

@@ -44,13 +44,15 @@ impl Identity {
     /// The body of `POST /muster/session`.
     pub async fn session_request(&self, nonce: [u8; NONCE_BYTES]) -> Result<SessionRequest> {
         let app: AppName = APP.parse()?;
+        let mut hardware_proof = None;
         let (token, device_key, at, proof) = match self {
             Identity::Agent(socket) => {
                 let (socket, app) = (socket.clone(), app.clone());
                 let ask =
-                    move || Client { socket: &socket, time_limit: AGENT_TIMEOUT }.token(&app, Nonce(nonce));
+                    move || Client { socket: &socket, time_limit: AGENT_TIMEOUT }.session(&app, Nonce(nonce));
                 let answer = tokio::task::spawn_blocking(ask).await?.context("asking the agent")?;
-                (answer.token, answer.device_key, answer.at, answer.proof)
+                hardware_proof = answer.hardware_proof;
+                (answer.license.token, answer.license.device_key, answer.license.at, answer.license.proof)
             }
             Identity::Simulated(socket) => {
                 let license = socket.license(app.clone(), nonce).await?;
@@ -63,6 +65,6 @@ impl Identity {
             }
         };
         let (nonce, device_key) = (HEXLOWER.encode(&nonce), HEXLOWER.encode(device_key.as_bytes()));
-        Ok(SessionRequest { app, nonce, token, device_key, at, proof })
+        Ok(SessionRequest { app, nonce, token, device_key, at, proof, hardware_proof })
     }
 }

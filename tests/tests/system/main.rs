@@ -17,6 +17,7 @@ mod find;
 mod garbage;
 mod gate;
 mod guides;
+mod hardware_keys;
 mod kubernetes;
 mod limits;
 mod listing;

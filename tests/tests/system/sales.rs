@@ -210,7 +210,8 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert_eq!(change("pause", &["--until", "60d"])["state"], "suspended");
     assert_eq!(days(change("undo", &[])), 40);
     assert_eq!(change("cancel", &["--now", "--keep-code", "rest.csv"])["cancellation"]["repaid"], true);
-    let again = desk.ran(&["license", "cancel", id, "--now", "--keep-code", "twice.csv", "--reason", "again"]);
+    let again =
+        desk.ran(&["license", "cancel", id, "--now", "--keep-code", "twice.csv", "--reason", "again"]);
     assert!(again.stderr.contains("no paid time"), "{}", again.stderr);
     assert!(!desk.dir.join("twice.csv").exists(), "a refused code must not stay in a file");
     assert_eq!(days(change("undo", &[])), 40);

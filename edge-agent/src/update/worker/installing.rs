@@ -130,7 +130,7 @@ impl Worker {
     }
 
     fn judge_hook(&mut self, offer: &Offer, outcome: HookOutcome) -> Result<(), JournalError> {
-        let HookOutcome { end, output, last_words } = outcome;
+        let HookOutcome { end, output, last_words, .. } = outcome;
         let output = output.trim_end();
         match end {
             HookEnd::Done => {

@@ -7,9 +7,12 @@
 //! plain:   version u8 = 1 ‖ device public key 97 ‖ pre-shared key 48 ‖ NATS public nkey 32 ‖ record digest 16
 //!          ‖ burned at u64 (ms) ‖ count u8 ‖ count × (component kind u8 ‖ digest 8)
 //! ```
+//!
+//! The entry of a bound unit has version 2, and ends with its hardware key of 65 bytes.
 
 use super::ManifestError;
 use crate::identity::fingerprint::Fingerprint;
+use crate::identity::hardware_key::HardwareKey;
 use crate::identity::key::{DeviceSeed, PreSharedKey, PublicKey};
 use crate::identity::otp::OtpRecord;
 use crate::ids::{ClusterId, DeviceId, LotId, RecordDigest, StationId};
@@ -26,8 +29,9 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const VERSION: u8 = 1;
+const VERSION_WITH_KEY: u8 = 2;
 const INFO: &[u8] = b"muster v1 manifest entry";
-const PLAIN_BYTES_MAX: usize = 203 + COMPONENTS_MAX * 9;
+const PLAIN_BYTES_MAX: usize = 203 + COMPONENTS_MAX * 9 + HardwareKey::BYTES;
 /// Unit and key id, encapsulated key, ciphertext, tag.
 pub(super) const SEALED_BYTES_MAX: usize = 8 + 97 + PLAIN_BYTES_MAX + 16;
 
@@ -46,6 +50,8 @@ pub struct EntryBody {
     pub record: RecordDigest,
     /// The station's claim.
     pub burned_at: Timestamp,
+    /// The key that the unit is bound to.
+    pub hardware_key: Option<HardwareKey>,
 }
 
 impl EntryBody {
@@ -67,6 +73,7 @@ impl EntryBody {
             components: fingerprint.digests(seed),
             record: record.digest(),
             burned_at,
+            hardware_key: None,
         }
     }
 
@@ -77,7 +84,7 @@ impl EntryBody {
 
     fn encode(&self) -> Zeroizing<Vec<u8>> {
         let mut plain = Zeroizing::new(Vec::with_capacity(PLAIN_BYTES_MAX));
-        plain.push(VERSION);
+        plain.push(if self.hardware_key.is_some() { VERSION_WITH_KEY } else { VERSION });
         plain.extend_from_slice(self.public_key.as_bytes());
         plain.extend_from_slice(self.pre_shared_key.as_bytes());
         plain.extend_from_slice(&self.nats_key);
@@ -89,14 +96,13 @@ impl EntryBody {
             plain.push(component.kind as u8);
             plain.extend_from_slice(&component.digest);
         }
+        plain.extend(self.hardware_key.into_iter().flat_map(HardwareKey::to_bytes));
         plain
     }
 
     fn decode(lot: LotId, station: StationId, unit: u32, plain: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(plain);
-        if reader.array().ok()? != [VERSION] {
-            return None;
-        }
+        let version = reader.u8().ok()?;
         let body = EntryBody {
             lot,
             station,
@@ -107,6 +113,11 @@ impl EntryBody {
             record: RecordDigest::from_bytes(reader.array().ok()?),
             burned_at: Timestamp::from_millis(reader.u64().ok()?),
             components: decode_components(&mut reader)?,
+            hardware_key: match version {
+                VERSION => None,
+                VERSION_WITH_KEY => Some(HardwareKey::from_bytes(reader.slice(HardwareKey::BYTES).ok()?)?),
+                _ => return None,
+            },
         };
         reader.end().is_ok().then_some(body)
     }
@@ -136,6 +147,12 @@ pub fn seal_entry(
     let sealed = hpke_seal(rng, import_key, &info(cluster), &aad, &body.encode());
     let sealed = sealed.map_err(|_| ManifestError::Seal)?;
     Ok([&body.unit.to_le_bytes()[..], &import_key.id.to_le_bytes(), &sealed].concat())
+}
+
+/// Whether a sealed entry has a hardware key. Even with one component it is then longer than any entry without.
+pub(super) const fn has_hardware_key(sealed: &[u8]) -> bool {
+    const _: () = assert!(9 + HardwareKey::BYTES > COMPONENTS_MAX * 9);
+    sealed.len() > SEALED_BYTES_MAX - HardwareKey::BYTES
 }
 
 /// The unit that a sealed entry names.

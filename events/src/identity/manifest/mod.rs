@@ -1,7 +1,7 @@
 //! Manifest: how a station's burned units reach the cluster (protocol.md rule 22).
 //!
 //! ```text
-//! version u8 = 1 ‖ cluster 16                                                             little endian
+//! version u8 = 1 or 2 ‖ cluster 16                                                        little endian
 //! ‖ length u16 ‖ lot declaration ‖ station certificate 210
 //! ‖ length u16 ‖ import key id u32 ‖ encapsulated key 97 ‖ tamper key, sealed 48
 //! ‖ count u32 ‖ count × (length u16 ‖ sealed entry)                                       see entry.rs
@@ -31,6 +31,8 @@ use crate::time::Timestamp;
 use rand_core::CryptoRng;
 
 const VERSION: u8 = 1;
+/// Only for manifests with a bound unit, so that older clusters read all others, and say why they cannot read these.
+const VERSION_WITH_KEYS: u8 = 2;
 const LABEL: &[u8] = b"muster v1 manifest";
 const TAMPER_INFO: &[u8] = b"muster v1 manifest tamper key";
 
@@ -129,7 +131,7 @@ impl Manifest {
         let (body, signature) = signed.ok_or(ManifestError::Malformed("it is too short"))?;
         let mut reader = Reader::new(body);
         let [version] = reader.array().map_err(malformed("it is empty"))?;
-        if version != VERSION {
+        if ![VERSION, VERSION_WITH_KEYS].contains(&version) {
             return Err(ManifestError::Version(version));
         }
         let cluster = reader.array().map_err(malformed("cluster"))?;
@@ -138,6 +140,9 @@ impl Manifest {
         let sealed_tamper_key = reader.counted_u16().map_err(malformed("tamper key"))?.to_vec();
         let entries = parse_entries(&mut reader)?;
         reader.end().map_err(malformed("bytes after the last entry"))?;
+        if version != version_of(&entries) {
+            return Err(ManifestError::Malformed("its version does not fit its entries"));
+        }
         Ok(Manifest {
             cluster: ClusterId::from_bytes(cluster),
             declaration: LotDeclaration::parse(declaration)?,
@@ -197,7 +202,7 @@ impl Manifest {
     }
 
     fn body(&self) -> Vec<u8> {
-        let mut body = vec![VERSION];
+        let mut body = vec![version_of(&self.entries)];
         body.extend_from_slice(self.cluster.as_bytes());
         push_counted(&mut body, &self.declaration.encode());
         body.extend_from_slice(&self.certificate.encode());
@@ -213,6 +218,10 @@ impl Manifest {
     fn signed_message(&self) -> Vec<u8> {
         [LABEL, &self.body()].concat()
     }
+}
+
+fn version_of(entries: &[Vec<u8>]) -> u8 {
+    if entries.iter().any(|sealed| entry::has_hardware_key(sealed)) { VERSION_WITH_KEYS } else { VERSION }
 }
 
 fn parse_entries(reader: &mut Reader<'_>) -> Result<Vec<Vec<u8>>, ManifestError> {

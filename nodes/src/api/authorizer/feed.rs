@@ -192,6 +192,7 @@ impl<'a> PageBuilder<'a> {
             plan: plan.map(|plan| *self.plans.entry((&plan.name, &plan.entitlements)).or_insert(next)),
             min_lease_to_open: authorization.min_lease_to_open,
             min_lease_to_continue: authorization.min_lease_to_continue,
+            hardware_key: device.bound_key(),
         });
     }
 }

@@ -94,6 +94,9 @@ pub struct DeviceAuthorization {
     /// Sessions that were opened with a lower `lctr` are refused.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub min_lease_to_continue: u32,
+    /// A session request needs a proof by this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hardware_key: Option<events::identity::hardware_key::HardwareKey>,
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -1,4 +1,4 @@
-//! The checks before P-384, in this order: ticket, mac, whether it was answered or is in progress, bucket per device
+//! The checks before P-384, in this order: ticket, mac, hardware key, whether it was answered or is in progress, bucket per device
 //! (protocol.md rule 15).
 //!
 //! Invariants: an unknown device takes the same time and gets the same answer as a bad mac (rule 16); a repetition
@@ -8,6 +8,7 @@ use crate::bus::Outgoing;
 use crate::ingress::buckets::{Buckets, PairBuckets, Rate};
 use crate::ingress::context::IngressContext;
 use crate::ingress::grant::AnswerBasis;
+use crate::ingress::hardware_key::KeyCheck;
 use crate::ingress::in_progress::{FirstRequest, JoinResult};
 use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::parking::WaitCondition;
@@ -33,6 +34,7 @@ pub struct Gates {
     context: Arc<IngressContext>,
     buckets: Buckets<DeviceId>,
     repeated: PairBuckets,
+    keys: KeyCheck,
 }
 
 /// An activation that passed all checks.
@@ -77,7 +79,12 @@ enum Failure {
 impl Gates {
     pub fn new(context: Arc<IngressContext>) -> Self {
         let repeated = PairBuckets::new(REPEATED_RATE, &*context.entropy);
-        Gates { context, buckets: Buckets::new(RATE, DEVICES_MAX), repeated }
+        Gates {
+            keys: KeyCheck::new(Arc::clone(&context)),
+            context,
+            buckets: Buckets::new(RATE, DEVICES_MAX),
+            repeated,
+        }
     }
 
     /// `expired` says that the message has waited long enough for this node to catch up.
@@ -115,6 +122,8 @@ impl Gates {
             return None;
         }
         let KnownDevice { slot, public_key, .. } = known;
+        let offered = ReceivedActivation::parse(&received.payload).ok()?.header().offered();
+        let received = self.keys.pass(received, (slot, offered), admitted)?;
         let (received, first) = self.once(received, slot, device, admitted)?;
         Some(CheckedActivation { received, slot, pre_shared, public_key, generation, stamp, first })
     }

@@ -19,6 +19,7 @@ mod open;
 use super::AdmissionOutput;
 use super::context::IngressContext;
 use super::grant::{AnswerBasis, grant_body};
+use super::hardware_key::logged_about;
 use super::in_progress::FirstRequest;
 use super::inbound_message::InboundMessage;
 use super::pool::Work;
@@ -114,15 +115,18 @@ impl ActivationWaiter {
         context.propose(seen, event, tag, EventWaiter::Activation(Box::new(self)))
     }
 
-    /// The agent's abilities, for the log, once all members know that event.
-    fn abilities(&self, context: &IngressContext) -> Option<Event> {
+    /// The agent's abilities and its hardware key, for the log, once all members know that event.
+    fn abilities(&self, context: &IngressContext) -> Vec<Event> {
         let VerifiedActivation { device, offered, ticket, body, .. } = &self.verified;
-        let (device, boot, abilities) = (*device, body.boot, offered.logged_abilities());
+        let (device, boot) = (*device, body.boot);
+        let (abilities, key) =
+            context.projector.read(|fold| logged_about(fold, &self.received, (self.slot, boot), *offered));
         let signed_ticket = body.is_signed_over(ticket);
         let says_something = abilities != 0 || signed_ticket;
         let is_known = || context.projector.read(|fold| fold.policies().is_some() || fold.has_level(12));
-        (says_something && is_known())
-            .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into())
+        let seen = (says_something && is_known())
+            .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
+        key.into_iter().chain(seen).collect()
     }
 
     /// A fresh server nonce for every proposal; the resumption secret of the new epoch goes into the event, wrapped.

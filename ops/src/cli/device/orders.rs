@@ -31,14 +31,14 @@ const PAUSES: [u64; 4] = [1, 2, 4, 8];
 pub(crate) struct OrderArguments {
     /// The device's id (dev_…)
     #[arg(value_name = "DEVICE", required_unless_present = "list")]
-    device: Option<DeviceId>,
+    pub(super) device: Option<DeviceId>,
     /// Instead of one device, all of a file: an id a line, or a CSV table with the column `device`
     #[arg(long, value_name = "FILE", conflicts_with = "device")]
-    list: Option<PathBuf>,
+    pub(super) list: Option<PathBuf>,
     #[command(flatten)]
-    consent: Consent,
+    pub(super) consent: Consent,
     #[command(flatten)]
-    signature: Signature,
+    pub(super) signature: Signature,
 }
 
 #[derive(Args)]
@@ -173,7 +173,7 @@ fn in_one_line(
 
 /// What became of a list.
 #[derive(Default, Serialize)]
-struct OrderTotals {
+pub(super) struct OrderTotals {
     ordered: usize,
     /// These stood so before.
     unchanged: usize,
@@ -188,46 +188,55 @@ struct RefusedLine {
 }
 
 /// A device of the list, and its line.
-type ListedDevice = (usize, DeviceId);
+pub(super) type ListedDevice = (usize, DeviceId);
 
 async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOperation) -> Result<()> {
+    let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
+    let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
+        let request = |devices| OrderMany { devices, order: order.clone() };
+        match post_part(api, "/v1/operations", request, some, totals).await {
+            // A node of an earlier version takes orders for single devices only.
+            Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
+                one_by_one(api, some, order, totals).await
+            }
+            done => done,
+        }
+    };
+    for_list(global, (file, consent, is_harmful), (order.kind.as_str(), &lasts(order)), send).await
+}
+
+/// Sends the devices of a file in parts, and prints the totals with `note` after them. `name` is the command.
+pub(super) async fn for_list(
+    global: &Global,
+    (file, consent, is_harmful): (&Path, Consent, bool),
+    (name, note): (&str, &str),
+    send: impl AsyncFn(&Api, &[ListedDevice], &mut OrderTotals) -> Result<()>,
+) -> Result<()> {
     let (list, api) = (DeviceList::read(file)?, global.api()?);
     let mut named = BTreeSet::new();
     let devices: Vec<ListedDevice> = list.lines().filter(|(_, device)| named.insert(*device)).collect();
-    let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
     let question = (is_harmful || devices.len() > ROWS_UNASKED_MAX).then(|| {
-        format!(
-            "{} lists {}. Order `{}` for each?",
-            file.display(),
-            counted(devices.len(), "device"),
-            order.kind
-        )
+        format!("{} lists {}. Order `{name}` for each?", file.display(), counted(devices.len(), "device"))
     });
     let mut totals = OrderTotals::default();
-    let send = async |some: &[ListedDevice]| match to_some(&api, some, order, &mut totals).await {
-        // A node of an earlier version takes orders for single devices only.
-        Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
-            one_by_one(&api, some, order, &mut totals).await
-        }
-        done => done,
-    };
+    let send = async |some: &[ListedDevice]| send(&api, some, &mut totals).await;
     consent
         .send_in_parts(global, question, (devices.len(), "device"), devices.chunks(DEVICES_AT_ONCE), send)
         .await?;
-    global.print(&totals, |totals| in_lines(totals, order.kind) + &lasts(order))?;
+    global.print(&totals, |totals| in_lines(totals, name) + note)?;
     fail_if_refused(totals.refused.len(), devices.len(), "device")
 }
 
-/// Gives the order to these devices with one request.
-async fn to_some(
+/// Sends one request about these devices.
+pub(super) async fn post_part<T: Serialize>(
     api: &Api,
+    path: &str,
+    request: impl FnOnce(Vec<DeviceId>) -> T,
     some: &[ListedDevice],
-    order: &OrderOperation,
     totals: &mut OrderTotals,
 ) -> Result<()> {
-    let devices = some.iter().map(|(_, device)| *device).collect();
-    let request = OrderMany { devices, order: order.clone() };
-    let ask = async || api.post("/v1/operations", &request).await;
+    let request = request(some.iter().map(|(_, device)| *device).collect());
+    let ask = async || api.post(path, &request).await;
     let (answer, again): (OrderedMany, bool) = with_retries(ask).await?;
     for (&(line, device), OrderedDevice { done, refused, .. }) in some.iter().zip(answer.devices) {
         totals.note((line, device), done.ok_or_else(|| refused.unwrap_or_default()), again);
@@ -266,7 +275,7 @@ impl OrderTotals {
     }
 }
 
-fn in_lines(totals: &OrderTotals, kind: OperationKind) -> String {
+fn in_lines(totals: &OrderTotals, kind: impl std::fmt::Display) -> String {
     let OrderTotals { ordered, unchanged, refused } = totals;
     let devices = |count: usize| counted(count, "device");
     let first = match (ordered, unchanged) {

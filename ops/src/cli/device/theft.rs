@@ -57,7 +57,7 @@ pub(super) async fn mark_found(global: &Global, arguments: FoundArguments) -> Re
     })
 }
 
-fn result(is_duplicate: bool, index: u64) -> String {
+pub(super) fn result(is_duplicate: bool, index: u64) -> String {
     match is_duplicate {
         true => "this was already so, and nothing changed".to_owned(),
         false => format!("done at log index {index}"),

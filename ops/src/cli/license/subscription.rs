@@ -12,6 +12,7 @@ use control::times;
 use control::views::sales::{entitlements_text, license_status};
 use events::ids::{LicenseId, LogIndex};
 use nodes::api::shapes::{ChangePlan, PauseLicense, UndoLicenseChange};
+use projector::view::LicenseState;
 
 /// Change the plan and the entitlements, now or on a date
 ///
@@ -122,13 +123,16 @@ pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -
     let nothing = || {
         coded(
             REFUSED,
-            format!(
-                "{license} has no change that can be undone; `muster license show` lists its changes. If its time was converted \
-                 to a code that a refund made void, use `muster code restore`"
-            ),
+            format!("{license} has no change that can be undone; `muster license show` lists its changes"),
         )
     };
-    let index = index.or(current.undoable).ok_or_else(nothing)?;
+    // If the latest change cannot be undone, the cluster's refusal says why.
+    let latest = current
+        .moves
+        .last()
+        .filter(|_| current.state == LicenseState::Expired)
+        .filter(|last| last.undoes.is_none());
+    let index = index.or(current.undoable).or(latest.map(|last| last.index)).ok_or_else(nothing)?;
     let done =
         change(api, license, "undo", &UndoLicenseChange { change: index, by: Some(by), reason }).await?;
     let undone = current

@@ -2,7 +2,7 @@
 
 use super::act::Act;
 use super::cases::{CONFIRM, ends, verdict};
-use super::device_acts::device_acts;
+use super::device_acts::{change_binding, device_acts};
 use super::forms::{Forms, hidden};
 use super::lanes::lanes;
 use super::license::license_facts;
@@ -12,7 +12,7 @@ use super::parts::{
     cause, event_text, headline, list_panel, prose, refusal, sentence, settlement, since, source_link, time,
     times, with_times, words,
 };
-use super::service::{customer_view, device_status};
+use super::service::{badge, customer_view, device_status};
 use super::{Page, page};
 use crate::console::Shared;
 use axum::extract::{Path, State};
@@ -26,7 +26,8 @@ use maud::{Markup, html};
 use nodes::api::shapes::{DeviceDetail, Story};
 use nodes::config::Right;
 use projector::view::{
-    DeviceSummary, Explanation, FlagView, OperationView, RefusedView, StoryLine, UnfinishedUpdate,
+    DeviceSummary, Explanation, FlagView, HardwareKeyView, OperationView, RefusedView, ServiceReason,
+    StoryLine, UnfinishedUpdate,
 };
 use projector::{CaseStanding, CaseView, DecisionView};
 
@@ -52,6 +53,10 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], n
     let ends = open.iter().any(|case| case.until > Timestamp::ZERO);
     let is_copied = detail.explanation.as_ref().is_some_and(|why| !why.holders.is_empty());
     let next = detail.explanation.as_ref().and_then(|why| NextStep::of(forms, device, license, why));
+    let key = detail.explanation.as_ref().and_then(|why| why.hardware_key.as_ref());
+    let is_key_refused = key.and_then(|key| key.refused.as_ref()).is_some_and(|refused| !refused.heard_since);
+    let mut of_device = device_acts(forms, summary, ends, is_copied);
+    of_device.extend(key.map(|key| change_binding(forms, device, key)));
     let others = |mut acts: Vec<Act>| {
         acts.retain(|act| forms.may(act.right) && !next.as_ref().is_some_and(|next| next.has(act)));
         html! { @if !acts.is_empty() { div.acts { @for act in &acts { (act.folded(forms)) } } } }
@@ -60,7 +65,7 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], n
         div.live data-live="" {
             div.title {
                 h1 { @match &summary.label { Some(label) => (label), None => "Device" } }
-                (device_status(summary))
+                @if is_key_refused { (badge(Some(ServiceReason::HardwareKey), "hardware key missing")) } @else { (device_status(summary)) }
                 code.whole { (device) }
                 @if forms.may(Right::Read) { a.aside href={ "/changes?device=" (device) } { "Who did what" } }
             }
@@ -78,7 +83,7 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], n
                     (history(story, &detail.flags))
                 }
                 div {
-                    section.panel #device { h2 { "Device" } (facts(summary, now)) (others(device_acts(forms, summary, ends, is_copied))) }
+                    section.panel #device { h2 { "Device" } (facts(summary, key, now)) (others(of_device)) }
                     (usage(detail.explanation.as_ref(), now))
                     (refusals(detail.explanation.as_ref(), now))
                     (ended_cases(&detail.cases))
@@ -207,7 +212,7 @@ fn history(story: &Story, flags: &[FlagView]) -> Markup {
     }
 }
 
-fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
+fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp) -> Markup {
     html! {
         dl {
             dt { "Last heard" } dd { (since(summary.last_heard, now)) }
@@ -215,6 +220,7 @@ fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
             dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
             dt { "Firmware" } dd { (summary.firmware) }
             dt { "Legitimacy" } dd { (summary.legitimacy) }
+            @if let Some(key) = key { dt { "Hardware key" } dd { (with_times(&key.to_string())) } }
             dt { "Lot" } dd { a href={ "/device?lot=" (summary.lot) } { (summary.lot) } }
         }
         details.technical {
@@ -223,6 +229,7 @@ fn facts(summary: &DeviceSummary, now: Timestamp) -> Markup {
                 dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
                 dt { "Burned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
                 dt { "Station" } dd { (summary.station) }
+                @if let Some(key) = key { dt { "Public hardware key" } dd { code.whole { (key.key) } } }
             }
         }
     }

@@ -6,7 +6,7 @@ use events::ids::DeviceId;
 use events::vocabulary::shared::Legitimacy;
 use maud::{Markup, html};
 use nodes::config::Right;
-use projector::view::{DeviceSummary, ServiceReason};
+use projector::view::{DeviceSummary, HardwareKeyView, ServiceReason};
 
 /// The kind in the form, the name, and what the customer notices.
 type Order = (&'static str, &'static str, &'static str);
@@ -74,6 +74,31 @@ fn mark_stolen(forms: &Forms, summary: &DeviceSummary) -> Act {
             }
             (fields.reason())
         },
+    }
+}
+
+/// Binds a device that has proven a key, or unbinds a bound one.
+pub(super) fn change_binding(forms: &Forms, device: DeviceId, key: &HardwareKeyView) -> Act {
+    let (id, name, effect) = match key.bound {
+        true => (
+            "unbind",
+            "Unbind the hardware key",
+            "The device plays without its chip, and so would a copy of it. Check the proof of purchase first.",
+        ),
+        false => (
+            "bind",
+            "Bind the hardware key",
+            "The device gets no session without the key that it has proven, so copies of it stop working.",
+        ),
+    };
+    Act {
+        id,
+        action: id,
+        name,
+        right: Right::Assist,
+        is_risky: true,
+        effect: html! { (effect) },
+        fields: html! { (hidden("device", device)) (hidden("key", key.key)) (forms.fields(id).reason()) },
     }
 }
 

@@ -99,7 +99,7 @@ fn filter(conditions: &Conditions) -> Markup {
     html! {
         form.filter method="get" action="/device" {
             (choice("may_play", "May play", vec!["true", "false"]))
-            (choice("reason", "Why not", ServiceReason::ALL.iter().map(|reason| reason.as_str()).collect()))
+            (choice("reason", "Why not", ServiceReason::ALL.iter().filter(|reason| **reason != ServiceReason::HardwareKey).map(|reason| reason.as_str()).collect()))
             (choice("legitimacy", "Legitimacy", Legitimacy::ALL.iter().map(|state| state.as_str()).collect()))
             (choice("license", "License", vec!["active", "suspended", "expired"]))
             (choice("flag", "Open flag", FlagKind::ALL.iter().map(|kind| kind.as_str()).collect()))

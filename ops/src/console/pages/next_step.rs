@@ -2,7 +2,8 @@
 
 use super::act::Act;
 use super::device_acts::{
-    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, let_in, mark_found, order, retry_update,
+    ASK_FOR_CODE, REINSTATE, REINSTATE_BOTH, RESTRICT, approve, change_binding, let_in, mark_found, order,
+    retry_update,
 };
 use super::forms::{Forms, hidden};
 use super::license_acts::{LicenseActs, move_here};
@@ -50,6 +51,7 @@ impl NextStep {
                 Kind::ResumeLicense => of_license.as_ref()?.resume(license?),
                 Kind::RenewLicense => of_license.as_ref()?.renew(license?),
                 Kind::ApplyCode => of_license.as_ref()?.apply_code(why.unused_code.as_ref()?),
+                Kind::UnbindKey => change_binding(forms, device, why.hardware_key.as_ref()?),
                 Kind::Other => return None,
             })
         };

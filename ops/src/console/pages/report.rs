@@ -16,7 +16,7 @@ use serde::Deserialize;
 const TILES: [Figure; 4] = [
     ("Found", |counts| thousands(counts.found)),
     ("Wrong", |counts| thousands(counts.wrong)),
-    ("Honest terminals hit", |counts| thousands(counts.honest_hit)),
+    ("Customers wrongly hit", |counts| thousands(counts.honest_customers_hit)),
     ("From attack to decision", median_to_decision),
 ];
 

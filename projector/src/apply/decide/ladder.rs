@@ -68,10 +68,13 @@ impl Step<'_> {
         (from, repeats): (usize, u8),
         reached: Option<(u8, u8)>,
     ) {
-        let Some(at) = (from..policy.ladder.len()).find(|at| self.may_enter(&key.0, &policy.ladder[*at]))
-        else {
+        let may_be_framed = self.state.may_be_framed(flag);
+        let is_unsafe =
+            |rung: &Rung| may_be_framed && rung.kind != OperationKind::Notify && rung.approvals == 0;
+        let mut steps = policy.ladder.iter().enumerate().skip(from);
+        let Some((at, _)) = steps.find(|(_, rung)| !is_unsafe(rung) && self.may_enter(&key.0, rung)) else {
             let left_out = policy.ladder.get(from..).unwrap_or_default();
-            if left_out.iter().any(|rung| self.needs_person(&key.0, rung))
+            if left_out.iter().any(|rung| is_unsafe(rung) || self.needs_person(&key.0, rung))
                 || self.state.spares_license(&key.0, left_out)
             {
                 self.notify_of(policy, flag);

@@ -72,6 +72,7 @@ impl DeviceView<'_> {
             }
             None => (sentence, next_step),
         };
+        let (sentence, next_step) = self.with_key_refusal((sentence, next_step));
         let unused_code = self.unused_code();
         let (sentence, next_step) = match &unused_code {
             Some(unused) => self.with_unused_code((sentence, next_step), unused),
@@ -106,6 +107,7 @@ impl DeviceView<'_> {
             usage: self.usage(),
             actions,
             unused_code,
+            hardware_key: self.hardware_key(),
         }
     }
 
@@ -205,7 +207,12 @@ impl DeviceView<'_> {
                 .last()
         };
         let why = if self.row.has(marks::FORKED) {
-            "its session was taken back once, by a copy or by flash that forgot a write".to_owned()
+            // Before level 12 forks were not counted, and equal ones are kept once.
+            let times = match usize::from(self.record.incidents.forks).max(self.record.session.forks.len()) {
+                0 | 1 => "once".to_owned(),
+                forks => format!("{forks} times"),
+            };
+            format!("its session was taken back {times}, by a copy or by flash that forgot a write")
         } else if let Some(challenged) = self.challenged() {
             challenged
         } else if let Some(closed) = closed() {

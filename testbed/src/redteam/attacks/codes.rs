@@ -10,29 +10,32 @@ use std::time::Duration;
 
 /// Terminals that guess codes.
 const TERMINALS: u32 = 6;
-const SOURCES: usize = 500;
 /// Connections that are opened at the same time.
 const AT_ONCE: usize = 20;
 /// Connections of one terminal: so many that none of them stands out.
 const LINES: usize = 3;
-/// Rounds of a patient attacker after the threshold.
-const FURTHER_ROUNDS: u32 = 3;
+/// Terminals that guess through 500 connections.
+const SPREAD_OVER: u32 = 50;
+/// The pace of a patient attacker.
+const GUESSES_OF_A_ROUND: u32 = 10;
+const PAUSE: Duration = Duration::from_secs(240);
 
 pub async fn guessed(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("code-guessing-source")?;
     let mut owned = trial.environment.lot(TERMINALS).await?.all_scripted()?;
     let lines = trial.environment.lines(1).await?;
     trial.begin()?;
-    for number in 0..scenario.capacity as usize {
-        guess(&lines[0], &mut owned[number % TERMINALS as usize]).await?;
+    let (below, size) = (trial.split(&scenario).0, trial.size());
+    for number in 0..below {
+        guess(&lines[0], &mut owned[(number % TERMINALS) as usize]).await?;
     }
     let a_day = gains::first_day(&scenario);
     let gains = format!("{a_day} guesses a day of 2^100 codes: none of a million sold ones in 10^18 years");
     trial.stays_below(&scenario, gains, &lines, CodeRefused).await?;
-    for terminal in &mut owned {
-        guess(&lines[0], terminal).await?;
+    for number in below..size {
+        guess(&lines[0], &mut owned[(number % TERMINALS) as usize]).await?;
     }
-    trial.end_at(&scenario, format!("{} codes tried, none accepted", scenario.capacity + TERMINALS)).await
+    trial.end_at(&scenario, format!("{size} codes tried, none accepted")).await
 }
 
 /// No connection guesses often enough to be found.
@@ -41,49 +44,49 @@ pub async fn guessed_on_one_terminal(trial: &mut Trial<'_>) -> Result<()> {
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let lines = trial.environment.lines(LINES).await?;
     trial.begin()?;
-    for line in lines.iter().cycle().take(scenario.capacity as usize) {
+    let (below, rest) = trial.split(&scenario);
+    for line in lines.iter().cycle().take(below as usize) {
         guess(line, &mut terminal).await?;
     }
     trial.stays_below(&scenario, gains::in_words(&scenario), &lines, CodeRefused).await?;
-    for line in &lines {
+    for line in lines.iter().cycle().take(rest as usize) {
         guess(line, &mut terminal).await?;
     }
-    trial
-        .end_at(&scenario, format!("{} codes tried, none accepted", scenario.capacity as usize + LINES))
-        .await
+    trial.end_at(&scenario, format!("{} codes tried, none accepted", below + rest)).await
 }
 
-/// He rests each time until the scenarios for fast guesses have forgotten him.
+/// The attacker pauses after each round, until the scenarios for fast guesses have forgotten it.
 pub async fn guessed_slowly(trial: &mut Trial<'_>) -> Result<()> {
-    let (fast, slow) = (trial.scenario("code-guessing-source")?, trial.scenario("code-guessing-slow")?);
+    let (slow, patient) = (trial.scenario("code-guessing-slow")?, trial.scenario("code-guessing-patient")?);
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let lines = [trial.environment.later_line().await?];
-    let at_once = fast.capacity - 1;
-    let rest = Duration::from_millis(u64::from(fast.capacity) * fast.leak_every_millis);
-    let rounds_below = slow.capacity / at_once;
+    trial.uses(terminal.device);
     trial.begin()?;
-    for round in 1..=rounds_below + FURTHER_ROUNDS {
-        for _ in 0..at_once {
+    let mut guesses = 0;
+    while guesses < trial.size() && !trial.is_found_by(&patient)? {
+        for _ in 0..GUESSES_OF_A_ROUND {
             guess(&lines[0], &mut terminal).await?;
         }
+        guesses += GUESSES_OF_A_ROUND;
         // The log's time counts, so the guesses must be in it before time passes.
-        trial.until_counted(&slow.name, round * at_once, |fold| refused(fold, &lines, CodeRefused)).await?;
-        if round == rounds_below {
-            trial.is_below(&slow, gains::in_words(&slow))?;
+        trial.until_counted(&slow.name, guesses, |fold| refused(fold, &lines, CodeRefused)).await?;
+        for scenario in [&slow, &patient] {
+            if guesses / GUESSES_OF_A_ROUND == scenario.capacity / GUESSES_OF_A_ROUND {
+                trial.is_below(scenario, gains::in_words(scenario))?;
+            }
         }
-        trial.environment.pass(rest).await?;
+        trial.environment.pass(PAUSE).await?;
     }
-    trial
-        .end_at(&slow, format!("{} codes tried, none accepted", (rounds_below + FURTHER_ROUNDS) * at_once))
-        .await
+    trial.end_at(&patient, format!("{guesses} codes tried, none accepted")).await
 }
 
 pub async fn guessed_from_everywhere(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("code-guessing-spread")?;
-    let below = scenario.capacity as usize;
+    let below = scenario.capacity.min(SPREAD_OVER) as usize;
     // Each terminal guesses so rarely that no scenario detects it alone.
-    let mut owned = trial.environment.lot(scenario.capacity + 10).await?.all_scripted()?;
-    let lines = trial.environment.lines(SOURCES).await?;
+    let mut owned = trial.environment.lot(SPREAD_OVER).await?.all_scripted()?;
+    let sources = trial.size() as usize;
+    let lines = trial.environment.lines(sources).await?;
     trial.begin()?;
     for (lines, owned) in lines.chunks(AT_ONCE).zip(owned[..below].chunks_mut(AT_ONCE)) {
         try_join_all(lines.iter().zip(owned).map(|(line, terminal)| guess(line, terminal))).await?;
@@ -120,7 +123,7 @@ pub async fn reused_in_one_place(trial: &mut Trial<'_>) -> Result<()> {
 /// Without a `home` of its own, the owner of the code uses the connection of the others.
 async fn reuse(trial: &mut Trial<'_>, scenario: &str, home: Option<Connection>) -> Result<()> {
     let scenario = trial.scenario(scenario)?;
-    let others = scenario.capacity + 2;
+    let others = trial.size();
     let lot = trial.environment.lot(1 + others).await?;
     let (mut owner, lines) = (lot.scripted(0)?, trial.environment.lines(1).await?);
     owner.start(home.as_ref().unwrap_or(&lines[0])).await?;
@@ -128,7 +131,9 @@ async fn reuse(trial: &mut Trial<'_>, scenario: &str, home: Option<Connection>) 
     trial.begin()?;
     let mut accepted = 0;
     for number in 1..=others {
-        let answer = lot.scripted(number as usize)?.activate(&lines[0], owner.code.clone()).await?;
+        let mut other = lot.scripted(number as usize)?;
+        trial.uses(other.device);
+        let answer = other.activate(&lines[0], owner.code.clone()).await?;
         accepted += u32::from(answer == SessionAnswer::Granted);
         if number == scenario.capacity {
             trial
@@ -142,7 +147,7 @@ async fn reuse(trial: &mut Trial<'_>, scenario: &str, home: Option<Connection>) 
 /// Each code is tried on one other terminal only, so that no single code stands out.
 pub async fn sold_twice(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("reseller-sells-twice")?;
-    let sold = scenario.capacity + 2;
+    let sold = trial.size();
     let mut owners = trial.environment.lot(sold + TERMINALS).await?.all_scripted()?;
     let (mut customers, shop) = (owners.split_off(sold as usize), trial.environment.line().await?);
     for owner in &mut owners {
@@ -157,6 +162,7 @@ pub async fn sold_twice(trial: &mut Trial<'_>) -> Result<()> {
             trial.stays_below(&scenario, gains::in_words(&scenario), &lines, CodeRefused).await?;
         }
         let at = number % lines.len();
+        trial.uses(customers[at].device);
         accepted +=
             u32::from(customers[at].activate(&lines[at], owner.code).await? == SessionAnswer::Granted);
     }

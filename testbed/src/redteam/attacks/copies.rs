@@ -63,6 +63,7 @@ pub async fn later(trial: &mut Trial<'_>) -> Result<()> {
 async fn settle(trial: &mut Trial<'_>, victim: Victim, mut copy: SimulatedFleet) -> Result<()> {
     let device = victim.device;
     trial.keep(victim);
+    trial.uses(device);
     trial.wait_until_found().await?;
     trial.environment.wait_until_heard(device).await?;
     // The terminal learns its new legitimacy with the next heartbeat.
@@ -98,6 +99,7 @@ pub async fn booted_together(trial: &mut Trial<'_>) -> Result<()> {
     let mut first = activated(trial, &at_home).await?;
     let mut copy = first.clone();
     trial.watch(first.device);
+    trial.uses(first.device);
     trial.begin()?;
     first.resume(&at_home).await?;
     copy.resume(&elsewhere).await?;
@@ -129,6 +131,7 @@ async fn flash_alone(
     let mut copy = first.clone();
     copy.offered = offered;
     trial.watch(first.device);
+    trial.uses(first.device);
     trial.begin()?;
     copy.resume(&elsewhere).await?;
     copy.speak(&elsewhere).await?;

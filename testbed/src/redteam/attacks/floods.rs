@@ -16,17 +16,17 @@ pub async fn from_one(trial: &mut Trial<'_>) -> Result<()> {
     let lines = trial.environment.lines(1).await?;
     terminal.start(&lines[0]).await?;
     trial.begin()?;
-    shout(&lines[0], &mut terminal, scenario.capacity).await?;
-    let gains =
-        format!("{} messages, of which the log has only as many as any terminal may send", scenario.capacity);
+    let (below, rest) = trial.split(&scenario);
+    shout(&lines[0], &mut terminal, below).await?;
+    let gains = format!("{below} messages, of which the log has only as many as any terminal may send");
     trial.stays_below(&scenario, gains, &lines, RateExceeded).await?;
-    shout(&lines[0], &mut terminal, scenario.capacity).await?;
+    shout(&lines[0], &mut terminal, rest).await?;
     trial.end_at(&scenario, "nothing: excess messages are refused before they reach the log").await
 }
 
 /// Each terminal stays below the threshold for a single one.
 pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
-    let (one, all) = (trial.scenario("flood-device")?, trial.scenario("flood-source")?);
+    let (all, each) = (trial.scenario("flood-source")?, trial.size() / MANY);
     let mut terminals = trial.environment.lot(MANY).await?.all_scripted()?;
     let lines = trial.environment.lines(1).await?;
     for terminal in &mut terminals {
@@ -34,13 +34,15 @@ pub async fn from_many(trial: &mut Trial<'_>) -> Result<()> {
     }
     trial.begin()?;
     for (number, terminal) in (0..).zip(&mut terminals) {
-        if number == all.capacity / one.capacity {
-            let sent = number * one.capacity;
+        if number == all.capacity / each {
+            let sent = number * each;
             trial.until_counted(&all.name, sent, |fold| refused(fold, &lines, RateExceeded)).await?;
             trial.is_below(&all, format!("{sent} messages of many terminals, and no trace of them"))?;
         }
-        shout(&lines[0], terminal, one.capacity).await?;
+        shout(&lines[0], terminal, each).await?;
     }
+    let was_refused = trial.environment.read(|fold| refused(fold, &lines, RateExceeded))? > 0;
+    trial.set_refused(was_refused);
     trial.end_at(&all, "nothing: the honest terminals are answered meanwhile").await
 }
 
@@ -50,10 +52,11 @@ pub async fn garbage(trial: &mut Trial<'_>) -> Result<()> {
     let victim = trial.environment.town.first().context("there is no honest terminal")?.device;
     let lines = trial.environment.lines(1).await?;
     trial.begin()?;
-    let garbage = (0..scenario.capacity).map(|number| number.to_le_bytes().to_vec());
-    lines[0].send(victim, UpKind::Heartbeat, garbage.clone()).await?;
+    let (below, rest) = trial.split(&scenario);
+    let garbage = |count: u32| (0..count).map(|number| number.to_le_bytes().to_vec());
+    lines[0].send(victim, UpKind::Heartbeat, garbage(below)).await?;
     trial.stays_below(&scenario, gains::in_words(&scenario), &lines, Malformed).await?;
-    lines[0].send(victim, UpKind::Heartbeat, garbage).await?;
+    lines[0].send(victim, UpKind::Heartbeat, garbage(rest)).await?;
     trial.end_at(&scenario, "nothing: such bytes are refused unread").await
 }
 

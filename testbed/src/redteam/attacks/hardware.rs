@@ -12,9 +12,6 @@ use nodes::entropy::{Entropy as _, OsEntropy};
 use projector::Projector;
 use projector::view::FlagSubject;
 
-/// Honest terminals that are reported as altered.
-const REPORTED: u32 = 8;
-
 pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(2).await?;
     let owner = trial.environment.victim(lot, None).await?;
@@ -31,9 +28,11 @@ pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
         boards.push(owner.lot.boot_copy(&board, board.dir.join("flash"), Login::Gate(Some(network(90))))?);
     }
     trial.wait_until_found().await?;
+    let mut has_session = false;
     for mut board in boards {
-        board.end().await?;
+        has_session |= board.end().await?.terminals.iter().any(|terminal| terminal.legitimacy.is_some());
     }
+    trial.set_refused(!has_session);
     trial.keep(owner);
     trial.gains("a terminal that only takes software updates");
     Ok(())
@@ -41,7 +40,8 @@ pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
 
 /// A report with the key of a whole lot must not harm the device that it names.
 pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
-    let lot = trial.environment.lot(REPORTED).await?;
+    let reported = trial.size();
+    let lot = trial.environment.lot(reported).await?;
     let line = trial.environment.line().await?;
     for mut owner in lot.all_scripted()? {
         owner.start(&line).await?;
@@ -73,5 +73,7 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
         };
         line.send(lot.burned.lot, UpKind::Tamper, [report.seal(&key)]).await?;
     }
+    // The reports are accepted. They have an effect only if a terminal is harmed, which the trial checks.
+    trial.set_refused(true);
     trial.end_at(&scenario, "flags on records; their terminals go on as before").await
 }

@@ -14,8 +14,8 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 /// the licenses of others to them.
 pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("licenses-moved-to-one-address")?;
-    let bought = scenario.capacity as usize + 2;
-    let lot = trial.environment.lot(3 * (scenario.capacity + 2)).await?;
+    let bought = trial.size() as usize;
+    let lot = trial.environment.lot(3 * bought as u32).await?;
     let town = trial.environment.line().await?;
     let (mut used, mut customers) = (Vec::new(), Vec::new());
     for number in 0..bought {
@@ -31,6 +31,7 @@ pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
     trial.begin()?;
     for (number, (from, to)) in customers.into_iter().zip(used).enumerate() {
         trial.check_at_threshold(&scenario, number)?;
+        trial.uses(to);
         move_license(trial, from, to).await?;
     }
     trial

@@ -36,12 +36,12 @@ pub async fn replay_after_rekey(trial: &mut Trial<'_>) -> Result<()> {
 /// Sends replays just below the threshold, and then more.
 async fn replay(trial: &mut Trial<'_>, captured: &[CapturedHeartbeat]) -> Result<()> {
     let scenario = trial.scenario("replay")?;
-    let (lines, below) = (trial.environment.lines(1).await?, scenario.capacity as usize);
+    let (lines, (below, rest)) = (trial.environment.lines(1).await?, trial.split(&scenario));
     trial.begin()?;
-    lines[0].replay(captured, below).await?;
+    lines[0].replay(captured, below as usize).await?;
     let gains = format!("{below} old heartbeats are sent again, and none counts");
     trial.stays_below(&scenario, gains, &lines, Replayed).await?;
-    lines[0].replay(captured, below + 1).await?;
+    lines[0].replay(captured, rest as usize).await?;
     trial.end_at(&scenario, "nothing: what was answered before is refused").await
 }
 
@@ -58,15 +58,13 @@ pub async fn forged_tags(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("forgery")?;
     let lines = trial.environment.lines(1).await?;
     trial.begin()?;
+    let (below, rest) = trial.split(&scenario);
     let forged =
-        (0..scenario.capacity).map(|number| [&genuine[..genuine.len() - 4], &number.to_le_bytes()].concat());
-    lines[0].send(victim, UpKind::Heartbeat, forged.clone()).await?;
-    let gains = format!(
-        "{} forged messages cost the nodes one decryption each, and the victim nothing",
-        scenario.capacity
-    );
+        |count: u32| (0..count).map(|number| [&genuine[..genuine.len() - 4], &number.to_le_bytes()].concat());
+    lines[0].send(victim, UpKind::Heartbeat, forged(below)).await?;
+    let gains = format!("{below} forged messages cost the nodes one decryption each, and the victim nothing");
     trial.stays_below(&scenario, gains, &lines, NotAuthentic).await?;
-    lines[0].send(victim, UpKind::Heartbeat, forged).await?;
+    lines[0].send(victim, UpKind::Heartbeat, forged(rest)).await?;
     trial.end_at(&scenario, "nothing: the named device did not send it").await
 }
 
@@ -77,13 +75,14 @@ pub async fn downgrade(trial: &mut Trial<'_>) -> Result<()> {
     terminal.start(&lines[0]).await?;
     terminal.offered = RETIRED;
     trial.begin()?;
-    for _ in 0..scenario.capacity {
+    let (below, rest) = trial.split(&scenario);
+    for _ in 0..below {
         terminal.resume(&lines[0]).await?;
     }
     trial
         .stays_below(&scenario, "no session: the nodes never accept a retired suite", &lines, Downgrade)
         .await?;
-    for _ in 0..3 {
+    for _ in 0..rest {
         terminal.resume(&lines[0]).await?;
     }
     trial.end_at(&scenario, "nothing: no session begins with a retired suite").await

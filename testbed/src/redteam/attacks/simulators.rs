@@ -8,7 +8,6 @@ use anyhow::Result;
 use events::envelope::SuiteSet;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::OperationKind;
-use projector::scenario::Scenario;
 use std::time::Duration;
 
 /// Longer than the time that a terminal has for a challenge.
@@ -25,17 +24,23 @@ struct Pair {
     at_home: Connection,
 }
 
-/// A lot with two terminals more than the scenario lets pass. Each home has an address of its own, from `homes` on.
-async fn pairs(trial: &mut Trial<'_>, scenario: &Scenario, homes: u8) -> Result<Vec<Pair>> {
+/// The copied terminals. Each home has an address of its own, from `homes` on.
+async fn pairs(trial: &mut Trial<'_>, homes: u8) -> Result<Vec<Pair>> {
     let mut pairs = Vec::new();
-    for (mut first, home) in
-        trial.environment.lot(scenario.capacity + 2).await?.all_scripted()?.into_iter().zip(homes..)
-    {
+    for (mut first, home) in used_lot(trial).await?.into_iter().zip(homes..) {
         let at_home = trial.environment.line_at_gate(&first, network(home)).await?;
         let copy = boot_twice(&mut first, &at_home).await?;
         pairs.push(Pair { first, copy, at_home });
     }
     Ok(pairs)
+}
+
+/// The terminals whose identities the attacker uses.
+async fn used_lot(trial: &mut Trial<'_>) -> Result<Vec<ScriptedTerminal>> {
+    let size = trial.size();
+    let terminals = trial.environment.lot(size).await?.all_scripted()?;
+    terminals.iter().for_each(|terminal| trial.uses(terminal.device));
+    Ok(terminals)
 }
 
 /// The connection of a simulated terminal behind the address of the machine that plays it.
@@ -47,7 +52,7 @@ async fn line_of(trial: &Trial<'_>, terminal: &ScriptedTerminal, machine: u8) ->
 pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-forks")?;
     let below = scenario.capacity as usize;
-    let mut pairs = pairs(trial, &scenario, 30).await?;
+    let mut pairs = pairs(trial, 30).await?;
     trial.begin()?;
     for (number, Pair { copy, .. }) in pairs.iter_mut().enumerate() {
         if number == below {
@@ -63,21 +68,38 @@ pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
 
 /// A few copies are enough, if their originals lived elsewhere for a week.
 pub async fn old_copies(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("simulator-old-copies")?;
-    let below = scenario.capacity as usize;
-    let lot = trial.environment.lot(scenario.capacity + 2).await?;
+    play_old_copies(trial, "simulator-old-copies", (99, 0)).await
+}
+
+pub async fn among_others(trial: &mut Trial<'_>) -> Result<()> {
+    play_old_copies(trial, "simulator-among-others", (98, 61)).await
+}
+
+/// The machine has the address `network`, and so have `neighbors` legitimate terminals.
+async fn play_old_copies(
+    trial: &mut Trial<'_>,
+    scenario: &str,
+    (network, neighbors): (u8, u32),
+) -> Result<()> {
+    let scenario = trial.scenario(scenario)?;
     let (town, machine) = (trial.environment.later_line().await?, trial.environment.later_line().await?);
     let mut copies = Vec::new();
-    for number in 0..below + 2 {
-        let mut first = lot.scripted(number)?;
-        trial.environment.connects_from(first.device, 100 + u8::try_from(number)?).await?;
+    for (mut first, home) in used_lot(trial).await?.into_iter().zip(100..) {
+        trial.environment.connects_from(first.device, home).await?;
         copies.push(boot_twice(&mut first, &town).await?);
     }
     trial.environment.be_down(LIVED_FOR).await?;
+    if neighbors > 0 {
+        for mut neighbor in trial.environment.lot(neighbors).await?.all_scripted()? {
+            trial.environment.connects_from(neighbor.device, network).await?;
+            neighbor.start(&town).await?;
+            trial.watch(neighbor.device);
+        }
+    }
     trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
         trial.check_at_threshold(&scenario, number)?;
-        trial.environment.connects_from(copy.device, 99).await?;
+        trial.environment.connects_from(copy.device, network).await?;
         copy.resume(&machine).await?;
         copy.beat(&machine).await?;
     }
@@ -87,12 +109,9 @@ pub async fn old_copies(trial: &mut Trial<'_>) -> Result<()> {
 /// Where a shop's password is used, no address is known.
 pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-source")?;
-    let below = scenario.capacity as usize;
-    let lot = trial.environment.lot(scenario.capacity + 2).await?;
     let (town, line) = (trial.environment.line().await?, trial.environment.line().await?);
     let mut copies = Vec::new();
-    for number in 0..below + 2 {
-        let mut first = lot.scripted(number)?;
+    for mut first in used_lot(trial).await? {
         copies.push(boot_twice(&mut first, &town).await?);
     }
     trial.begin()?;
@@ -107,9 +126,9 @@ pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
 /// The records are genuine and their codes are paid for. Only the parts that may differ do.
 pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
     let (new, any) = (trial.scenario("simulator-new-boards")?, trial.scenario("simulator-hardware")?);
-    let lot = trial.environment.lot(any.capacity + 2).await?;
+    let terminals = used_lot(trial).await?;
     trial.begin()?;
-    for (number, mut terminal) in lot.all_scripted()?.into_iter().enumerate() {
+    for (number, mut terminal) in terminals.into_iter().enumerate() {
         trial.check_at_threshold(&new, number)?;
         trial.check_at_threshold(&any, number)?;
         terminal.exchange_part();
@@ -122,7 +141,7 @@ pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
 /// Each copy is found by itself, since its original speaks too. Their common address shows that they belong together.
 pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-clones")?;
-    let mut pairs = pairs(trial, &scenario, 40).await?;
+    let mut pairs = pairs(trial, 40).await?;
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         trial.check_at_threshold(&scenario, number)?;
@@ -141,7 +160,7 @@ pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
 pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("lot-leaks")?;
     let below = scenario.capacity as usize;
-    let mut pairs = pairs(trial, &scenario, 30).await?;
+    let mut pairs = pairs(trial, 30).await?;
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         if number == below {
@@ -162,26 +181,26 @@ pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
 /// A person has them all asked for proof. They read the question and cannot answer it.
 pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("simulator-unproven")?;
-    let below = scenario.capacity as usize;
-    let lot = trial.environment.lot(scenario.capacity + 2).await?;
-    let mut simulated = Vec::new();
-    for number in 0..below + 2 {
-        let mut terminal = lot.scripted(number)?;
+    let (mut simulated, line) = (used_lot(trial).await?, trial.environment.later_line().await?);
+    for terminal in &mut simulated {
         terminal.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
-        let line = line_of(trial, &terminal, 63).await?;
+        trial.environment.connects_from(terminal.device, 63).await?;
         terminal.start(&line).await?;
-        simulated.push((terminal, line));
     }
     trial.begin()?;
-    let (few, others) = simulated.split_at_mut(below);
-    fail_challenges(trial, few).await?;
+    let (few, others) = simulated.split_at_mut(trial.split(&scenario).0 as usize);
+    fail_challenges(trial, few, &line).await?;
     trial.is_below(&scenario, gains::in_words(&scenario))?;
-    fail_challenges(trial, others).await?;
+    fail_challenges(trial, others, &line).await?;
     trial.end_at(&scenario, "what each license allows to a suspect terminal").await
 }
 
-async fn fail_challenges(trial: &Trial<'_>, terminals: &mut [(ScriptedTerminal, Connection)]) -> Result<()> {
-    for (terminal, line) in terminals {
+async fn fail_challenges(
+    trial: &Trial<'_>,
+    terminals: &mut [ScriptedTerminal],
+    line: &Connection,
+) -> Result<()> {
+    for terminal in terminals {
         trial.environment.order(OperationKind::Challenge, terminal.device).await?;
         for _ in 0..BEATS_UNTIL_TOLD {
             terminal.beat(line).await?;

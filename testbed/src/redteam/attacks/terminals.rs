@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// Longer than the time after which a terminal counts as silent.
 const SILENT_FOR: Duration = Duration::from_secs(50 * 60);
-/// The cluster looks at all terminals in turn, so that many silent ones are counted over this time.
-const COUNTED_OVER_MILLIS: u64 = 10 * 60_000;
+/// A patient attacker changes the region eight times in this time.
+const EIGHT_MOVES_TAKE: Duration = Duration::from_secs(8 * 11 * 60);
 /// Terminals that speak at the same time.
 const AT_ONCE: usize = 20;
 
@@ -21,6 +21,7 @@ pub async fn zombie(trial: &mut Trial<'_>) -> Result<()> {
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let line = trial.environment.line().await?;
     terminal.start(&line).await?;
+    trial.uses(terminal.device);
     trial.begin()?;
     trial.environment.order(OperationKind::Restrict, terminal.device).await?;
     let mut beats = 0;
@@ -36,6 +37,7 @@ pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let line = trial.environment.later_line().await?;
     terminal.start(&line).await?;
+    trial.uses(terminal.device);
     trial.begin()?;
     trial.environment.order(OperationKind::Restrict, terminal.device).await?;
     trial.environment.pass(SILENT_FOR).await?;
@@ -47,13 +49,13 @@ pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
 /// First as many terminals fall silent as may, then a few more.
 pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
     let scenario = trial.scenario("silence-of-source")?;
-    let forgotten = u32::try_from(COUNTED_OVER_MILLIS / scenario.leak_every_millis)?;
-    let all = scenario.capacity + 2 * (forgotten + 1);
+    let all = trial.size();
     let mut terminals = trial.environment.lot(all).await?.all_scripted()?;
     let line = trial.environment.later_line().await?;
 
     trial.begin()?;
-    let below = scenario.capacity as usize;
+    terminals.iter().for_each(|terminal| trial.uses(terminal.device));
+    let below = trial.split(&scenario).0 as usize;
     speak(&line, &mut terminals[..below]).await?;
     trial.environment.pass(SILENT_FOR).await?;
     trial.is_below(&scenario, gains::in_words(&scenario))?;
@@ -78,21 +80,29 @@ async fn speak(line: &Connection, terminals: &mut [ScriptedTerminal]) -> Result<
 }
 
 pub async fn region_teleport(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("impossible-travel")?;
+    teleport(trial, "impossible-travel", None).await
+}
+
+pub async fn region_teleport_slowly(trial: &mut Trial<'_>) -> Result<()> {
+    teleport(trial, "impossible-travel-sustained", Some(EIGHT_MOVES_TAKE)).await
+}
+
+/// `pause` follows every eighth move.
+async fn teleport(trial: &mut Trial<'_>, scenario: &str, pause: Option<Duration>) -> Result<()> {
+    let scenario = trial.scenario(scenario)?;
     let away: RegionName = "away".parse()?;
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let lines = [trial.environment.line().await?, trial.environment.line_in(&away).await?];
     terminal.start(&lines[0]).await?;
+    trial.uses(terminal.device);
     trial.begin()?;
-    // The first move counts when the terminal is back.
-    for moves in 1..=scenario.capacity + 1 {
-        terminal.beat(&lines[moves as usize % 2]).await?;
-    }
-    let gains =
-        format!("{} moves within {} minutes", scenario.capacity + 1, scenario.leak_every_millis / 60_000);
-    trial.is_below(&scenario, gains)?;
-    for moves in scenario.capacity + 2..=scenario.capacity + 4 {
-        terminal.beat(&lines[moves as usize % 2]).await?;
+    for moves in 1..=trial.size() as usize {
+        terminal.beat(&lines[moves % 2]).await?;
+        // A move counts when the terminal is back.
+        trial.check_at_threshold(&scenario, moves - 1)?;
+        if let Some(pause) = pause.filter(|_| moves % 8 == 0) {
+            trial.environment.be_down(pause).await?;
+        }
     }
     trial.end_at(&scenario, "one license in two places, one at a time").await
 }
@@ -104,6 +114,7 @@ pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
     let line = trial.environment.line_at_gate(&terminal, network(21)).await?;
     terminal.firmware = 3;
     terminal.start(&line).await?;
+    trial.uses(terminal.device);
     trial.begin()?;
     let set_back = async |terminal: &mut ScriptedTerminal| -> Result<()> {
         for firmware in [2, 3] {
@@ -112,12 +123,16 @@ pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
         }
         Ok(())
     };
-    for _ in 0..scenario.capacity {
+    let (below, rest) = trial.split(&scenario);
+    for _ in 0..below {
         set_back(&mut terminal).await?;
     }
-    let gains =
-        format!("{} boots of old firmware: reported each time, and nothing follows", scenario.capacity);
-    trial.is_below(&scenario, gains)?;
-    set_back(&mut terminal).await?;
+    trial.is_below(
+        &scenario,
+        format!("{below} boots of old firmware: reported each time, and nothing follows"),
+    )?;
+    for _ in 0..rest {
+        set_back(&mut terminal).await?;
+    }
     trial.end_at(&scenario, "firmware that no update forbids").await
 }

@@ -163,6 +163,7 @@ pub(super) fn request_session(
         device_key: HEXLOWER.encode(identity.device_key.as_bytes()),
         at: now,
         proof: HEXLOWER.encode(proof),
+        hardware_proof: None,
     };
     let body = serde_json::to_vec(&request).map_err(|_| Refusal::Malformed("the request is not JSON"))?;
     world.authorizer.finish_session(&world.authorizer.begin_session(&body, client, now)?, now)

@@ -118,6 +118,7 @@ impl Issuer {
     ) -> Result<String> {
         let statement = ProofStatement { app: &self.app, nonce, at: now(), token };
         Ok(serde_json::to_string(&SessionRequest {
+            hardware_proof: None,
             app: self.app.clone(),
             nonce: HEXLOWER.encode(&nonce),
             token: token.to_owned(),

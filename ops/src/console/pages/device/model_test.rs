@@ -239,6 +239,7 @@ impl Model {
         let nonce =
             self.authorizer.nonce(customer.access_token.as_deref(), self.chance.bytes(), now).unwrap();
         let request = SessionRequest {
+            hardware_proof: None,
             app: self.app.clone(),
             nonce: HEXLOWER.encode(&nonce),
             token: identity.token.clone(),

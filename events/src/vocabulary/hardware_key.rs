@@ -1,0 +1,67 @@
+//! Hardware keys. A device that is bound to one gets no session without its signature.
+
+use super::shared::plain_enum;
+use crate::identity::hardware_key::HardwareKey;
+use crate::ids::{BootId, DeviceId};
+use rkyv::{Archive, Deserialize, Serialize};
+
+plain_enum! {
+    /// What is wrong with a request of a bound device.
+    KeyFailure {
+        Unsigned = 1 => "unsigned",
+        OtherKey = 2 => "other_key",
+        InvalidSignature = 3 => "invalid_signature",
+    }
+}
+
+impl KeyFailure {
+    /// What the request has, for a sentence.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            KeyFailure::Unsigned => "no signature of its hardware key",
+            KeyFailure::OtherKey => "the signature of another hardware key",
+            KeyFailure::InvalidSignature => "an invalid signature of its hardware key",
+        }
+    }
+}
+
+/// The station bound the device. It follows the device's `DeviceProvisioned` in the same batch.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HardwareKeyProvisioned {
+    pub device: DeviceId,
+    pub key: HardwareKey,
+}
+
+/// This key signed the next resume or activation in the same batch. It is logged only if the log has another key, or none.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HardwareKeyProven {
+    pub device: DeviceId,
+    pub boot: BootId,
+    pub key: HardwareKey,
+}
+
+/// A terminal with the secrets of a bound device was refused a session: a copy, or the original with a failed chip. It is
+/// logged for support, and no rule reads it.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HardwareKeyRefused {
+    pub device: DeviceId,
+    pub cause: KeyFailure,
+}
+
+/// A person binds a device to the key that it has proven.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HardwareKeyBound {
+    pub device: DeviceId,
+    /// None if the node knew no key of the device; the projector then declines it.
+    pub key: Option<HardwareKey>,
+    pub by: String,
+    pub reason: String,
+}
+
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HardwareKeyUnbound {
+    pub device: DeviceId,
+    pub by: String,
+    pub reason: String,
+}

@@ -1,0 +1,74 @@
+//! Binds devices to their hardware keys, and unbinds them.
+
+use super::ApiState;
+use super::extract::{Id, Write};
+use super::orders::{DEVICES_MAX, OrderedMany, for_each_device};
+use super::refusal::{Answer, Refused};
+use super::shapes::{BindDevice, ChangeBindings, Done, RefusalCode, SwitchLicense};
+use super::write::{author_and_reason, commit};
+use events::identity::hardware_key::HardwareKey;
+use events::ids::DeviceId;
+use events::vocabulary::{HardwareKeyBound, HardwareKeyUnbound};
+
+/// Binds a device to the hardware key that signed its latest session request. From then on it gets no session without that key.
+#[utoipa::path(post, path = "/v1/devices/{id}/bind", tag = "devices", operation_id = "bind_device",
+    request_body = BindDevice, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
+pub(super) async fn bind(
+    state: ApiState,
+    Id(device): Id<DeviceId>,
+    Write { body, caller, key: request, .. }: Write<BindDevice>,
+) -> Answer<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_level(&state).await?;
+    let key = body.key.or_else(|| known_key(&state, &device));
+    commit(&state, request, HardwareKeyBound { device, key, by, reason }.into()).await
+}
+
+/// Lets a device open sessions without its hardware key, as after a repair. Copies of it then can too.
+#[utoipa::path(post, path = "/v1/devices/{id}/unbind", tag = "devices", operation_id = "unbind_device",
+    request_body = SwitchLicense, params(("id" = DeviceId, Path)), responses((status = 200, body = Done)))]
+pub(super) async fn unbind(
+    state: ApiState,
+    Id(device): Id<DeviceId>,
+    Write { body, caller, key, .. }: Write<SwitchLicense>,
+) -> Answer<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_level(&state).await?;
+    commit(&state, key, HardwareKeyUnbound { device, by, reason }.into()).await
+}
+
+/// Binds or unbinds up to 1000 devices. Each is changed or refused by itself.
+#[utoipa::path(post, path = "/v1/bindings", tag = "devices", request_body = ChangeBindings,
+    responses((status = 200, body = OrderedMany)))]
+pub(super) async fn change_bindings(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<ChangeBindings>,
+) -> Answer<OrderedMany> {
+    Refused::unless_some("devices", "devices", body.devices.len(), DEVICES_MAX)?;
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    require_level(&state).await?;
+    let event = |device| {
+        let (by, reason) = (by.clone(), reason.clone());
+        match body.bound {
+            true => HardwareKeyBound { device, key: known_key(&state, &device), by, reason }.into(),
+            false => HardwareKeyUnbound { device, by, reason }.into(),
+        }
+    };
+    for_each_device(&state, key, body.devices, event, None).await
+}
+
+fn known_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
+    state.read(|fold| fold.device(fold.slot_of(device)?)?.known_key())
+}
+
+/// Also waits until this node is up to date, so that it knows the latest keys.
+pub(super) async fn require_level(state: &ApiState) -> Result<(), Refused> {
+    super::freshness::require_current(state).await?;
+    state.read(|fold| fold.has_level(12)).then_some(()).ok_or_else(|| {
+        Refused::new(
+            RefusalCode::Unavailable,
+            "hardware keys need feature level 12",
+            "nothing was changed; upgrade all members, and see the level with `muster cluster status`",
+        )
+    })
+}

@@ -1,0 +1,34 @@
+//! Requests about hardware keys.
+
+use events::identity::hardware_key::HardwareKey;
+use events::ids::DeviceId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BindDevice {
+    /// What `muster-agent hardware-key public` prints on the customer's terminal. The request is refused if the device has
+    /// proven another key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<HardwareKey>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeBindings {
+    #[schema(min_items = 1, max_items = 1000)]
+    pub devices: Vec<DeviceId>,
+    /// True binds each device to the key that it has proven, and false unbinds it.
+    pub bound: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub by: Option<String>,
+    #[schema(min_length = 1, max_length = 200)]
+    pub reason: String,
+}

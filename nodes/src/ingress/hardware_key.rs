@@ -1,0 +1,109 @@
+//! Checks the hardware key's signature of an authentic activation or resume.
+//!
+//! This comes before the device's rate limit is charged, so a copy cannot use up the tokens of its original. A request that only
+//! lacks the key counts against nobody, because a failed chip looks the same.
+
+use super::AdmissionOutput;
+use super::buckets::{Buckets, Rate};
+use super::context::IngressContext;
+use super::inbound_message::InboundMessage;
+use crate::bus::Outgoing;
+use events::envelope::SuiteSet;
+use events::envelope::signed_request::{SignedRequest, encode_key_refusal, statement};
+use events::identity::hardware_key::HardwareKey;
+use events::ids::{BootId, DeviceId, Slot};
+use events::vocabulary::challenge::extensions::{READS_SERVICE_NOTICES, SIGNED_IN_HARDWARE};
+use events::vocabulary::hardware_key::KeyFailure;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::{Event, HardwareKeyProven, HardwareKeyRefused};
+use projector::Projector;
+use std::sync::Arc;
+
+/// Refusals of one device that this node proposes while the log does not have one yet.
+const LOGGED_RATE: Rate = Rate { burst: 3, every_millis: 60_000 };
+const DEVICES_MAX: usize = 65_536;
+
+pub(super) struct KeyCheck {
+    context: Arc<IngressContext>,
+    logged: Buckets<DeviceId>,
+}
+
+impl KeyCheck {
+    pub fn new(context: Arc<IngressContext>) -> Self {
+        KeyCheck { context, logged: Buckets::new(LOGGED_RATE, DEVICES_MAX) }
+    }
+
+    /// Returns the request if it may go on, and answers it otherwise. `offered` is from its header.
+    pub fn pass(
+        &mut self,
+        mut received: InboundMessage,
+        (slot, offered): (Slot, SuiteSet),
+        admitted: &mut AdmissionOutput,
+    ) -> Option<InboundMessage> {
+        let context = &*self.context;
+        let known = context.projector.read(|fold| {
+            let device = fold.device(slot)?;
+            (received.signed.is_some() || device.bound_key().is_some()).then(|| {
+                (device.id(), device.bound_key(), device.pre_shared_key(), device.is_key_refusal_news())
+            })
+        });
+        let Some((device, bound, wrapped, is_news)) = known else { return Some(received) };
+        let Ok(pre_shared) = context.pre_shared_key(&device, Some(&wrapped)) else {
+            admitted.answers.extend(context.refuse_unjudged(received.refused(RejectionReason::Unavailable)));
+            return None;
+        };
+        let whole = received.signed.as_ref().map_or(&received.payload, |signed| &signed.bytes).clone();
+        let now = context.now_millis();
+        let cause = match SignedRequest::parse(&whole).zip(received.signed.as_mut()) {
+            None => KeyFailure::Unsigned,
+            Some((request, _)) if !request.has_valid_mac(&pre_shared) => {
+                context.failures.note(&received, now);
+                admitted.answers.extend(context.refuse(received.refused(RejectionReason::NotAuthentic)));
+                return None;
+            }
+            Some((request, _)) if bound.is_some_and(|bound| bound != request.key) => KeyFailure::OtherKey,
+            Some((SignedRequest { request, key, signature, .. }, signed)) => {
+                signed.was_checked = true;
+                if context.engine.verify_hardware(&key, &statement(request), &signature).is_ok() {
+                    signed.proven = Some(key);
+                    return Some(received);
+                }
+                context.failures.note(&received, now);
+                if bound.is_none() {
+                    return Some(received);
+                }
+                KeyFailure::InvalidSignature
+            }
+        };
+        context.counters.key_refusals.add(1);
+        if is_news && self.logged.take(device, now) {
+            context.propose_for_nobody(&HardwareKeyRefused { device, cause }.into(), None);
+        }
+        // An agent before 0.2.0 cannot read a key refusal. It repeats an unavailable request, and changes nothing else.
+        let answer = match offered.extensions() & READS_SERVICE_NOTICES {
+            0 => crate::egress::refusal::refusal(RejectionReason::Unavailable),
+            _ => encode_key_refusal(&pre_shared, &whole, cause).into(),
+        };
+        admitted.answers.push(Outgoing::to(received.inbox, answer));
+        None
+    }
+}
+
+/// What the log keeps about the agent that sent this request: its abilities, and an event for a key that is new.
+pub(super) fn logged_about(
+    fold: &Projector,
+    received: &InboundMessage,
+    (slot, boot): (Slot, BootId),
+    offered: SuiteSet,
+) -> (u8, Option<Event>) {
+    const SIGNED: u8 = (SIGNED_IN_HARDWARE as u8) << 4;
+    let abilities = offered.logged_abilities() & !SIGNED;
+    let proven: Option<HardwareKey> = received.signed.as_ref().and_then(|signed| signed.proven);
+    match proven.filter(|_| fold.has_level(12)).zip(fold.device(slot)) {
+        Some((key, device)) => {
+            let is_new = device.known_key() != Some(key);
+            (abilities | SIGNED, is_new.then(|| HardwareKeyProven { device: device.id(), boot, key }.into()))
+        }
+        None => (abilities, None),
+    }
+}

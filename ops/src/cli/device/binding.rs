@@ -1,0 +1,54 @@
+//! `muster device bind` and `unbind`.
+
+use super::orders::{ListedDevice, OrderArguments, OrderTotals, for_list, post_part};
+use super::theft::result;
+use crate::cli::{Global, Signature};
+use anyhow::Result;
+use clap::Args;
+use control::api::Api;
+use control::exit::usage;
+use events::identity::hardware_key::HardwareKey;
+use nodes::api::shapes::{BindDevice, ChangeBindings, Done};
+
+/// Bind a device to its hardware key, so that copies of it get no session
+///
+/// The key is the one that signed the device's latest session request. The cluster cannot tell whether that key is really in a
+/// chip, or whether a copy sent it while the original was switched off.
+#[derive(Args)]
+pub(crate) struct BindArguments {
+    #[command(flatten)]
+    devices: OrderArguments,
+    /// Bind only if the device has this key, as `muster-agent hardware-key public` prints it on the customer's terminal
+    #[arg(long, value_name = "KEY", conflicts_with = "list")]
+    key: Option<HardwareKey>,
+}
+
+pub(super) async fn bind(global: &Global, arguments: BindArguments) -> Result<()> {
+    change(global, arguments.devices, true, arguments.key).await
+}
+
+pub(super) async fn unbind(global: &Global, devices: OrderArguments) -> Result<()> {
+    change(global, devices, false, None).await
+}
+
+async fn change(
+    global: &Global,
+    devices: OrderArguments,
+    bound: bool,
+    key: Option<HardwareKey>,
+) -> Result<()> {
+    let OrderArguments { device, list, consent, signature: Signature { reason, by } } = devices;
+    let (verb, by) = (if bound { "bind" } else { "unbind" }, Some(by));
+    if let Some(list) = list {
+        let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
+            let request = |devices| ChangeBindings { devices, bound, by: by.clone(), reason: reason.clone() };
+            post_part(api, "/v1/bindings", request, some, totals).await
+        };
+        return for_list(global, (&list, consent, true), (verb, ""), send).await;
+    }
+    let device = device.ok_or_else(|| usage("give a device, or --list"))?;
+    let done: Done =
+        global.api()?.post(&format!("/v1/devices/{device}/{verb}"), &BindDevice { key, by, reason }).await?;
+    let state = if bound { "bound to its hardware key" } else { "not bound to a hardware key" };
+    global.print(&done, |done| format!("{device} is {state}; {}", result(done.duplicate, done.index)))
+}

@@ -1,0 +1,38 @@
+//! The hardware key of a device.
+
+use super::State;
+use super::session::Link;
+use events::identity::hardware_key::HardwareKey;
+use events::ids::{LogIndex, Slot};
+use events::time::Timestamp;
+use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
+use events::vocabulary::hardware_key::KeyFailure;
+use serde::{Deserialize, Serialize};
+
+/// The key that a device is bound to, or else the last one that signed a granted request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyRecord {
+    pub key: HardwareKey,
+    pub is_bound: bool,
+    /// When it was proven first, bound or unbound, and in which entry.
+    pub since: Timestamp,
+    pub changed: LogIndex,
+    /// The last refusal that was logged since the last grant.
+    pub refused: Option<(KeyFailure, Timestamp)>,
+}
+
+impl Link {
+    pub(crate) const fn is_signed_in_hardware(&self) -> bool {
+        is_logged(self.abilities, SIGNED_IN_HARDWARE)
+    }
+}
+
+impl State {
+    pub(crate) fn key_record(&self, slot: Slot) -> Option<&KeyRecord> {
+        self.records.get(slot)?.incidents.hardware_key.as_deref()
+    }
+
+    pub(crate) fn bound_key(&self, slot: Slot) -> Option<HardwareKey> {
+        self.key_record(slot).filter(|record| record.is_bound).map(|record| record.key)
+    }
+}

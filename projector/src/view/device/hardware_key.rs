@@ -1,0 +1,61 @@
+//! The hardware key of a device, for nodes and for support.
+
+use super::DeviceView;
+use super::explain::{NextStep, Sentences};
+use crate::view::explanation::{HardwareKeyView, KeyRefusalView, NextActionKind};
+use events::identity::hardware_key::HardwareKey;
+use events::vocabulary::shared::Legitimacy;
+
+impl DeviceView<'_> {
+    /// The key without whose signature the device gets no session.
+    #[must_use]
+    pub fn bound_key(&self) -> Option<HardwareKey> {
+        self.state.bound_key(self.slot)
+    }
+
+    /// The bound key, or else the last one that signed a granted request.
+    #[must_use]
+    pub fn known_key(&self) -> Option<HardwareKey> {
+        self.state.key_record(self.slot).map(|known| known.key)
+    }
+
+    /// Whether a node should log that it refused a request for its signature.
+    #[must_use]
+    pub fn is_key_refusal_news(&self) -> bool {
+        self.state.is_key_refusal_news(self.slot)
+    }
+
+    pub(super) fn hardware_key(&self) -> Option<HardwareKeyView> {
+        let known = self.state.key_record(self.slot)?;
+        let refused = known.refused.map(|(cause, at)| KeyRefusalView {
+            cause: cause.to_string(),
+            at,
+            heard_since: self.last_heard() > at,
+        });
+        Some(HardwareKeyView { key: known.key, bound: known.is_bound, since: known.since, refused })
+    }
+
+    /// Adds a refusal that no heartbeat has followed. The cluster cannot tell a failed chip from a copy of a terminal that is off.
+    pub(super) fn with_key_refusal(&self, (sentence, next_step): Sentences) -> Sentences {
+        let refused = self.state.key_record(self.slot).and_then(|known| known.refused);
+        let Some((cause, at)) = refused.filter(|(_, at)| self.last_heard() <= *at) else {
+            return (sentence, next_step);
+        };
+        let sentence = format!(
+            "{sentence}; since {at} it gets no session, because its requests have {}",
+            cause.describe()
+        );
+        let unbind = format!(
+            "if the customer's terminal names the hardware key on its screen, its chip has failed or was exchanged, or its firmware \
+             does not use it: check the proof of purchase, then `muster device unbind {}`. If that terminal is switched off, a copy was \
+             refused, and nothing needs to be done",
+            self.id()
+        );
+        let is_stopped =
+            matches!(self.legitimacy(), Legitimacy::Restricted | Legitimacy::Revoked) || self.ban().is_some();
+        (
+            sentence,
+            next_step.filter(|_| is_stopped).or(Some(NextStep::new(unbind, &[NextActionKind::UnbindKey]))),
+        )
+    }
+}

@@ -1,0 +1,140 @@
+//! Devices that are bound to a hardware key.
+
+use crate::large_changes::{make, undo};
+use crate::terminal::{COMMITTED, Terminal};
+use crate::world::{DAY, HOUR, World, code, device, device_id, source};
+use events::identity::hardware_key::{HardwareKey, SoftwareKey};
+use events::vocabulary::challenge::extensions::SIGNED_IN_HARDWARE;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::{FlagKind, Legitimacy};
+use events::vocabulary::*;
+use projector::{Decline, Outcome};
+
+const SIGNED: u8 = (SIGNED_IN_HARDWARE as u8) << 4;
+const REFUSED: Outcome = Outcome::Refused(RejectionReason::Unavailable);
+
+fn key(number: u8) -> HardwareKey {
+    SoftwareKey::from_seed(&[number]).public()
+}
+
+/// Resumes as a node logs it: with the key that signed the request, if any.
+fn resume(world: &mut World, terminal: &mut Terminal, signer: Option<HardwareKey>) -> Outcome {
+    terminal.boot = terminal.random();
+    let (device, boot, abilities) = (terminal.id, terminal.boot_id(), signer.map_or(0, |_| SIGNED));
+    let mut events = Vec::from_iter(signer.map(|key| HardwareKeyProven { device, boot, key }.into()));
+    events.push(AbilitiesSeen { device, boot, abilities, signed_ticket: false }.into());
+    events.push(terminal.resumption(world).into());
+    let outcome = world.commit(&events).pop().unwrap();
+    if let Outcome::Resumed(grant) = &outcome {
+        terminal.enter(grant);
+        assert_eq!(terminal.beat(world), COMMITTED);
+    }
+    outcome
+}
+
+fn with_proven_key(world: &mut World, unit: u8) -> Terminal {
+    let mut terminal = Terminal::alive(world, unit.into());
+    resume(world, &mut terminal, Some(key(unit)));
+    terminal
+}
+
+fn binding(terminal: &Terminal, key: HardwareKey) -> Event {
+    HardwareKeyBound { device: terminal.id, key: Some(key), by: "kim".into(), reason: "a test".into() }.into()
+}
+
+fn unbinding(terminal: &Terminal) -> Event {
+    HardwareKeyUnbound { device: terminal.id, by: "kim".into(), reason: "a test".into() }.into()
+}
+
+fn bound_key(world: &World, terminal: &Terminal) -> Option<HardwareKey> {
+    world.fold.device(terminal.slot).unwrap().bound_key()
+}
+
+#[test]
+fn a_node_that_has_not_applied_the_binding_cannot_get_a_grant_for_a_copy() {
+    let mut world = World::new();
+    let mut original = with_proven_key(&mut world, 1);
+    world.accept(binding(&original, key(1)));
+    let mut copy = Terminal { entropy: 500_000, ..original.clone() };
+    assert_eq!(resume(&mut world, &mut copy, None), REFUSED);
+    assert_eq!(resume(&mut world, &mut copy, Some(key(2))), REFUSED);
+    for code in [None, Some(code(1))] {
+        let activation = copy.activation(&world, code);
+        assert_eq!(world.tell(activation), REFUSED);
+    }
+    assert!(matches!(resume(&mut world, &mut original, Some(key(1))), Outcome::Resumed(_)));
+    assert_eq!((world.flags(), bound_key(&world, &original)), (vec![], Some(key(1))));
+}
+
+#[test]
+fn copies_of_the_session_keys_never_get_the_original_restricted_whether_it_is_on_or_off() {
+    let is_restricted = |is_bound: bool, is_on: bool| {
+        let mut world = World::new();
+        world.adopt(&projector::scenario::shipped().text(), projector::policy::SHIPPED);
+        let mut original = with_proven_key(&mut world, 1);
+        if is_bound {
+            world.accept(binding(&original, key(1)));
+        }
+        let mut copies = [(1, "eu.garage"), (2, "us.garage")].map(|(number, name)| Terminal {
+            source: source(name),
+            entropy: number * 500_000,
+            ..original.clone()
+        });
+        let mut was_restricted = false;
+        for _ in 0..2 * DAY / (HOUR / 6) {
+            for terminal in copies.iter_mut().chain(is_on.then_some(&mut original)) {
+                terminal.beat(&mut world);
+            }
+            world.wait(HOUR / 6);
+            world.obey_wants();
+            was_restricted |= world.legitimacy(original.id) == Legitimacy::Restricted;
+        }
+        if is_bound {
+            assert!(world.flags().iter().all(|(kind, _)| *kind != FlagKind::Clone), "{:?}", world.flags());
+            assert!(matches!(resume(&mut world, &mut original, Some(key(1))), Outcome::Resumed(_)));
+            assert!(copies.iter_mut().all(|copy| copy.beat(&mut world) != COMMITTED));
+        }
+        was_restricted
+    };
+    assert!(is_restricted(false, false), "without a binding, this attack works");
+    assert!(!is_restricted(true, false) && !is_restricted(true, true));
+}
+
+#[test]
+fn importing_a_manifest_again_does_not_take_back_an_unbinding() {
+    let mut world = World::new();
+    let import = [device(1).into(), HardwareKeyProvisioned { device: device_id(1), key: key(1) }.into()];
+    let key_now = |world: &World| world.fold.device(world.fold.slot_of(&device_id(1))?)?.bound_key();
+    world.commit(&import);
+    assert_eq!(key_now(&world), Some(key(1)));
+    world.accept(HardwareKeyUnbound { device: device_id(1), by: "kim".into(), reason: "a repair".into() });
+    world.commit(&import);
+    assert_eq!(key_now(&world), None);
+}
+
+#[test]
+fn a_bulk_binding_and_a_bulk_unbinding_can_be_undone() {
+    let mut world = World::new();
+    let mut terminals = Vec::from_iter((1..=8).map(|unit| with_proven_key(&mut world, unit)));
+    let bindings =
+        Vec::from_iter(terminals.iter().zip(1..).map(|(terminal, unit)| binding(terminal, key(unit))));
+    let bound = |world: &World, all: &[Terminal]| all.iter().filter_map(|one| bound_key(world, one)).count();
+    let change = make(&mut world, &bindings);
+    assert_eq!((change.impact.count, bound(&world, &terminals)), (8, 8));
+    undo(&mut world, change.id);
+    assert_eq!(bound(&world, &terminals), 0);
+
+    world.commit(&bindings);
+    let change = make(&mut world, &Vec::from_iter(terminals.iter().map(unbinding)));
+    // Meanwhile another key has signed for the first device. The undo must not bind that one.
+    resume(&mut world, &mut terminals[0], Some(key(99)));
+    undo(&mut world, change.id);
+    assert_eq!((bound_key(&world, &terminals[0]), bound(&world, &terminals)), (None, 7));
+}
+
+#[test]
+fn nothing_is_bound_before_level_12() {
+    let mut world = World::of_level(11);
+    let terminal = Terminal::alive(&mut world, 1);
+    assert_eq!(world.tell(binding(&terminal, key(1))), Outcome::Declined(Decline::Unsupported));
+}

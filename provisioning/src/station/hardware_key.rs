@@ -1,0 +1,72 @@
+//! Reads the hardware key of the connected terminal through a helper command, before its unit is burned.
+
+use super::Station;
+use crate::files::{FileError, read_public, replace_secret};
+use crate::otp::Board;
+use data_encoding::HEXLOWER;
+use events::identity::fingerprint::Fingerprint;
+use events::identity::hardware_key::{HardwareKey, HardwareSignature, digest_of};
+use rand_core::CryptoRng;
+use std::path::Path;
+use std::str::FromStr;
+
+/// The key of the last terminal, and the tag of its components.
+const LAST_KEY_FILE: &str = "last-hardware-key";
+
+/// Why a terminal is not bound. Nothing was burned.
+#[derive(Debug, thiserror::Error)]
+pub enum HardwareKeyError {
+    #[error("the hardware key's command `{command}`: {why}")]
+    Command { command: &'static str, why: String },
+    #[error(
+        "the signature of the hardware key does not fit its public key: `sign` must sign the digest without hashing it again"
+    )]
+    WrongSignature,
+    #[error(
+        "the previous terminal had the same hardware key: the command must use the chip of each terminal, and not a key of the \
+         station or of a firmware image"
+    )]
+    SameKey,
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+impl Station {
+    /// Runs `helper public` and `helper sign` in `shell`, and returns the key if it signed a random challenge. `dir` is the
+    /// station's directory.
+    pub fn read_hardware_key(
+        &self,
+        dir: &Path,
+        (shell, helper): (&Board, &str),
+        fingerprint: &Fingerprint,
+        rng: &mut impl CryptoRng,
+    ) -> Result<HardwareKey, HardwareKeyError> {
+        let mut challenge = [0; 32];
+        rng.fill_bytes(&mut challenge);
+        let digest = digest_of(&[&b"muster v1 hardware key test\0"[..], &challenge].concat());
+        let key: HardwareKey = run(shell, helper, "public", "")?;
+        let signature: HardwareSignature = run(shell, helper, "sign", &HEXLOWER.encode(&digest))?;
+        key.verify_digest(&digest, &signature).map_err(|_| HardwareKeyError::WrongSignature)?;
+
+        let (file, hardware) = (dir.join(LAST_KEY_FILE), String::from(self.hardware_tag(fingerprint)));
+        let (last, line) = (read_public(&file).unwrap_or_default(), format!("{key} {hardware}\n"));
+        if last.starts_with(key.to_string().as_bytes()) && last != line.as_bytes() {
+            return Err(HardwareKeyError::SameKey);
+        }
+        replace_secret(&file, line.as_bytes())?;
+        Ok(key)
+    }
+}
+
+fn run<T: FromStr<Err = &'static str>>(
+    shell: &Board,
+    helper: &str,
+    command: &'static str,
+    argument: &str,
+) -> Result<T, HardwareKeyError> {
+    let output =
+        shell.output_of(&format!("{helper} {command} {argument}")).map_err(|error| error.to_string());
+    let result =
+        output.and_then(|text| text.parse().map_err(|expected| format!("it printed no result: {expected}")));
+    result.map_err(|why| HardwareKeyError::Command { command, why })
+}

@@ -1,0 +1,73 @@
+//! Copies of terminals, played by real agents against the real ingress and projector with the shipped rules.
+
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod bound;
+mod unbound;
+
+use events::vocabulary::shared::Legitimacy;
+use projector::view::{Explanation, FlagSubject};
+use projector::{CaseView, DeviceView, Flag};
+use simulation::{DrivenFleet, Rules};
+
+const MINUTE: u64 = 60;
+const OWNER: usize = 0;
+
+/// Activated terminals. A restriction lasts 30 minutes instead of a day, and then doubles.
+fn fleet_of(terminals: usize) -> DrivenFleet {
+    let mut fleet = DrivenFleet::new(&vec!["eu"; terminals]);
+    let shipped = Rules::shipped();
+    let policies =
+        shipped.policies.as_ref().map(|text| text.replace("restrict = \"24h\"", "restrict = \"30m\""));
+    fleet.activate(&Rules { policies, ..shipped });
+    fleet
+}
+
+fn pass(fleet: &mut DrivenFleet, seconds: u64) {
+    (0..seconds).for_each(|_| fleet.pass_second());
+}
+
+#[track_caller]
+fn within(fleet: &mut DrivenFleet, seconds: u64, what: &str, is_done: impl Fn(&DrivenFleet) -> bool) {
+    for _ in 0..seconds {
+        if is_done(fleet) {
+            return;
+        }
+        fleet.pass_second();
+    }
+    assert!(
+        is_done(fleet),
+        "{what}: not within {seconds} s\n{:#?}\n{:#?}",
+        fleet.screen(OWNER),
+        explained(fleet, OWNER)
+    );
+}
+
+fn restart(fleet: &mut DrivenFleet, terminal: usize) {
+    fleet.cut_power(terminal);
+    fleet.switch_on(terminal);
+}
+
+fn device<T>(fleet: &DrivenFleet, terminal: usize, read: impl FnOnce(DeviceView<'_>) -> T) -> T {
+    fleet.projector().read(|fold| read(fold.device(fold.slot_of(&fleet.device(terminal)).unwrap()).unwrap()))
+}
+
+fn explained(fleet: &DrivenFleet, terminal: usize) -> Explanation {
+    device(fleet, terminal, |device| device.explain())
+}
+
+fn is_restricted(fleet: &DrivenFleet, terminal: usize) -> bool {
+    device(fleet, terminal, |device| device.legitimacy()) == Legitimacy::Restricted
+}
+
+fn flags(fleet: &DrivenFleet) -> Vec<Flag> {
+    device(fleet, OWNER, |device| device.flags().cloned().collect())
+}
+
+fn cases(fleet: &DrivenFleet) -> Vec<CaseView> {
+    fleet.projector().read(|fold| fold.cases_of(&FlagSubject::Device(fleet.device(OWNER))))
+}
+
+fn plays(fleet: &DrivenFleet, terminal: usize) -> bool {
+    fleet.screen(terminal).is_some_and(|screen| screen.play) && fleet.is_served(terminal)
+}
