@@ -8,7 +8,7 @@
 //!     └── egress/ ◀── outcomes ◀────────────────────────────── shared_projector   (the fold, on every node)
 //! ```
 //!
-//! Modules import in one direction: each stands on those above it (`tests/tests/architecture.rs` checks it).
+//! Modules import in one direction: each stands on those above it (`tests/tests/architecture/` checks it).
 //!
 //! | module | what it is |
 //! |---|---|

@@ -270,7 +270,7 @@ mod tests {
     async fn a_hook_that_leaves_a_daemon_behind_does_not_hold_up_the_next_one() {
         let outcome = run(&["/bin/sh", "-c", "sleep 5 & echo left"], LONG).await;
         let (output, last_words) = ("left\n".into(), "left".into());
-        assert_eq!(outcome, HookOutcome { stdout: String::new(), end: HookEnd::Done, output, last_words });
+        assert_eq!(outcome, HookOutcome { stdout: "left\n".into(), end: HookEnd::Done, output, last_words });
     }
 
     #[tokio::test]

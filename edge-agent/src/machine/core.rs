@@ -95,6 +95,8 @@ pub(super) struct Refusals {
     pub sealed: u32,
     /// The latest ones in a row that had a proof that the cluster does not know the epoch.
     pub proven: u32,
+    /// Since when the sessions are known to be lost, in monotonic milliseconds.
+    pub lost_since: Option<u64>,
     /// When the first of them came, in monotonic milliseconds.
     since: Option<u64>,
 }
@@ -109,6 +111,13 @@ impl Refusals {
     /// Whether the cluster has proven that the sessions on flash are lost. Consecutive resumes try both of them.
     pub fn prove_loss(&self) -> bool {
         self.proven >= 2
+    }
+
+    /// Whether the sessions are lost, and no re-key has replaced them in time. Many copies can keep a terminal out like this, and
+    /// only its activation code ends that.
+    pub fn is_locked_out(&self, now: Now) -> bool {
+        const PATIENCE_MILLIS: u64 = 30_000;
+        self.lost_since.is_some_and(|since| now.monotonic_millis >= since + PATIENCE_MILLIS)
     }
 
     /// Whether the sessions on flash seem to be useless. An attacker can send unsealed refusals, so many of them

@@ -76,6 +76,9 @@ pub(super) fn after_refused_resume(
         return Phase::Hello(Hello::start(Purpose::Rekey, core, wait.max(delay), world));
     }
     let is_lost = core.refusals.prove_loss();
+    if is_lost {
+        core.refusals.lost_since.get_or_insert(world.now.monotonic_millis);
+    }
     if !(is_lost || core.refusals.are_enough(world.now, &core.settings)) || !core.may_rekey() {
         return Phase::Hello(Hello::start(Purpose::Resume, core, delay, world));
     }

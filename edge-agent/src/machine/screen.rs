@@ -92,6 +92,7 @@ impl Machine {
     #[must_use]
     pub fn wants_code(&self) -> bool {
         let is_wanted = self.core.saved.code_asked
+            || self.core.refusals.is_locked_out(self.core.now)
             || match self.core.saved.service() {
                 Some(notice) => notice.action == CustomerAction::EnterCode,
                 None => matches!(self.phase, Phase::AwaitingCode(_)),

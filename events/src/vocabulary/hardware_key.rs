@@ -1,4 +1,6 @@
 //! Hardware keys. A device that is bound to one gets no session without its signature.
+//!
+//! In exports a field name has one type in all events, and `key` and `cause` are taken.
 
 use super::shared::plain_enum;
 use crate::identity::hardware_key::HardwareKey;
@@ -30,6 +32,7 @@ impl KeyFailure {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HardwareKeyProvisioned {
     pub device: DeviceId,
+    #[serde(rename = "hardware_key")]
     pub key: HardwareKey,
 }
 
@@ -38,6 +41,7 @@ pub struct HardwareKeyProvisioned {
 pub struct HardwareKeyProven {
     pub device: DeviceId,
     pub boot: BootId,
+    #[serde(rename = "hardware_key")]
     pub key: HardwareKey,
 }
 
@@ -46,6 +50,7 @@ pub struct HardwareKeyProven {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HardwareKeyRefused {
     pub device: DeviceId,
+    #[serde(rename = "key_failure")]
     pub cause: KeyFailure,
 }
 
@@ -54,6 +59,7 @@ pub struct HardwareKeyRefused {
 pub struct HardwareKeyBound {
     pub device: DeviceId,
     /// None if the node knew no key of the device; the projector then declines it.
+    #[serde(rename = "hardware_key")]
     pub key: Option<HardwareKey>,
     pub by: String,
     pub reason: String,

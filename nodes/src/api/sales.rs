@@ -88,7 +88,11 @@ pub(super) async fn void(
     let proposed = propose(&state, key, codes.chunks(CODES_PER_EVENT_MAX).map(event).collect()).await;
     // A dry run and a question for confirmation show the warning too, before the time is lost.
     let (index, outcomes) = proposed.map_err(|mut refused| {
-        refused.0.impact.iter_mut().for_each(|impact| impact.warning.clone_from(&warning));
+        let mut noted = state.write_request().map(|request| request.noted.lock());
+        let of_dry_run = noted.as_mut().and_then(|noted| noted.impact.as_mut());
+        for impact in of_dry_run.into_iter().chain(refused.0.impact.as_deref_mut()) {
+            impact.warning.clone_from(&warning);
+        }
         refused
     })?;
     let mut answer = SaleDone { index, duplicate: true, codes: 0, licenses: 0, top_ups, warning };

@@ -48,7 +48,8 @@ const DEVICES_MAX: usize = 262_144;
 
 pub(super) struct Resumes {
     context: Arc<IngressContext>,
-    buckets: Buckets<DeviceId>,
+    /// A device's latest session has a bucket of its own, so that copies with older ones cannot use up its tokens.
+    buckets: Buckets<(DeviceId, bool)>,
     repeated: PairBuckets,
     keys: KeyCheck,
 }
@@ -174,7 +175,8 @@ impl Resumes {
             return admitted.answers.extend(self.repeat(waiter, stamp, grant));
         }
         let now = self.context.now_millis();
-        if !self.buckets.take(device, now) {
+        let is_latest = |fold: &Projector| fold.device(slot).is_some_and(|device| device.is_latest(key.1));
+        if !self.buckets.take((device, self.context.projector.read(is_latest)), now) {
             // It was decrypted in vain, so it counts against the source.
             self.context.failures.note(&waiter.received, now);
             let refused = waiter.received.refused(RejectionReason::RateExceeded);
@@ -226,7 +228,7 @@ impl Resumes {
         admitted: &mut AdmissionOutput,
     ) {
         let patience = self.context.patience(received.arrived_millis, applied, expired);
-        let is_certain = matches!(patience, Patience::CaughtUp);
+        let is_caught_up = matches!(patience, Patience::CaughtUp);
         let reason = match patience {
             Patience::Waits => return admitted.waiting.push((received, WaitCondition::CaughtUp)),
             // The sender knows entries that this node has not applied, so this node cannot judge it.
@@ -236,22 +238,22 @@ impl Resumes {
             Patience::CaughtUp | Patience::Over => RejectionReason::NotAuthentic,
         };
         self.context.failures.note(&received, self.context.now_millis());
-        let (key, request) =
-            (is_certain.then(|| self.key_for_proof(&received)).flatten(), received.payload.clone());
+        let (key, request) = (self.key_for_proof(&received, is_caught_up), received.payload.clone());
         admitted.answers.extend(self.context.refuse(received.refused(reason)).map(|answer| match key {
             Some(key) => Outgoing { payload: append_proof(&answer.payload, &key, &request).into(), ..answer },
             None => answer,
         }));
     }
 
-    /// None if the agent reads no proof. An unknown device gets a decoy key (protocol.md rule 16).
-    fn key_for_proof(&self, received: &InboundMessage) -> Option<PreSharedKey> {
+    /// None if the agent reads no proof. It is a decoy key if the device is unknown (protocol.md rule 16), or if an entry that
+    /// this node lacks may grant the epoch. An epoch that was granted and is gone never returns.
+    fn key_for_proof(&self, received: &InboundMessage, is_caught_up: bool) -> Option<PreSharedKey> {
         let head = *ReceivedResume::parse(&received.payload).ok()?.head();
         (head.offered.extensions() & READS_REFUSAL_PROOFS != 0).then_some(())?;
-        let wrapped = self
-            .context
-            .projector
-            .read(|fold| Some(fold.device(fold.slot_of(&head.device)?)?.pre_shared_key()));
+        let wrapped = self.context.projector.read(|fold| {
+            let device = fold.device(fold.slot_of(&head.device)?)?;
+            (is_caught_up || head.from_epoch < device.next_epoch()).then(|| device.pre_shared_key())
+        });
         self.context.pre_shared_key(&head.device, wrapped.as_ref()).ok()
     }
 

@@ -69,14 +69,14 @@ async fn a_copy_learns_why_it_is_refused_and_uses_up_neither_the_rate_limit_nor_
     let old_signature = chip.sign(&digest_of(&statement(b"an earlier request")));
     for nonce in 10..70 {
         let (_, request) = terminal.seal_resume(&live, &ticket, nonce);
-        for (message, cause) in [
-            (request.clone(), KeyFailure::Unsigned),
-            (signed(&pre_shared, &SoftwareKey::from_seed(b"pirate"), &request), KeyFailure::OtherKey),
-            (
-                SignedRequest::encode(&pre_shared, &request, chip.public(), &old_signature),
-                KeyFailure::InvalidSignature,
-            ),
-        ] {
+        let pirated = signed(&pre_shared, &SoftwareKey::from_seed(b"pirate"), &request);
+        // An invalid signature counts against the source like any forgery, so only one is sent.
+        let replayed = (nonce == 10)
+            .then(|| SignedRequest::encode(&pre_shared, &request, chip.public(), &old_signature));
+        let messages = [request, pirated].into_iter().chain(replayed);
+        for (message, cause) in
+            messages.zip([KeyFailure::Unsigned, KeyFailure::OtherKey, KeyFailure::InvalidSignature])
+        {
             let answer = send(&world, &terminal, &message).await;
             assert_eq!(open_key_refusal(&pre_shared, &message, &answer), Some(cause));
         }

@@ -57,6 +57,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "/v1/devices/{id}/operations"
             | "/v1/cases/decide"
             | "/v1/sources/{id}/unban"
+            | "/v1/devices/{id}/bind"
+            | "/v1/devices/{id}/unbind"
             | "/v1/devices/{id}/stolen",
         ) => Right::Assist,
         (
@@ -105,6 +107,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "/v1/operations"
             | "/v1/operations/held/release"
             | "/v1/operations/held/drop"
+            | "/v1/bindings"
             | "/v1/devices/{id}/found"
             | "/v1/breaker/reset"
             | "/v1/breaker/trip"
@@ -236,5 +239,5 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 61, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 64, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -20,7 +20,7 @@ use events::vocabulary::{
 };
 
 /// While the original sends heartbeats, a refused copy is logged at most this often, in milliseconds.
-const REFUSALS_APART_MILLIS: u64 = 5 * 60_000;
+const REFUSALS_APART_MILLIS: u64 = 60_000;
 
 impl WorkingState {
     /// Whether a person may bind the device to this key: it signed the device's latest request, and no copy is known.

@@ -199,6 +199,7 @@ impl Step<'_> {
             return;
         }
         let (now, generation) = (self.index, self.state.generation);
+        let evicts = self.state.has_level(12);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let contest = &mut *record.incidents.contest;
         let settled = contest.challenge.take().is_some_and(|asked| asked.judged == ChallengeResult::ForOne);
@@ -206,7 +207,7 @@ impl Step<'_> {
         let others = std::mem::take(&mut contest.holders);
         for holder in others.iter().filter(|holder| !(settled && is_bound(holder))) {
             if let Some(link) = holder.session.current.clone()
-                && has_room(&mut record.session)
+                && has_room(&mut record.session, evicts)
             {
                 let window = holder.row.window;
                 record.session.superseded.push(SupersededEpoch {
@@ -231,11 +232,15 @@ impl Step<'_> {
     }
 }
 
-/// Whether one more epoch of another terminal can be kept. One that was never used gives way.
-fn has_room(session: &mut Session) -> bool {
+/// Whether one more epoch of another terminal can be kept. One that was never used gives way. If `evicts`, the oldest does
+/// otherwise: a terminal that is running needs its epoch more.
+fn has_room(session: &mut Session, evicts: bool) -> bool {
     let places = SUPERSEDED_KEPT + OTHER_BRANCHES_KEPT;
     if session.superseded.len() == places {
         session.drop_unused();
+    }
+    if evicts && session.superseded.len() == places {
+        session.drop_oldest();
     }
     session.superseded.len() < places
 }

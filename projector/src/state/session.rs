@@ -286,6 +286,13 @@ impl Session {
         }
     }
 
+    /// Drops the oldest superseded epoch that nobody has resumed from.
+    pub(crate) fn drop_oldest(&mut self) {
+        let is_used = |epoch: &Epoch| self.pending.iter().any(|link| link.parent == *epoch);
+        let oldest = self.superseded.iter().map(|old| old.link.epoch).find(|epoch| !is_used(epoch));
+        self.forget_superseded(oldest.as_slice());
+    }
+
     fn forget_superseded(&mut self, gone: &[Epoch]) {
         if !gone.is_empty() {
             self.superseded.retain(|old| !gone.contains(&old.link.epoch));

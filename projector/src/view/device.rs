@@ -15,6 +15,7 @@ use crate::apply::outcome::Grant;
 use crate::apply::working_state::WorkingState;
 use crate::state::device::Record;
 use crate::state::flag::Flag;
+use crate::state::license::CodeStatus;
 use crate::state::license::license_id;
 use crate::state::row::{Row, marks};
 use crate::state::secret::InlineSecret;
@@ -122,6 +123,26 @@ impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn is_beside(&self, epoch: Epoch) -> bool {
         self.state.holder_of(self.slot, epoch).is_some()
+    }
+
+    /// Whether this is the current or a pending epoch of the terminal in the device's row.
+    #[must_use]
+    pub fn is_latest(&self, epoch: Epoch) -> bool {
+        let session = &self.record.session;
+        session.current.iter().chain(session.pending.iter()).any(|link| link.epoch == epoch)
+    }
+
+    /// Whether a clone flag is open, so that the activation code would decide between several terminals.
+    #[must_use]
+    pub fn is_contested(&self) -> bool {
+        self.state.is_contested(self.slot)
+    }
+
+    /// Whether this code opens the device's license.
+    #[must_use]
+    pub fn has_code(&self, code: &events::ids::CodeDigest) -> bool {
+        let status = self.state.code_at(code).and_then(|at| Some(self.state.codes.get(at)?.status));
+        status.zip(self.record.license).is_some_and(|(status, own)| status == CodeStatus::Used(own))
     }
 
     /// What it is to prove now. A revoked terminal can redeem nothing, so it is asked for nothing.

@@ -260,6 +260,8 @@ fn a_challenge_gets_the_answer_that_it_got_in_the_log_however_late() {
     assert_eq!(report.steps.get(&OperationKind::Restrict), None, "it proved itself: {report:#?}");
     assert_eq!((report.more, report.fewer, report.not_known), (vec![], vec![], vec![]));
 
+    // Within 30 days, a second clone flag would ask for the code.
+    world.wait(31 * DAY);
     let _ = lose_a_challenge(&mut world, &mut honest);
     let _ = world.obey_wants();
     let report = tried(&world, TrialRules::default()).reactions;

@@ -4,6 +4,7 @@ use crate::large_changes::{make, undo};
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code, device, device_id, source};
 use events::identity::hardware_key::{HardwareKey, SoftwareKey};
+use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::challenge::extensions::SIGNED_IN_HARDWARE;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
@@ -20,7 +21,8 @@ fn key(number: u8) -> HardwareKey {
 /// Resumes as a node logs it: with the key that signed the request, if any.
 fn resume(world: &mut World, terminal: &mut Terminal, signer: Option<HardwareKey>) -> Outcome {
     terminal.boot = terminal.random();
-    let (device, boot, abilities) = (terminal.id, terminal.boot_id(), signer.map_or(0, |_| SIGNED));
+    let (device, boot, abilities) =
+        (terminal.id, terminal.boot_id(), ANSWERS_CHALLENGES | signer.map_or(0, |_| SIGNED));
     let mut events = Vec::from_iter(signer.map(|key| HardwareKeyProven { device, boot, key }.into()));
     events.push(AbilitiesSeen { device, boot, abilities, signed_ticket: false }.into());
     events.push(terminal.resumption(world).into());

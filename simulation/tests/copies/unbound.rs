@@ -1,7 +1,7 @@
 //! Devices without a hardware key.
 
 use super::*;
-use events::vocabulary::{FlagCleared, SubjectAllowed};
+use events::vocabulary::{BreakerReset, FlagCleared, SubjectAllowed};
 
 fn running_copies(fleet: &mut DrivenFleet, of: usize, count: usize) -> Vec<usize> {
     let copies: Vec<_> = (0..count).map(|_| fleet.copy(of)).collect();
@@ -50,14 +50,16 @@ fn a_copy_that_takes_turns_with_its_original_leads_to_a_case_and_is_stopped_by_t
 
 #[test]
 fn after_the_owner_has_typed_the_code_no_copy_is_served_however_many_there_are() {
-    for count in [1, 10, 40] {
+    for count in [1, 10, 40, 200] {
         let mut fleet = fleet_of(1);
         let copies = running_copies(&mut fleet, OWNER, count);
-        within(&mut fleet, 60 * MINUTE, "the question for the code", |fleet| {
-            fleet.screen(OWNER).unwrap().ask_code
+        within(&mut fleet, 60 * MINUTE, "the clone flag and the question for the code", |fleet| {
+            device(fleet, OWNER, |device| device.is_contested()) && fleet.screen(OWNER).unwrap().ask_code
         });
         fleet.type_code(OWNER);
-        within(&mut fleet, MINUTE, "the owner's service", |fleet| plays(fleet, OWNER));
+        within(&mut fleet, MINUTE, "the owner's service", |fleet| {
+            !fleet.screen(OWNER).unwrap().code_pending && plays(fleet, OWNER)
+        });
         // Until after the end of the restriction, and of a pause between two re-keys.
         for minute in 0..100 {
             let served = Vec::from_iter(copies.iter().filter(|copy| fleet.is_served(**copy)));
@@ -82,8 +84,12 @@ fn every_owner_plays_within_a_minute_after_each_restriction_has_ended() {
     (0..OWNERS).for_each(|owner| drop(running_copies(&mut fleet, owner, 1 + owner % 2)));
     // For each owner: restrictions that have ended, and the seconds without service since the last one.
     let (mut ended, mut was_restricted, mut waits) = ([0; OWNERS], [false; OWNERS], [None; OWNERS]);
-    for _ in 0..4 * 60 * MINUTE / 5 {
+    for step in 0..4 * 60 * MINUTE / 5 {
         pass(&mut fleet, 5);
+        // So many restrictions are more than the circuit breaker allows in this fleet.
+        if step % 60 == 0 {
+            fleet.commit(&[BreakerReset { by: "an operator".into(), reason: "a test".into() }.into()]);
+        }
         for owner in 0..OWNERS {
             let is_restricted = is_restricted(&fleet, owner);
             if std::mem::replace(&mut was_restricted[owner], is_restricted) && !is_restricted {
@@ -186,7 +192,7 @@ fn the_flag_on_kiosks_with_a_write_filter_suggests_an_allowance_that_ends_it() {
     (0..12).for_each(|kiosk| restart(&mut fleet, kiosk));
     reboot_all(&mut fleet);
     let [flag] = &open_flags(&fleet)[..] else { panic!("{:#?}", open_flags(&fleet)) };
-    let (subject, says) = (flag.subject.to_string(), &flag.found.as_ref().unwrap().says);
+    let (subject, says) = (flag.subject.to_string(), flag.says().unwrap());
     assert!(says.contains(&format!("muster scenario allow \"{subject}\" --for 365d")), "{says}");
 
     let (by, reason) = (|| "an analyst".to_owned(), || "kiosks".to_owned());

@@ -12,7 +12,8 @@ cut_power() { kill -9 "$(cat "$1.pid")"; wait "$(cat "$1.pid")" || true; }
 session() { agent "$1" access-token --url "$authorizer" --file "$1/token" --renew; }
 wait_for() { for _ in $(seq 300); do "$@" >waited 2>&1 && return; sleep 0.2; done; cat waited; tail -n 20 ./*.log; false; }
 prints() { { "${@:2}" 2>&1 || true; } | tee printed | grep -q -- "$1" || { cat printed; false; }; }
-epoch() { muster device show "$device" --json | grep -o '"epoch": *[0-9]*' | head -n 1; }
+grants() { muster device explain "$device" | grep -c -E 'activated:|re-keyed|resumed'; }
+restart() { local before; before=$(grants); start "$1"; wait_for eval '[ "$(grants)" -gt "$before" ]'; }
 # The OTP memory, the flash with its session secrets and license token, and the hardware values, but not the chip.
 copy() { cp -a terminal "$1"; rm "$1"/license.sock "$1"/token*; sed -i "/^\[hardware_key\]/,+1d; s|/terminal/|/$1/|" "$1/agent.toml"; }
 start_tpm() {
@@ -33,7 +34,7 @@ kill '%?agent.toml' && wait '%?agent.toml'
 /// The original is running and bound. `$other_chip` is a `[hardware_key]` with another key.
 const COPIES_GET_NOTHING: &str = r#"
 wait_for session terminal
-before=$(epoch)
+before=$(grants)
 copy bare
 copy chipped
 printf '\n[hardware_key]\n%s\n' "$other_chip" >>chipped/agent.toml
@@ -50,11 +51,10 @@ cut_power terminal; cut_power bare; cut_power chipped
 refuse_copies
 prints HARDWARE_KEY agent chipped activate "$code"
 prints HARDWARE_KEY_REFUSED agent chipped doctor
-[ "$(epoch)" = "$before" ]
-start terminal
-wait_for session terminal
-wait_for eval '[ "$(epoch)" != "$before" ]'
+[ "$(grants)" = "$before" ]
 cut_power bare; cut_power chipped
+restart terminal
+wait_for session terminal
 prints ' is legitimate' muster device explain "$device"
 [ "$(muster flag list --all --json)" = '[]' ]
 "#;
@@ -109,7 +109,7 @@ fn a_terminal_that_is_bound_to_its_tpm_survives_power_cuts_and_a_clear_and_its_c
         done
         tpm2_clear --tcti "swtpm:path=$PWD/tpm/socket" --auth-hierarchy platform
         own_tpm=$tpm
-        start terminal
+        restart terminal
         start_tpm pirate
         other_chip="tpm = \"$PWD/pirate/socket\"""#,
     );
@@ -142,7 +142,7 @@ fn a_terminal_that_the_station_bound_through_a_helper_activates_and_its_copies_g
         );
     let output = shell.run(&steps);
     assert!(output.contains("it is bound to its hardware key") && output.contains("bound since"), "{output}");
-    shell.run(&format!("{AUTHORIZER}start terminal"));
+    shell.run(&format!("{AUTHORIZER}restart terminal"));
     shell.run(COPIES_GET_NOTHING);
 
     shell.run(

@@ -75,7 +75,8 @@ async fn hooks_and_standing_file_say_what_the_terminal_may_do_and_what_the_clust
     assert_eq!(standing(&file)["case"]["number"], notice.case.to_string());
     running.terminate().await;
 
-    // The next boot tells it again before anybody was asked.
+    // The next boot tells it again before anybody was asked. A real cluster gives it no token, which would end the case.
+    bus.cluster.lock().unwrap().withholds_tokens = true;
     let running = terminal.run();
     assert_eq!(next_told(&terminal).await, "restricted restricted the restricted hook\n");
     assert_eq!(next_told(&terminal).await, "notify case the notify hook\n");

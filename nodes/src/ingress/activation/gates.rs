@@ -26,6 +26,9 @@ use std::sync::Arc;
 
 /// Authentic activations of one device: mistyped codes and retries.
 const RATE: Rate = Rate { burst: 12, every_millis: 10_000 };
+/// Further activations of a cloned device, which are opened only to find the one with the owner's code. Otherwise the re-keys of
+/// many copies would keep it out.
+const CONTESTED_RATE: Rate = Rate { burst: 64, every_millis: 500 };
 const DEVICES_MAX: usize = 65_536;
 /// Repetitions of an activation, which anybody can send while its ticket is valid.
 const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
@@ -33,6 +36,7 @@ const REPEATED_RATE: Rate = Rate { burst: 8, every_millis: 5_000 };
 pub struct Gates {
     context: Arc<IngressContext>,
     buckets: Buckets<DeviceId>,
+    contested: Buckets<DeviceId>,
     repeated: PairBuckets,
     keys: KeyCheck,
 }
@@ -48,8 +52,12 @@ pub struct CheckedActivation {
     pub generation: Generation,
     pub stamp: Timestamp,
     /// Those with the same transcript that come meanwhile.
-    pub first: FirstRequest<[u8; 32], InboundMessage>,
+    pub first: FirstActivation,
+    /// It is above the device's rate limit, and passes only with the code of the device's license.
+    pub needs_own_code: bool,
 }
+
+type FirstActivation = FirstRequest<[u8; 32], InboundMessage>;
 
 /// What the fold says about the device of an activation.
 struct View {
@@ -83,6 +91,7 @@ impl Gates {
             keys: KeyCheck::new(Arc::clone(&context)),
             context,
             buckets: Buckets::new(RATE, DEVICES_MAX),
+            contested: Buckets::new(CONTESTED_RATE, DEVICES_MAX),
             repeated,
         }
     }
@@ -124,18 +133,28 @@ impl Gates {
         let KnownDevice { slot, public_key, .. } = known;
         let offered = ReceivedActivation::parse(&received.payload).ok()?.header().offered();
         let received = self.keys.pass(received, (slot, offered), admitted)?;
-        let (received, first) = self.once(received, slot, device, admitted)?;
-        Some(CheckedActivation { received, slot, pre_shared, public_key, generation, stamp, first })
+        let (received, first, needs_own_code) = self.once(received, slot, device, admitted)?;
+        Some(CheckedActivation {
+            received,
+            slot,
+            pre_shared,
+            public_key,
+            generation,
+            stamp,
+            first,
+            needs_own_code,
+        })
     }
 
-    /// Passes only new activations: repetitions get the kept answer, or wait for the one in progress.
+    /// Passes only new activations: repetitions get the kept answer, or wait for the one in progress. The flag is
+    /// [`CheckedActivation::needs_own_code`].
     fn once(
         &mut self,
         received: InboundMessage,
         slot: Slot,
         device: DeviceId,
         admitted: &mut AdmissionOutput,
-    ) -> Option<(InboundMessage, FirstRequest<[u8; 32], InboundMessage>)> {
+    ) -> Option<(InboundMessage, FirstActivation, bool)> {
         let transcript = ReceivedActivation::parse(&received.payload).ok()?.transcript().to_vec();
         let key: [u8; 32] = Sha256::digest(&transcript).into();
         let under_way = self.context.activations_under_way.contains(&key);
@@ -164,14 +183,17 @@ impl Gates {
         if self.context.is_under_way(&received.tag()) {
             return None;
         }
-        if !repeats && !self.buckets.take(device, now) {
+        let is_above_limit = !repeats && !self.buckets.take(device, now);
+        let is_contested = |fold: &Projector| fold.device(slot).is_some_and(|device| device.is_contested());
+        if is_above_limit && !(self.context.projector.read(is_contested) && self.contested.take(device, now))
+        {
             // It was decrypted in vain, so it counts against the source.
             self.context.failures.note(&received, now);
             let refused = received.refused(RejectionReason::RateExceeded);
             admitted.answers.extend(self.context.refuse_device(refused, device));
             return None;
         }
-        Some((received, first))
+        Some((received, first, is_above_limit))
     }
 
     /// Whether a kept answer still agrees with the log's state.

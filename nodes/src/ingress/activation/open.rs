@@ -21,6 +21,10 @@ pub fn run(context: &Arc<IngressContext>, gated: CheckedActivation) {
     let span = gated.received.trace.as_ref().map(|trace| trace.admission());
     let entered = span.as_ref().map(tracing::Span::enter);
     let answers = match open(context, &gated) {
+        Ok((verified, _)) if gated.needs_own_code && !has_own_code(context, gated.slot, &verified) => {
+            let refused = gated.received.refused(RejectionReason::RateExceeded);
+            context.refuse_device(refused, verified.device).into_iter().collect()
+        }
         Ok((verified, public_key)) => {
             drop(entered);
             judge(context, gated.received, gated.first, verified, public_key, gated.slot)
@@ -42,6 +46,13 @@ fn open(
         .check_mac(&gated.pre_shared)?
         .open_with(&context.engine, &context.keyring, &public_key)?;
     Ok((verified, public_key))
+}
+
+fn has_own_code(context: &IngressContext, slot: Slot, verified: &VerifiedActivation) -> bool {
+    let code = verified.body.code.as_ref().map(|code| context.keyring.code_digest(code));
+    code.is_some_and(|code| {
+        context.projector.read(|fold| fold.device(slot).is_some_and(|device| device.has_code(&code)))
+    })
 }
 
 fn judge(
