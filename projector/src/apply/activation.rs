@@ -71,6 +71,12 @@ impl Step<'_> {
         if let Some((row, _)) = self.state.speaker(slot, grant.epoch) {
             grant.legitimacy = row.legitimacy;
         }
+        // An owner who has just won needs a new license token, and learns that from the first verdict.
+        if self.state.has_level(12)
+            && let Some(Outcome::Activated(now)) = self.activated_before(slot, &transcript)
+        {
+            grant.interval_millis = now.interval_millis;
+        }
         Outcome::Activated(grant)
     }
 

@@ -92,8 +92,7 @@ impl WorkingState {
 /// its flash would.
 fn brought_code(record: &Record) -> bool {
     let coded = record.incidents.contest.coded;
-    let knows_it = |session: &Session| session.all().any(|standing| standing.link().branch == coded);
-    coded != 0 && knows_it(&record.session) && record.sessions().filter(|other| knows_it(other)).count() == 1
+    record.session.has_branch(coded) && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
 }
 
 impl Step<'_> {

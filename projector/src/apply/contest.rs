@@ -242,8 +242,8 @@ impl Step<'_> {
         }
         let asked_at = self.state.flags.get(at).map_or(self.now, |flag| flag.raised_at);
         let (order, since) = (u32::MAX, self.index);
+        self.require_code_from_now(slot);
         let Some(record) = self.state.records.get_mut(slot) else { return };
-        record.incidents.contest.coded = record.session.pending.last().map_or(0, |link| link.branch);
         let (factors, judged) = (Factors::CODE, ChallengeResult::NotYet);
         let challenge = Challenge { order, factors, asked_at, since, within_ms: 0, judged };
         let challenge = *record.incidents.contest.challenge.get_or_insert(challenge);
@@ -258,6 +258,19 @@ impl Step<'_> {
         self.settle_for(slot, HolderPlace::Device, factors, has_rival);
         if let Some(order) = order {
             self.for_others(slot, |step| step.bind_too(slot, order));
+        }
+    }
+
+    /// The activation that was just granted brought the code. From now on only the code opens a session without an earlier one,
+    /// since a copy has everything else.
+    pub(super) fn require_code_from_now(&mut self, slot: Slot) {
+        let drops_others = self.state.has_level(12);
+        let Some(record) = self.state.records.get_mut(slot) else { return };
+        let coded = record.session.pending.last().map_or(0, |link| link.branch);
+        record.incidents.contest.coded = coded;
+        if drops_others {
+            // A copy that used its pending epoch first would displace the owner's.
+            record.session.pending.retain(|link| link.branch == coded);
         }
     }
 

@@ -97,7 +97,13 @@ impl Step<'_> {
         let record = self.state.records.get(slot).ok_or(RejectionReason::NotAuthentic)?;
         let standing = record.session.find(event.from_epoch).ok_or(RejectionReason::EpochStale)?;
         let Link { branch, root, abilities, .. } = *standing.link();
+        let coded = record.incidents.contest.coded;
+        let awaits_owner = self.state.has_level(12)
+            && event.from_epoch < coded
+            && record.session.pending.iter().any(|link| link.branch == coded);
         match standing {
+            // The owner has typed the code, and has not used the new epoch yet. A copy may hold the current one.
+            Standing::Current(_) if awaits_owner => Err(RejectionReason::EpochStale),
             Standing::Pending(_) => Ok(Resumption { branch, root, confirms: true, forks: false, abilities }),
             _ if !record.session.has_place(event.from_epoch, event.ticket_applied) => {
                 Err(RejectionReason::EpochStale)

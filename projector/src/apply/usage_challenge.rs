@@ -84,11 +84,10 @@ impl Step<'_> {
         if typed_code {
             self.supersede_now(slot);
         }
-        let Some(record) = self.state.records.get_mut(slot).filter(|_| !flags.is_empty()) else { return };
-        if typed_code {
-            // From now on only the code opens a session without an earlier one, since a copy has everything else.
-            record.incidents.contest.coded = record.session.pending.last().map_or(0, |link| link.branch);
+        if typed_code && !flags.is_empty() {
+            self.require_code_from_now(slot);
         }
+        let Some(record) = self.state.records.get(slot).filter(|_| !flags.is_empty()) else { return };
         let contest = &record.incidents.contest;
         let (proof, order) = (contest.proof, contest.challenge.map(|challenge| challenge.order));
         let answered =

@@ -127,6 +127,11 @@ impl Session {
         self.current.as_ref().is_some_and(|link| link.abilities & ANSWERS_CHALLENGES != 0)
     }
 
+    /// Whether it has an epoch of this branch. No branch has the number 0.
+    pub(crate) fn has_branch(&self, branch: Epoch) -> bool {
+        branch != 0 && self.all().any(|standing| standing.link().branch == branch)
+    }
+
     /// Whether this start of an agent was granted the session's epoch, or one that may follow.
     pub(crate) fn is_of(&self, boot: &BootId) -> bool {
         self.current.iter().chain(self.pending.iter()).any(|link| link.boot == *boot)

@@ -35,12 +35,9 @@ fn within(fleet: &mut DrivenFleet, seconds: u64, what: &str, is_done: impl Fn(&D
         }
         fleet.pass_second();
     }
-    assert!(
-        is_done(fleet),
-        "{what}: not within {seconds} s\n{:#?}\n{:#?}",
-        fleet.screen(OWNER),
-        explained(fleet, OWNER)
-    );
+    let story = fleet.projector().read(|fold| fold.story(&fleet.device(OWNER)));
+    let history = String::from_iter(story.iter().map(|line| format!("{} {}\n", line.stamp, line.what)));
+    assert!(is_done(fleet), "{what}: not within {seconds} s\n{:?}\n{history}", fleet.screen(OWNER));
 }
 
 fn restart(fleet: &mut DrivenFleet, terminal: usize) {

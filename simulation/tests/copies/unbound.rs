@@ -50,14 +50,14 @@ fn a_copy_that_takes_turns_with_its_original_leads_to_a_case_and_is_stopped_by_t
 
 #[test]
 fn after_the_owner_has_typed_the_code_no_copy_is_served_however_many_there_are() {
-    for count in [1, 10, 40, 200] {
+    for count in [1, 8, 10, 20, 40, 200] {
         let mut fleet = fleet_of(1);
         let copies = running_copies(&mut fleet, OWNER, count);
         within(&mut fleet, 60 * MINUTE, "the clone flag and the question for the code", |fleet| {
             device(fleet, OWNER, |device| device.is_contested()) && fleet.screen(OWNER).unwrap().ask_code
         });
         fleet.type_code(OWNER);
-        within(&mut fleet, MINUTE, "the owner's service", |fleet| {
+        within(&mut fleet, MINUTE, &format!("the owner's service beside {count} copies"), |fleet| {
             !fleet.screen(OWNER).unwrap().code_pending && plays(fleet, OWNER)
         });
         // Until after the end of the restriction, and of a pause between two re-keys.
