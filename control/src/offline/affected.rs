@@ -38,6 +38,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         Event::DeviceMarkedStolen(event) => vec![event.device],
         Event::HardwareKeyBound(event) => vec![event.device],
         Event::HardwareKeyUnbound(event) => vec![event.device],
+        Event::BindingChangeUndone(event) => vec![event.device],
         Event::HardwareKeyProvisioned(event) => vec![event.device],
         Event::HardwareKeyProven(event) => vec![event.device],
         Event::HardwareKeyRefused(event) => vec![event.device],

@@ -1,9 +1,10 @@
 #!/bin/sh
-# A hardware key helper for a PKCS#11 token. It needs pkcs11-tool (OpenSC), od and mktemp.
+# A hardware key helper for a PKCS#11 token. It needs pkcs11-tool (OpenSC), cksum, od and mktemp.
 #   pkcs11.sh SETTINGS public
 #   pkcs11.sh SETTINGS sign DIGEST
 # SETTINGS is a shell file, readable only by the agent's user, that sets MODULE (the library), TOKEN (its label), KEY_ID and PIN,
-# and exports what the library needs.
+# and exports what the library needs. Tokens lock after a few wrong PINs, so a refused PIN is recorded in the file WRONG_PIN
+# (default: SETTINGS.wrong-pin), and is not tried again until SETTINGS changes. The agent must be able to write that file.
 set -eu
 
 # shellcheck source=/dev/null
@@ -12,11 +13,23 @@ export PIN
 folder=$(mktemp -d)
 trap 'rm -r "$folder"' EXIT
 
-tool() { pkcs11-tool --module "$MODULE" --token-label "$TOKEN" --id "$KEY_ID" --output-file "$folder/result" "$@" >&2; }
+wrong_pin=${WRONG_PIN:-$1.wrong-pin}
+settings=$(cksum <"$1")
+
+# The agent shows the last line of standard error.
+fail() { echo "$*" >&2; exit 1; }
+
+tool() {
+  pkcs11-tool --module "$MODULE" --token-label "$TOKEN" --id "$KEY_ID" --output-file "$folder/result" "$@" >"$folder/log" 2>&1 && return
+  if grep -q CKR_PIN_INCORRECT "$folder/log"; then echo "$settings" >"$wrong_pin" && sync; fi
+  fail "$(tr '\n' ' ' <"$folder/log")"
+}
 
 case $2 in
   public) tool --read-object --type pubkey ;;
   sign)
+    true >>"$wrong_pin" || fail "cannot write $wrong_pin; set WRONG_PIN to a file in the agent's state_dir"
+    [ "$(cat "$wrong_pin")" != "$settings" ] || fail "the token refused the PIN in $1, so it is not tried again"
     digits=$3
     while [ -n "$digits" ]; do
       rest=${digits#??}

@@ -110,7 +110,7 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
     output.answer(&outcome, || match &outcome {
         ActivationOutcome::Granted { epoch } => match license {
             Some(license) if status::stored_license(config) == Some(license) => format!(
-                "activated, epoch {epoch}\nthis terminal keeps the license {license}; a top-up code has added its time to it"
+                "activated, epoch {epoch}\nthis terminal keeps the license {license}; if the code was a top-up, its time was added"
             ),
             _ if status::stored_license(config).is_none() => format!(
                 "activated, epoch {epoch}\nthe code was accepted, but this terminal has no license token; `muster-agent status` says why"

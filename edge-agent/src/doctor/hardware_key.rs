@@ -12,7 +12,7 @@ pub async fn examine(config: &Config, state: Option<&StateSummary>, report: &mut
         None => "the config has no [hardware_key]",
         Some(device) => match device.sign(digest_of(b"muster doctor")).await {
             Ok((key, _)) => {
-                report.add(HardwareKeyWorks, key);
+                report.add(HardwareKeyWorks, format!("it signs with {key}; `muster device explain` shows the key that the device is bound to"));
                 "the last request was not signed with it; if this stays, the chip has another key"
             }
             Err(error) => {

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tpm::{Tpm, TpmError};
@@ -37,8 +38,13 @@ pub enum KeyError {
     Tpm { path: PathBuf, source: TpmError },
     #[error("the helper's command `{command}` {why}")]
     Helper { command: &'static str, why: String },
-    #[error("the hardware key did not answer within {} ms", .0.as_millis())]
+    #[error("the chip or its helper did not answer within {} ms (`[hardware_key] timeout_ms`)", .0.as_millis())]
     Timeout(Duration),
+    /// The chip works, so this is no failure of it.
+    #[error("the chip was busy with other signatures")]
+    Busy,
+    #[error("the TPM has another key than before")]
+    Changed,
     #[error(
         "the signature does not fit the public key; it must be ECDSA over the digest as given, without hashing it again"
     )]
@@ -50,8 +56,10 @@ pub enum KeyError {
 pub struct KeyDevice {
     backend: Backend,
     timeout: Duration,
-    /// A helper's public key, once it has signed with it.
+    /// The public key of the last signature.
     public: Arc<Mutex<Option<HardwareKey>>>,
+    /// The number of signatures so far.
+    signed: Arc<AtomicU32>,
 }
 
 #[derive(Clone, Debug)]
@@ -74,7 +82,7 @@ impl HardwareKeyConfig {
         let backend =
             self.tpm.clone().map(Backend::Tpm).or_else(|| self.helper.clone().map(Backend::Helper))?;
         let timeout = self.timeout_ms.map_or(TIMEOUT, Millis::as_duration);
-        Some(KeyDevice { backend, timeout, public: Arc::default() })
+        Some(KeyDevice { backend, timeout, public: Arc::default(), signed: Arc::default() })
     }
 }
 
@@ -97,7 +105,12 @@ impl KeyDevice {
             *known = Some(key);
             Ok(signed)
         };
-        tokio::time::timeout(self.timeout, sign).await.unwrap_or(Err(KeyError::Timeout(self.timeout)))
+        let before = self.signed.load(Ordering::Relaxed);
+        match tokio::time::timeout(self.timeout, sign).await {
+            Ok(result) => result.inspect(|_| _ = self.signed.fetch_add(1, Ordering::Relaxed)),
+            Err(_) if self.signed.load(Ordering::Relaxed) != before => Err(KeyError::Busy),
+            Err(_) => Err(KeyError::Timeout(self.timeout)),
+        }
     }
 
     /// A read of a TPM cannot be cancelled, so it has a thread of its own. That thread holds the lock, so at most one hangs.
@@ -105,18 +118,22 @@ impl KeyDevice {
         &self,
         path: PathBuf,
         digest: MessageDigest,
-        lock: OwnedMutexGuard<Option<HardwareKey>>,
+        mut known: OwnedMutexGuard<Option<HardwareKey>>,
     ) -> Result<(HardwareKey, HardwareSignature), KeyError> {
         let ((sender, result), device, timeout) = (oneshot::channel(), path.clone(), self.timeout);
         let started = std::thread::Builder::new().name("tpm".to_owned()).spawn(move || {
-            let _gone = sender.send(Tpm::open(&device, timeout).and_then(|mut tpm| tpm.sign(&digest)));
-            drop(lock);
+            let signed = Tpm::open(&device, timeout).and_then(|mut tpm| tpm.sign(&digest));
+            let _gone = sender.send(signed.map(|(key, signature)| (known.replace(key), key, signature)));
         });
         let signed = match started {
             Ok(_detached) => result.await.unwrap_or(Err(TpmError::Malformed)),
             Err(error) => Err(error.into()),
         };
-        let (key, signature) = signed.map_err(|source| KeyError::Tpm { path, source })?;
+        let (before, key, signature) = signed.map_err(|source| KeyError::Tpm { path, source })?;
+        // One failure makes the agent resume, which tells the cluster the new key.
+        if before.is_some_and(|before| before != key) {
+            return Err(KeyError::Changed);
+        }
         verified(key, &digest, signature)
     }
 
@@ -131,9 +148,12 @@ impl KeyDevice {
         let why = match (outcome.end, outcome.stdout.parse()) {
             (HookEnd::Done, Ok(result)) => return Ok(result),
             (HookEnd::TimedOut, _) => return Err(KeyError::Timeout(self.timeout)),
-            (HookEnd::Done, Err(expected)) => format!("printed no result: {expected}"),
+            (HookEnd::Done, Err(expected)) => format!("printed an unusable result: {expected}"),
             (HookEnd::NotStarted(why), _) => format!("could not be started: {why}"),
-            (HookEnd::Failed(_), _) => format!("failed: {}", outcome.last_words),
+            (HookEnd::Failed(Some(status)), _) => {
+                format!("exited with status {status}: {}", outcome.last_words)
+            }
+            (HookEnd::Failed(None), _) => format!("was ended by a signal: {}", outcome.last_words),
         };
         Err(KeyError::Helper { command, why })
     }
@@ -145,4 +165,28 @@ fn verified(
     signature: HardwareSignature,
 ) -> Result<(HardwareKey, HardwareSignature), KeyError> {
     key.verify_digest(digest, &signature).map(|()| (key, signature)).map_err(|_| KeyError::WrongSignature)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use events::identity::hardware_key::SoftwareKey;
+
+    #[tokio::test]
+    async fn waiting_for_a_chip_that_works_is_not_its_failure() {
+        let (key, digest) = (SoftwareKey::from_seed(b"chip"), [7; 32]);
+        let (public, signature) = (key.public(), key.sign(&digest));
+        let folder = tempfile::tempdir().unwrap();
+        // Only the first signature ever ends.
+        let used = folder.path().join("used");
+        let script = format!(
+            "[ $0 = public ] && exec echo {public}; mkdir {} || sleep 60; echo {signature}",
+            used.display()
+        );
+        let config = format!("helper = ['/bin/sh', '-c', '{script}']\ntimeout_ms = 2000");
+        let device = toml::from_str::<HardwareKeyConfig>(&config).unwrap().device().unwrap();
+        let (first, second) = tokio::join!(device.sign(digest), device.sign(digest));
+        assert!(first.is_ok() && matches!(second, Err(KeyError::Busy)), "{first:?} {second:?}");
+        assert!(matches!(device.sign(digest).await, Err(KeyError::Timeout(_))));
+    }
 }

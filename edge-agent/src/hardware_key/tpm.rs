@@ -54,6 +54,7 @@ fn access_advice(error: &io::Error) -> &'static str {
 
 const fn meaning(code: u32) -> &'static str {
     match code {
+        0xa | 0x1e => ": it seems to be a TPM 1.2, and a TPM 2.0 is needed",
         0x101 => ": it has failed its self-test",
         0x185 => ": the endorsement hierarchy is disabled in the firmware settings",
         0x902 => ": it has no room for another key; use /dev/tpmrm0 instead of /dev/tpm0, or restart the TPM",

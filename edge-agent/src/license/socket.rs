@@ -6,7 +6,7 @@ use super::wire::{
     StateReply,
 };
 use super::{LicenseConfig, TerminalState};
-use crate::hardware_key::KeyDevice;
+use crate::hardware_key::{KeyDevice, KeyError};
 use crate::machine::HandedLicense;
 use crate::platform::clock::Clock;
 use events::identity::hardware_key::digest_of;
@@ -186,6 +186,7 @@ impl ConnectionHandler {
             let statement = ProofStatement { app: &app, nonce, at: handed.at, token: &handed.token };
             match key.sign(digest_of(&statement.for_hardware_key())).await {
                 Ok((_, signature)) => hardware_proof = Some(signature.to_string()),
+                Err(KeyError::Busy) => return Err(LicenseRefusal::Unavailable),
                 Err(error) => {
                     tracing::debug!(%error, "cannot sign for an app with the hardware key");
                     let _busy = self.sender.try_send(LicenseRequest::KeyFailed);

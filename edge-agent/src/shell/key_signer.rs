@@ -25,7 +25,14 @@ impl KeySigner {
     /// Does nothing while another signature is in progress.
     pub fn start(&mut self, digest: MessageDigest) {
         if let Some(device) = self.device.clone().filter(|_| self.running.is_empty()) {
-            self.running.spawn(async move { (digest, device.sign(digest).await) });
+            self.running.spawn(async move {
+                loop {
+                    match device.sign(digest).await {
+                        Err(KeyError::Busy | KeyError::Changed) => {}
+                        result => return (digest, result),
+                    }
+                }
+            });
         }
     }
 

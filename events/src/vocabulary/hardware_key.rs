@@ -4,7 +4,7 @@
 
 use super::shared::plain_enum;
 use crate::identity::hardware_key::HardwareKey;
-use crate::ids::{BootId, DeviceId};
+use crate::ids::{BootId, DeviceId, LogIndex};
 use rkyv::{Archive, Deserialize, Serialize};
 
 plain_enum! {
@@ -68,6 +68,15 @@ pub struct HardwareKeyBound {
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct HardwareKeyUnbound {
     pub device: DeviceId,
+    pub by: String,
+    pub reason: String,
+}
+
+/// Takes back the device's binding or unbinding in the entry `change`, if that is still its latest one.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct BindingChangeUndone {
+    pub device: DeviceId,
+    pub change: LogIndex,
     pub by: String,
     pub reason: String,
 }

@@ -43,7 +43,8 @@ pub use cluster::{
 };
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use hardware_key::{
-    HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused, HardwareKeyUnbound,
+    BindingChangeUndone, HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused,
+    HardwareKeyUnbound,
 };
 pub use heartbeat::{HeartbeatObserved, SpoolDrained};
 pub use large_change::{
@@ -256,6 +257,7 @@ vocabulary! {
     146 => HardwareKeyRefused since 12,
     147 => HardwareKeyBound since 12,
     148 => HardwareKeyUnbound since 12,
+    149 => BindingChangeUndone since 12,
     old:
 }
 

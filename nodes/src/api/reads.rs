@@ -7,8 +7,9 @@ use super::extract::{Id, QueryParams};
 use super::listing::{LOOKED_AT_MAX, ListedPage, Listing, Of};
 use super::refusal::{Answer, Refused};
 use super::shapes::{
-    Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, LicenseOrder,
-    LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage, Story,
+    Cursor, DeviceDetail, DeviceOrder, DevicePage, DeviceQuery, FlagPage, FlagQuery, HardwareKeyFilter,
+    LicenseOrder, LicensePage, LicenseQuery, LotPage, OperationPage, OperationQuery, PageQuery, SourcePage,
+    Story,
 };
 use super::unknown_names::{self, of_empty_page};
 use axum::Json;
@@ -53,8 +54,14 @@ pub(super) async fn devices(
     let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
     let name =
         name + &if_given(later) + &query.activation_lost.map(|it| format!(" {it}")).unwrap_or_default();
+    let name = name + &if_given(query.hardware_key);
     let reason = query.reason.as_deref().map(str::parse::<ServiceReason>).transpose();
     let reason = reason.map_err(|expected| Refused::malformed(format!("query: `reason`: {expected}")))?;
+    if reason == Some(ServiceReason::HardwareKey) {
+        return Err(Refused::malformed(
+            "query: `reason`: only a terminal knows that its chip has failed; select by `hardware_key` with `refused`",
+        ));
+    }
     let ask = PageRequest::ordered(&state, name + &if_given(reason), query.after.as_ref(), query.limit)?;
     let changed_at: Of<_> = |fold, slot| fold.device(slot)?.changed_at();
     let key: Option<Of<u64>> = match order {
@@ -141,6 +148,15 @@ fn wanted(fold: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -> boo
             .firmware_below
             .is_none_or(|limit| device.last_heard() != Timestamp::ZERO && device.firmware() < limit)
         && query.may_play.is_none_or(|wanted| device.service().may_play == wanted)
+        && query.hardware_key.is_none_or(|wanted| match (wanted, device.hardware_key()) {
+            (wanted, None) => wanted == HardwareKeyFilter::None,
+            (HardwareKeyFilter::None, Some(_)) => false,
+            (HardwareKeyFilter::Proven, Some(key)) => !key.bound,
+            (HardwareKeyFilter::Bound, Some(key)) => key.bound,
+            (HardwareKeyFilter::Refused, Some(key)) => {
+                key.refused.is_some_and(|refused| !refused.heard_since)
+            }
+        })
 }
 
 /// One device as it stands: session, license, flags, its latest orders.

@@ -150,12 +150,14 @@ impl Refused {
             Decline::DeviceLicensed => "choose a device without a license, or whose license has ended",
             Decline::UnknownDevice => "check the id: `muster device list`, `muster find …`",
             Decline::NoProvenKey => {
-                "configure `[hardware_key]` in its agent and restart it; `muster-agent doctor` tests the chip"
+                "its agent needs `[hardware_key]`, and a restart after the cluster has reached level 12; `muster-agent doctor` tests the chip"
             }
             Decline::OtherHardwareKey => {
-                "`muster device explain …` shows its key; after a repair, unbind it and let it connect with the new chip first"
+                "`muster device explain …` shows the key that it has proven last; after a repair, restart its agent, and unbind it first if it is bound"
             }
-            Decline::MayBeCloned => "bind it after its clone flag is closed and it is no longer suspect",
+            Decline::MayBeCloned => {
+                "let the owner type the activation code, or wait until the device is no longer suspect; then bind it with `--key`"
+            }
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
             Decline::UnknownUpdate => "check the id: `muster update status`",

@@ -24,7 +24,11 @@ use std::collections::BTreeSet;
 pub(super) fn check(state: &ApiState, events: &[Event]) -> Result<Option<WriteGuarded>, Refused> {
     let Some(caller) = state.caller() else { return Ok(None) };
     // A confirmation has asked for its number already, and most undos only give back.
-    let takes_something = || events.iter().any(|event| matches!(event, Event::LicenseChangeUndone(_)));
+    let takes_something = || {
+        events
+            .iter()
+            .any(|event| matches!(event, Event::LicenseChangeUndone(_) | Event::BindingChangeUndone(_)))
+    };
     match events.first() {
         Some(Event::LargeChangeUndone(_))
             if takes_something() && state.read(|fold| fold.harmed_by(events).count > 0) => {}
@@ -197,6 +201,7 @@ fn in_words(event: &Event, now: Timestamp) -> Option<String> {
         Event::LicenseChangeUndone(_) => "undo license changes".to_owned(),
         Event::HardwareKeyBound(_) => "bind devices to hardware keys".to_owned(),
         Event::HardwareKeyUnbound(_) => "unbind devices from hardware keys".to_owned(),
+        Event::BindingChangeUndone(_) => "undo bindings or unbindings".to_owned(),
         Event::DeviceMarkedStolen(_) => "mark devices as stolen".to_owned(),
         Event::CodeVoided(_) => "void codes".to_owned(),
         Event::CodeReplaced(_) => "replace codes".to_owned(),

@@ -107,6 +107,9 @@ pub(crate) struct ListArguments {
     /// Only devices that may not play for this reason, such as expired, paused or stolen
     #[arg(long, value_name = "REASON")]
     reason: Option<ServiceReason>,
+    /// Only devices with no hardware key, with a proven one that can be bound, bound ones, or bound ones that get no session
+    #[arg(long, value_name = "STATE", value_parser = ["none", "proven", "bound", "refused"])]
+    hardware_key: Option<String>,
     /// Order by this [default: imported]
     #[arg(long, value_name = "FIELD", value_parser = ["imported", "changed", "last_heard", "firmware"])]
     order: Option<String>,
@@ -208,6 +211,7 @@ impl ListArguments {
             self.firmware_below.map(|version| ("firmware_below", version.to_string())),
             self.may_play.map(|may| ("may_play", may.to_string())),
             self.reason.map(|reason| ("reason", reason.to_string())),
+            self.hardware_key.clone().map(|state| ("hardware_key", state)),
             self.order.clone().map(|order| ("order", order)),
         ];
         conditions.into_iter().flatten().chain(self.changed.conditions()).collect()

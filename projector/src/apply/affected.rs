@@ -44,6 +44,7 @@ impl WorkingState {
             Event::DeviceMarkedStolen(event) => vec![event.device],
             Event::HardwareKeyBound(event) => vec![event.device],
             Event::HardwareKeyUnbound(event) => vec![event.device],
+            Event::BindingChangeUndone(event) => vec![event.device],
             Event::StolenMarkLifted(event) => vec![event.device],
             Event::SaleVoided(event) => event.codes.iter().filter_map(of_code).collect(),
             Event::ReferenceSet(event) => event.codes.iter().filter_map(of_code).collect(),

@@ -137,6 +137,7 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         Event::DeviceMarkedStolen(event) => (none(), &event.reason),
         Event::HardwareKeyBound(event) => (none(), &event.reason),
         Event::HardwareKeyUnbound(event) => (none(), &event.reason),
+        Event::BindingChangeUndone(event) => (none(), &event.reason),
         Event::StolenMarkLifted(event) => (none(), &event.reason),
         Event::TopUpCodesIssued(event) => {
             (format!("{} in {}", event.codes.codes.len(), event.codes.batch), "")

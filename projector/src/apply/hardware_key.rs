@@ -9,29 +9,35 @@ use super::step::Step;
 use super::working_state::WorkingState;
 use crate::state::hardware_key::KeyRecord;
 use crate::state::row::marks;
-use crate::state::session::Link;
+use crate::state::session::{Link, Origin};
 use crate::state::story::HistoryEvent;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{BootId, DeviceId, Slot};
 use events::vocabulary::challenge::extensions::{SIGNED_IN_HARDWARE, is_logged};
 use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{
-    HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused, HardwareKeyUnbound,
+    BindingChangeUndone, HardwareKeyBound, HardwareKeyProven, HardwareKeyProvisioned, HardwareKeyRefused,
+    HardwareKeyUnbound,
 };
 
 /// While the original sends heartbeats, a refused copy is logged at most this often, in milliseconds.
 const REFUSALS_APART_MILLIS: u64 = 60_000;
 
 impl WorkingState {
-    /// Whether a person may bind the device to this key: it signed the device's latest request, and no copy is known.
+    /// Whether a person may bind the device to this key: it signed the device's latest request, and no copy is known, or
+    /// the activation code has decided against the copies.
     pub(crate) fn may_bind(&self, slot: Slot, key: Option<HardwareKey>) -> Result<(), Decline> {
         let (row, record) = self.rows.get(slot).zip(self.records.get(slot)).ok_or(Decline::UnknownDevice)?;
         let known = self.key_record(slot).ok_or(Decline::NoProvenKey)?;
         let latest = record.session.pending.last().or(record.session.current.as_ref());
-        if key != Some(known.key) {
-            Err(Decline::OtherHardwareKey)
-        } else if row.has(marks::FORKED) || self.open_clone(slot).is_some() {
+        // After the owner's activation, only a resume shows whose key is known.
+        let is_owner = record.session.has_branch(record.incidents.contest.coded)
+            && self.is_decided_for_one(slot)
+            && latest.is_some_and(|link| matches!(link.origin, Origin::Resume(_)));
+        if row.has(marks::FORKED) || (self.open_clone(slot).is_some() && !is_owner) {
             Err(Decline::MayBeCloned)
+        } else if key != Some(known.key) {
+            Err(Decline::OtherHardwareKey)
         } else {
             latest.is_none_or(Link::is_signed_in_hardware).then_some(()).ok_or(Decline::NoProvenKey)
         }
@@ -106,6 +112,22 @@ impl Step<'_> {
         })
     }
 
+    /// Binding again needs no new proof: the key was bound before, and no other has signed since.
+    pub(crate) fn binding_change_undone(&mut self, event: &BindingChangeUndone) -> Outcome {
+        self.with_device(&event.device, |step, slot| {
+            let since = step.now;
+            let Some(known) = step.key_record_mut(slot).filter(|known| known.changes[0] == event.change)
+            else {
+                return Outcome::Duplicate;
+            };
+            let ([_, first, second, third], is_bound) = (known.changes, !known.is_bound);
+            *known =
+                KeyRecord { is_bound, since, changes: [first, second, third, 0], refused: None, ..*known };
+            step.add_history(slot, HistoryEvent::KeyBound { is_bound });
+            Outcome::Accepted
+        })
+    }
+
     /// Whether the device is bound, and this request was not signed with its key.
     pub(crate) fn lacks_hardware_key(&self, slot: Slot, boot: &BootId, abilities: u8) -> bool {
         self.state.bound_key(slot).is_some_and(|bound| {
@@ -116,7 +138,8 @@ impl Step<'_> {
 
     /// Records the key that signed a granted request.
     pub(crate) fn note_hardware_key(&mut self, slot: Slot, link: &Link) {
-        if !link.is_signed_in_hardware() {
+        let has_lost = self.beside && self.state.is_decided_for_one(slot);
+        if !link.is_signed_in_hardware() || has_lost {
             return;
         }
         let known = self.state.key_record(slot).copied();
@@ -142,7 +165,9 @@ impl Step<'_> {
     }
 
     fn set_key(&mut self, slot: Slot, key: HardwareKey, is_bound: bool) {
-        let known = KeyRecord { key, is_bound, since: self.now, changed: self.index, refused: None };
+        let [first, second, third, _] = self.state.key_record(slot).map_or([0; 4], |known| known.changes);
+        let changes = [self.index, first, second, third];
+        let known = KeyRecord { key, is_bound, since: self.now, changes, refused: None };
         if let Some(record) = self.state.records.get_mut(slot) {
             record.incidents.hardware_key = Some(Box::new(known));
         }

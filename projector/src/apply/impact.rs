@@ -139,6 +139,13 @@ impl WorkingState {
                 let slot = self.slot_of(&event.device).filter(|slot| self.bound_key(*slot).is_some());
                 targets.terminals.extend(slot.zip(Some(Harm::KeyUnbound)));
             }
+            // Only binding again can take the service away.
+            Event::BindingChangeUndone(event) => {
+                let is_unbound = |slot: &Slot| self.key_record(*slot).is_some_and(|known| !known.is_bound);
+                targets
+                    .terminals
+                    .extend(self.slot_of(&event.device).filter(is_unbound).zip(Some(Harm::KeyBound)));
+            }
             _ if self.has_level(12) => targets.terminals.extend(self.hit_in_subscription(event)),
             _ => {}
         }

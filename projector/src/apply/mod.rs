@@ -195,6 +195,7 @@ impl Step<'_> {
             Event::HardwareKeyRefused(event) => self.hardware_key_refused(&event),
             Event::HardwareKeyBound(event) => self.hardware_key_bound(&event),
             Event::HardwareKeyUnbound(event) => self.hardware_key_unbound(&event),
+            Event::BindingChangeUndone(event) => self.binding_change_undone(&event),
             Event::SecretsRewrapped(event) => self.secrets_rewrapped(event),
             Event::UnitsLabelled(event) => self.units_labelled(&event),
             Event::CodesIssued(event) => self.codes_issued(event, CodeKind::Activation),

@@ -14,9 +14,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct KeyRecord {
     pub key: HardwareKey,
     pub is_bound: bool,
-    /// When it was proven first, bound or unbound, and in which entry.
+    /// When it was proven first, bound or unbound.
     pub since: Timestamp,
-    pub changed: LogIndex,
+    /// The last entries that did so and were not undone, the latest first; 0 for none.
+    pub changes: [LogIndex; 4],
     /// The last refusal that was logged since the last grant.
     pub refused: Option<(KeyFailure, Timestamp)>,
 }

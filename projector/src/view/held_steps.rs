@@ -120,6 +120,7 @@ impl Projector {
             Event::CodeRestored(_) => "make a void code valid again".to_owned(),
             Event::HardwareKeyBound(_) => "bind a device to its hardware key".to_owned(),
             Event::HardwareKeyUnbound(_) => "unbind a device from its hardware key".to_owned(),
+            Event::BindingChangeUndone(_) => "undo the binding or unbinding of a device".to_owned(),
             Event::DeviceMarkedStolen(_) => "mark a device as stolen".to_owned(),
             Event::OperationOrdered(order) => format!("order {} {}", order.kind, until(order.expires)),
             Event::SourceBanned(ban) => format!("ban {} {}", ban.source, until(ban.until)),

@@ -223,10 +223,12 @@ impl Projector {
         Impact { needs_second_person, ..self.state.impact(&hits, false) }
     }
 
-    /// What the license changes among the events of an undo take away.
+    /// What the license changes and bindings among the events of an undo take away.
     #[must_use]
     pub fn harmed_by(&self, undo: &[Event]) -> Impact {
-        let changes = undo.iter().filter(|event| matches!(event, Event::LicenseChangeUndone(_)));
+        let changes = undo
+            .iter()
+            .filter(|event| matches!(event, Event::LicenseChangeUndone(_) | Event::BindingChangeUndone(_)));
         self.state.impact(&self.state.hits_of(&Vec::from_iter(changes.cloned()), 0), false)
     }
 }

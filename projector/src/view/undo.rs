@@ -13,9 +13,9 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
-    CaseDecided, CodeRestored, Event, HardwareKeyBound, HardwareKeyUnbound, LicenseCancelled,
-    LicenseChangeUndone, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled,
-    LicenseTransferred, OperationOrdered, SourceUnbanned, StolenMarkLifted, UpdateAborted,
+    BindingChangeUndone, CaseDecided, CodeRestored, Event, LicenseCancelled, LicenseChangeUndone,
+    LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTokenRecalled, LicenseTransferred,
+    OperationOrdered, SourceUnbanned, StolenMarkLifted, UpdateAborted,
 };
 use std::collections::BTreeSet;
 
@@ -101,7 +101,10 @@ impl Projector {
                 _ => None,
             }
         });
-        orders.chain(moves).collect()
+        let bindings = undo.changed_bindings(change).filter(|(_, latest)| latest.is_none());
+        let bindings = bindings
+            .map(|(device, _)| format!("{device} has proven another key, or was bound or unbound again"));
+        orders.chain(moves).chain(bindings).collect()
     }
 
     pub(crate) fn orders_of_change<'a>(
@@ -177,22 +180,27 @@ impl<'a> Undo<'a> {
         })
     }
 
-    /// Takes back the bindings and unbindings that nobody has changed since. It reads every device.
+    /// Takes back the bindings and unbindings that are still the latest of their devices.
     fn bindings(self, change: &'a LargeChange) -> impl Iterator<Item = Event> + 'a {
+        self.changed_bindings(change).filter_map(move |(device, latest)| {
+            let (by, reason) = self.signature();
+            Some(BindingChangeUndone { device, change: latest?, by, reason }.into())
+        })
+    }
+
+    /// The devices that the change bound or unbound, each with that entry unless a later one changed its key or binding. It reads
+    /// every device.
+    fn changed_bindings(
+        self,
+        change: &'a LargeChange,
+    ) -> impl Iterator<Item = (DeviceId, Option<LogIndex>)> + 'a {
         let state = &self.fold.state;
         let has_any =
             [Harm::KeyBound, Harm::KeyUnbound].iter().any(|harm| change.hits.harms.contains_key(harm));
         state.records.numbered().take_while(move |_| has_any).filter_map(move |(slot, record)| {
-            let known =
-                state.key_record(slot).filter(|key| change.entries.binary_search(&key.changed).is_ok())?;
-            let (device, key, (by, reason)) = (record.factory.device, Some(known.key), self.signature());
-            match known.is_bound {
-                true => Some(HardwareKeyUnbound { device, by, reason }.into()),
-                false => state
-                    .may_bind(slot, key)
-                    .is_ok()
-                    .then(|| HardwareKeyBound { device, key, by, reason }.into()),
-            }
+            let changes = state.key_record(slot)?.changes;
+            let at = changes.iter().position(|index| change.entries.binary_search(index).is_ok())?;
+            Some((record.factory.device, (at == 0).then_some(changes[0])))
         })
     }
 

@@ -126,12 +126,22 @@ fn a_bulk_binding_and_a_bulk_unbinding_can_be_undone() {
     undo(&mut world, change.id);
     assert_eq!(bound(&world, &terminals), 0);
 
-    world.commit(&bindings);
+    let first = make(&mut world, &bindings);
+    world.wait(2 * HOUR);
     let change = make(&mut world, &Vec::from_iter(terminals.iter().map(unbinding)));
     // Meanwhile another key has signed for the first device. The undo must not bind that one.
     resume(&mut world, &mut terminals[0], Some(key(99)));
+    // The second has connected without its key, and is bound again all the same.
+    resume(&mut world, &mut terminals[1], None);
+    let left_alone = world.fold.left_alone_by_undo(change.id);
+    assert!(
+        matches!(&left_alone[..], [one] if one.starts_with(&terminals[0].id.to_string())),
+        "{left_alone:?}"
+    );
     undo(&mut world, change.id);
     assert_eq!((bound_key(&world, &terminals[0]), bound(&world, &terminals)), (None, 7));
+    undo(&mut world, first.id);
+    assert_eq!(bound(&world, &terminals), 0);
 }
 
 #[test]

@@ -10,8 +10,9 @@ use rand_core::CryptoRng;
 use std::path::Path;
 use std::str::FromStr;
 
-/// The key of the last terminal, and the tag of its components.
-const LAST_KEY_FILE: &str = "last-hardware-key";
+/// A line for each terminal: the start of its key, and the tag of its components.
+const KEYS_FILE: &str = "hardware-keys";
+const KEY_DIGITS_KEPT: usize = 26;
 
 /// Why a terminal is not bound. Nothing was burned.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +24,7 @@ pub enum HardwareKeyError {
     )]
     WrongSignature,
     #[error(
-        "the previous terminal had the same hardware key: the command must use the chip of each terminal, and not a key of the \
+        "another terminal had the same hardware key: the command must use the chip of each terminal, and not a key of the \
          station or of a firmware image"
     )]
     SameKey,
@@ -48,12 +49,15 @@ impl Station {
         let signature: HardwareSignature = run(shell, helper, "sign", &HEXLOWER.encode(&digest))?;
         key.verify_digest(&digest, &signature).map_err(|_| HardwareKeyError::WrongSignature)?;
 
-        let (file, hardware) = (dir.join(LAST_KEY_FILE), String::from(self.hardware_tag(fingerprint)));
-        let (last, line) = (read_public(&file).unwrap_or_default(), format!("{key} {hardware}\n"));
-        if last.starts_with(key.to_string().as_bytes()) && last != line.as_bytes() {
-            return Err(HardwareKeyError::SameKey);
+        let file = dir.join(KEYS_FILE);
+        let known = if file.exists() { read_public(&file)? } else { Vec::new() };
+        let start = format!("{:.KEY_DIGITS_KEPT$} ", key.to_string());
+        let line = format!("{start}{}\n", String::from(self.hardware_tag(fingerprint)));
+        match known.split_inclusive(|byte| *byte == b'\n').find(|known| known.starts_with(start.as_bytes())) {
+            Some(known) if known != line.as_bytes() => return Err(HardwareKeyError::SameKey),
+            Some(_) => {}
+            None => replace_secret(&file, &[&known, line.as_bytes()].concat())?,
         }
-        replace_secret(&file, line.as_bytes())?;
         Ok(key)
     }
 }
@@ -66,7 +70,8 @@ fn run<T: FromStr<Err = &'static str>>(
 ) -> Result<T, HardwareKeyError> {
     let output =
         shell.output_of(&format!("{helper} {command} {argument}")).map_err(|error| error.to_string());
-    let result =
-        output.and_then(|text| text.parse().map_err(|expected| format!("it printed no result: {expected}")));
+    let result = output.and_then(|text| {
+        text.parse().map_err(|expected| format!("it printed an unusable result: {expected}"))
+    });
     result.map_err(|why| HardwareKeyError::Command { command, why })
 }

@@ -141,3 +141,22 @@ fn the_key_of_a_copy_cannot_be_bound_while_the_original_is_heard() {
         pass(&mut fleet, MINUTE);
     }
 }
+
+#[test]
+fn the_owner_of_a_copied_terminal_can_be_bound_after_typing_the_code() {
+    let mut fleet = fleet_of(1);
+    restart_with(&mut fleet, OWNER, Some(chip("owner")));
+    let copy = fleet.copy(OWNER);
+    fleet.set_chip(copy, Some(chip("pirate")));
+    fleet.switch_on(copy);
+    within(&mut fleet, 30 * MINUTE, "the question for the code", |fleet| {
+        fleet.screen(OWNER).unwrap().ask_code
+    });
+    assert!(!bind(&mut fleet, "owner") && !bind(&mut fleet, "pirate"));
+    fleet.type_code(OWNER);
+    pass(&mut fleet, MINUTE);
+    restart(&mut fleet, copy);
+    pass(&mut fleet, MINUTE);
+    assert!(!bind(&mut fleet, "pirate") && bind(&mut fleet, "owner"));
+    assert!(plays(&fleet, OWNER) && !fleet.is_served(copy));
+}

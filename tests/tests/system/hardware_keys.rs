@@ -121,7 +121,9 @@ fn a_terminal_that_is_bound_to_its_tpm_survives_power_cuts_and_a_clear_and_its_c
         wait_for prints hardware_key session terminal
         wait_for prints 'does not play: hardware_key' agent terminal status
         prints HARDWARE_KEY_FAILED agent terminal doctor
-        wait_for prints 'muster device unbind' muster device explain "$device""#,
+        wait_for prints 'muster device unbind' muster device explain "$device"
+        prints "$device" muster device list --hardware-key refused
+        prints '^0 devices' muster device list --hardware-key proven"#,
     );
     shell.run(&format!(
         "{unbind}wait_for session terminal\nwait_for eval '! prints hardware_key agent terminal status'"
@@ -146,7 +148,16 @@ fn a_terminal_that_the_station_bound_through_a_helper_activates_and_its_copies_g
     shell.run(COPIES_GET_NOTHING);
 
     shell.run(
-        r#"echo 0123456789abcdef >second-serial
+        r#"# A wrong PIN is named, and tried once, so that it does not lock the token.
+        sed 's/PIN=1234/PIN=9999/' token.conf >wrong.conf
+        prints CKR_PIN_INCORRECT "$helper" "$PWD/wrong.conf" sign 00
+        prints 'not tried again' "$helper" "$PWD/wrong.conf" sign 00
+        cp token.conf wrong.conf
+        "$helper" "$PWD/wrong.conf" sign "$(printf %064d 7)"
+
+        echo fedcba9876543210 >other-serial
+        muster station burn --hardware-key "$helper $PWD/pirate.conf" --dir station --otp other.bin --component soc-serial=other-serial
+        echo 0123456789abcdef >second-serial
         prints 'the same hardware key' muster station burn --hardware-key "$helper $PWD/token.conf" --dir station \
           --otp second.bin --component soc-serial=second-serial
         [ -z "$(tr -d '\0' 2>/dev/null <second.bin)" ]"#,

@@ -80,7 +80,21 @@ page_query! {
         descending: bool,
         /// As `service.reason`.
         reason: String,
+        hardware_key: HardwareKeyFilter,
     }
+}
+
+/// Selects devices by their hardware key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HardwareKeyFilter {
+    /// It has proven no key.
+    None,
+    /// It has proven a key, and is not bound.
+    Proven,
+    Bound,
+    /// It is bound, and was refused after its last heartbeat: its chip has failed, or it is off and has a copy.
+    Refused,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -40,6 +40,17 @@ async fn change(
     let OrderArguments { device, list, consent, signature: Signature { reason, by } } = devices;
     let (verb, by) = (if bound { "bind" } else { "unbind" }, Some(by));
     if let Some(list) = list {
+        // Whoever adds that column expects it to be checked.
+        let has_keys = |text: &str| {
+            text.split(|sign: char| !sign.is_ascii_hexdigit())
+                .any(|cell| cell.len() >= 2 * HardwareKey::BYTES)
+        };
+        if bound && has_keys(&control::files::read_list(&list)?) {
+            return Err(usage(format!(
+                "{} has public keys, which --list does not check; remove them, or bind each device with --key",
+                list.display()
+            )));
+        }
         let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
             let request = |devices| ChangeBindings { devices, bound, by: by.clone(), reason: reason.clone() };
             post_part(api, "/v1/bindings", request, some, totals).await
@@ -49,6 +60,6 @@ async fn change(
     let device = device.ok_or_else(|| usage("give a device, or --list"))?;
     let done: Done =
         global.api()?.post(&format!("/v1/devices/{device}/{verb}"), &BindDevice { key, by, reason }).await?;
-    let state = if bound { "bound to its hardware key" } else { "not bound to a hardware key" };
+    let state = if bound { "bound to its hardware key" } else { "unbound, and needs no hardware key" };
     global.print(&done, |done| format!("{device} is {state}; {}", result(done.duplicate, done.index)))
 }

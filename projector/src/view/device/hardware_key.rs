@@ -25,7 +25,8 @@ impl DeviceView<'_> {
         self.state.is_key_refusal_news(self.slot)
     }
 
-    pub(super) fn hardware_key(&self) -> Option<HardwareKeyView> {
+    #[must_use]
+    pub fn hardware_key(&self) -> Option<HardwareKeyView> {
         let known = self.state.key_record(self.slot)?;
         let refused = known.refused.map(|(cause, at)| KeyRefusalView {
             cause: cause.to_string(),
