@@ -105,6 +105,7 @@ pub(super) fn devices_of(event: &Event, projector: &Projector) -> Vec<DeviceId> 
         | Event::WriteListed(_)
         | Event::AccountNamed(_)
         | Event::AuthorizerKeysRotated(_)
+        | Event::HeartbeatIntervalSet(_)
         | Event::LoginRevoked(_)
         | Event::LoginRestored(_)
         | Event::WriteConditioned(_)

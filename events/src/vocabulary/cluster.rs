@@ -65,3 +65,11 @@ pub struct MemberRemoved {
     pub by: String,
     pub reason: String,
 }
+
+/// A person changes the heartbeat interval. Each terminal learns it from its next verdict.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct HeartbeatIntervalSet {
+    pub heartbeat_millis: u32,
+    pub by: String,
+    pub reason: String,
+}

@@ -39,7 +39,8 @@ pub use authorizer::{AuthorizerKeysRotated, UsageReported};
 pub use ban::{SourceBanned, SourceUnbanned};
 pub use challenge::{AbilitiesSeen, ChallengeOrdered};
 pub use cluster::{
-    CheckpointSigned, ClusterCreated, LevelRaised, MemberAdded, MemberPlace, MemberRemoved, Tick,
+    CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised, MemberAdded, MemberPlace,
+    MemberRemoved, Tick,
 };
 pub use flag::{ConfirmationWithdrawn, FlagCleared, FlagConfirmed};
 pub use hardware_key::{
@@ -258,6 +259,7 @@ vocabulary! {
     147 => HardwareKeyBound since 12,
     148 => HardwareKeyUnbound since 12,
     149 => BindingChangeUndone since 12,
+    150 => HeartbeatIntervalSet since 12,
     old:
 }
 

@@ -4,7 +4,7 @@ use super::ApiState;
 use super::extract::{Id, Write};
 use super::orders::{DEVICES_MAX, OrderedMany, for_each_device};
 use super::refusal::{Answer, Refused};
-use super::shapes::{BindDevice, ChangeBindings, Done, RefusalCode, SwitchLicense};
+use super::shapes::{BindDevice, ChangeBindings, Done, SwitchLicense};
 use super::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
@@ -64,11 +64,5 @@ fn known_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey> {
 /// Also waits until this node is up to date, so that it knows the latest keys.
 pub(super) async fn require_level(state: &ApiState) -> Result<(), Refused> {
     super::freshness::require_current(state).await?;
-    state.read(|fold| fold.has_level(12)).then_some(()).ok_or_else(|| {
-        Refused::new(
-            RefusalCode::Unavailable,
-            "hardware keys need feature level 12",
-            "nothing was changed; upgrade all members, and see the level with `muster cluster status`",
-        )
-    })
+    super::levels::require(state, 12, "a hardware key")
 }

@@ -33,6 +33,7 @@ mod findings;
 mod freshness;
 mod hardware_keys;
 mod health;
+mod heartbeat_interval;
 mod held_steps;
 mod history;
 mod import;

@@ -158,6 +158,9 @@ impl Refused {
             Decline::MayBeCloned => {
                 "let the owner type the activation code, or wait until the device is no longer suspect; then bind it with `--key`"
             }
+            Decline::LeaseTooShort => {
+                "choose a shorter interval, since those terminals would lose their service; `muster code show` lists the leases"
+            }
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",
             Decline::UnknownUpdate => "check the id: `muster update status`",

@@ -7,10 +7,10 @@ use super::refusal::Refused;
 use super::shapes::RefusalCode;
 use super::{
     ApiState, access, audit, bans, batches, breaker, cases, clock_times, cluster, codes, connections,
-    evidence, factory, findings, freshness, hardware_keys, health, held_steps, import, large_changes,
-    licenses, live, logins, members, metrics, naming, openapi, orders, own_writes, past_events, policies,
-    reads, report, sales, scenarios, search, status, steering, subscriptions, theft, unread_body, updates,
-    whole_story, write_request,
+    evidence, factory, findings, freshness, hardware_keys, health, heartbeat_interval, held_steps, import,
+    large_changes, licenses, live, logins, members, metrics, naming, openapi, orders, own_writes,
+    past_events, policies, reads, report, sales, scenarios, search, status, steering, subscriptions, theft,
+    unread_body, updates, whole_story, write_request,
 };
 use crate::config::Right;
 use axum::Router;
@@ -219,6 +219,7 @@ fn plain_groups() -> Vec<(Right, Bounds, OpenApiRouter<ApiState>)> {
                 cluster::transfer_leader,
                 cluster::snapshot,
                 cluster::keys,
+                heartbeat_interval::set,
                 keys::rotate,
                 logins::revoke,
                 logins::restore,

@@ -17,6 +17,7 @@ mod evidence;
 mod hardware_keys;
 mod headers;
 mod health;
+mod heartbeat_interval;
 mod large_changes;
 mod license;
 mod live;
@@ -43,6 +44,7 @@ pub use evidence::*;
 pub use hardware_keys::{BindDevice, ChangeBindings};
 pub use headers::*;
 pub use health::*;
+pub use heartbeat_interval::SetHeartbeatInterval;
 pub use large_changes::*;
 pub use license::*;
 pub use live::*;
@@ -197,6 +199,9 @@ pub struct Status {
     pub level: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level_in_force: Option<u16>,
+    /// The interval that terminals are granted; none from a node before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat_ms: Option<u32>,
     pub members: Vec<MemberView>,
     /// A digest of the webhook receivers that this node is configured with; it should be the same on every node. 0
     /// without receivers; none from an older node.

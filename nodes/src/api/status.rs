@@ -76,6 +76,7 @@ pub(super) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Statu
         harmful_rules: deps.projector.read(Projector::harmful_rules),
         level: Some(projector::SNAPSHOT_VERSION),
         level_in_force: Some(deps.projector.read(Projector::level_in_force)),
+        heartbeat_ms: Some(deps.projector.read(Projector::heartbeat_millis)),
         members: members(state, &reports, applied),
         webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
         archive: deps.measures.archive.lock().clone().map(Into::into),

@@ -1,4 +1,4 @@
-//! Natural batching: while proposals are in flight, the next batch fills.
+//! Group commit: the next batch fills while proposals are in flight, and while routine heartbeats can wait.
 //!
 //! ```text
 //!   admission ──fill──▶ queue ──take──▶ lane 1 ─▶ propose ──outcomes──▶ settle (verdicts, answers)
@@ -8,7 +8,7 @@
 //!
 //! When a batch goes, and in which lane, [`super::dispatcher`] decides.
 
-use super::dispatcher::{Dispatcher, LANES};
+use super::dispatcher::{Dispatcher, ENOUGH_ROWS, LANES};
 use super::queue::{Contents, Queue, QueueLimits};
 use crate::clock::Clock;
 use crate::proposer::{ProposeError, Proposer};
@@ -111,8 +111,12 @@ impl<S: Settle> Batcher<S> {
     pub fn fill<T>(&self, applied: LogIndex, fill: impl FnOnce(&mut Queue<S::Row, S::Event>) -> T) -> T {
         let mut queue = self.0.queue.lock();
         queue.applied(applied);
+        let before = (!queue.is_empty()).then(|| queue.budget());
         let filled = fill(&mut queue);
-        let wake = !queue.is_empty();
+        // One more heartbeat in a batch that waits changes nothing for the dispatcher.
+        let budget = queue.budget();
+        let is_same = before == Some(budget) && !budget.is_zero() && queue.waiting().0 < ENOUGH_ROWS;
+        let wake = !queue.is_empty() && !is_same;
         drop(queue);
         if wake {
             self.0.filled.notify_one();
@@ -200,8 +204,8 @@ impl<S: Settle> Inner<S> {
 mod tests {
     use super::*;
     use crate::ingress::dispatcher::{APART, APART_IN_FLIGHT, ENOUGH_EVENTS};
-    use crate::ingress::queue::Favour;
-    use events::batch::{BatchId, access};
+    use crate::ingress::queue::{Favour, RateCharge};
+    use events::batch::{BatchId, HeartbeatRow, access};
     use events::vocabulary::{Event, Tick};
     use std::time::Duration;
     use tokio::sync::mpsc;
@@ -327,6 +331,56 @@ mod tests {
             began = Instant::now();
             answer.send(Ok(committed())).unwrap();
             bench.decided.recv().await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn routine_heartbeats_wait_within_their_budget_and_anything_else_takes_them_along() {
+        const BUDGET: Duration = Duration::from_millis(500);
+        let mut bench = a_bench();
+        let put_rows = |bench: &Bench, slots: std::ops::Range<u32>, budget| {
+            for slot in slots {
+                let row = HeartbeatRow {
+                    slot,
+                    epoch_low: 1,
+                    sequence: 1,
+                    digest: 0,
+                    seen_low: 0,
+                    unacked: 1,
+                    condition: 0,
+                };
+                bench.batcher.fill(0, |queue| {
+                    queue.row(row, Favour::Favoured, RateCharge { new: || true, again: |(): &()| true }, ());
+                    queue.limit_budget(budget);
+                });
+            }
+        };
+        // The wait in milliseconds, and the heartbeats of the batch.
+        let next = async |bench: &mut Bench| {
+            let began = Instant::now();
+            let (batch, answer) = bench.proposals.recv().await.unwrap();
+            answer.send(Ok(committed())).unwrap();
+            let rows = bench.decided.recv().await.unwrap().rows.len();
+            assert!(access(&batch).is_ok());
+            (began.elapsed().as_millis(), rows)
+        };
+        put_rows(&bench, 0..1, BUDGET);
+        assert_eq!(next(&mut bench).await, (0, 1), "after a quiet time nothing waits");
+        put_rows(&bench, 1..9, BUDGET);
+        assert_eq!(next(&mut bench).await, (500, 8));
+
+        type Add<'a> = &'a dyn Fn(&Bench);
+        let urgent: [(Add, usize); 3] = [
+            (&|bench| bench.put(1), 3),
+            (&|bench| put_rows(bench, 20..21, Duration::ZERO), 4),
+            // A quarter of the queue.
+            (&|bench| put_rows(bench, 30..52, BUDGET), 25),
+        ];
+        for ((add, rows), first) in urgent.into_iter().zip([100, 200, 300]) {
+            put_rows(&bench, first..first + 3, BUDGET);
+            tokio::time::sleep(BUDGET / 5).await;
+            add(&bench);
+            assert_eq!(next(&mut bench).await, (0, rows));
         }
     }
 

@@ -116,7 +116,14 @@ impl SlotBuckets {
         if at >= self.buckets.len() {
             self.buckets.resize(at + 1, Bucket::default());
         }
-        self.buckets[at].take_many(tokens, rate, now)
+        let bucket = &mut self.buckets[at];
+        // Only a slower rate can have left more debt than this one allows. The device has been granted a shorter interval since.
+        if bucket.full_at.saturating_sub(now)
+            > rate.every_millis.max(1).saturating_mul(rate.burst.max(1).into())
+        {
+            *bucket = Bucket::default();
+        }
+        bucket.take_many(tokens, rate, now)
     }
 }
 
@@ -241,5 +248,12 @@ mod tests {
                 bucket.take(Rate { burst, every_millis }, now);
             }
         }
+    }
+
+    #[test]
+    fn a_device_whose_interval_is_shortened_is_not_limited_by_the_old_one() {
+        let (mut buckets, rate) = (SlotBuckets::default(), |every_millis| Rate { burst: 4, every_millis });
+        assert!(buckets.take(0, rate(300_000), 0));
+        assert_eq!((0..10).filter(|_| buckets.take(0, rate(500), 1_000)).count(), 4);
     }
 }

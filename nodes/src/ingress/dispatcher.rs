@@ -5,6 +5,9 @@
 //! batch follows the other and grows with the load; over long distances, no heartbeat waits for the round trip of
 //! another batch, and the lanes take turns at equal distances, so that one of them is always soon free.
 //!
+//! A batch of only routine heartbeats also waits until their latency budget has passed since the last proposal. Terminals send on
+//! their own clock, so without that nearly every heartbeat would be a log entry of its own.
+//!
 //! Invariants: a lane has one proposal in flight at a time, and its batches are numbered one after the other under
 //! its own boot number, so that the fold recognises repetitions; a proposal whose end is unknown is answered with
 //! nothing, never with a failure.
@@ -27,7 +30,7 @@ pub const LANES: usize = 4;
 /// Batches that are in flight or being answered.
 const UNDER_WAY_MAX: usize = 2 * LANES;
 /// From this number of heartbeats on, a batch is proposed beside others.
-const ENOUGH_ROWS: usize = 1024;
+pub(super) const ENOUGH_ROWS: usize = 1024;
 /// The same for events, which are larger and cost more each.
 pub(super) const ENOUGH_EVENTS: usize = 64;
 /// The least time between a small batch and the one before it, while that is in flight.
@@ -37,6 +40,9 @@ pub(super) const APART_IN_FLIGHT: Duration = Duration::from_millis(20);
 const APART_IN_FLIGHT_MAX: Duration = Duration::from_millis(75);
 /// The least time between batches that are not large: under load, a half-full batch costs as much as a full one.
 pub(super) const APART: Duration = Duration::from_millis(5);
+
+/// The longest that a routine heartbeat waits for others: a tenth of the time after which agents repeat it by default.
+const BUDGET_MAX: Duration = Duration::from_millis(500);
 
 /// Proposes one batch after the other.
 pub(super) struct Lane {
@@ -138,7 +144,9 @@ impl<S: Settle> Dispatcher<S> {
             self.take_back(freed);
         }
         while self.under_way.try_join_next().is_some() {}
-        let (rows, events) = self.work.inner.queue.lock().waiting();
+        let queue = self.work.inner.queue.lock();
+        let ((rows, events), budget) = (queue.waiting(), queue.budget());
+        drop(queue);
         if rows + events == 0 || self.idle.is_empty() || self.under_way.len() >= UNDER_WAY_MAX {
             return Due::Never;
         }
@@ -148,7 +156,11 @@ impl<S: Settle> Dispatcher<S> {
             LANES => APART,
             _ => (self.lasted / LANES as u32).clamp(APART_IN_FLIGHT, APART_IN_FLIGHT_MAX),
         };
-        match self.proposed_at.map(|at| at + apart).filter(|due| *due > Instant::now()) {
+        match self
+            .proposed_at
+            .map(|at| at + apart.max(budget.min(BUDGET_MAX)))
+            .filter(|due| *due > Instant::now())
+        {
             Some(due) if !is_enough && !is_last => Due::At(due),
             _ => Due::Now,
         }

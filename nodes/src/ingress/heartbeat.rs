@@ -260,7 +260,7 @@ impl Heartbeats {
         &mut self,
         queue: &mut Queue<VerifiedHeartbeat, EventWaiter>,
         mut heartbeat: VerifiedHeartbeat,
-        Place { routine, evidence, beside, favour, rate }: Place,
+        Place { routine, evidence, beside, favour, rate, budget }: Place,
         now: u64,
         admitted: &mut AdmissionOutput,
     ) {
@@ -277,8 +277,15 @@ impl Heartbeats {
                     again: |again: &VerifiedHeartbeat| self.retries.take(slot, again.received.source(), now),
                 };
                 match queue.row(heartbeat.row(), favour, charge, heartbeat) {
-                    RowPlace::Placed => return self.context.counters.heartbeats_routine.add(1),
-                    RowPlace::Joined => return self.context.counters.retries.add(1),
+                    RowPlace::Placed => {
+                        queue.limit_budget(budget);
+                        return self.context.counters.heartbeats_routine.add(1);
+                    }
+                    RowPlace::Joined => {
+                        // The agent has a shorter reply timeout than the budget.
+                        queue.limit_budget(std::time::Duration::ZERO);
+                        return self.context.counters.retries.add(1);
+                    }
                     RowPlace::Settling(index, heartbeat) => {
                         return admitted.waiting.push((heartbeat.received, WaitCondition::Applied(index)));
                     }

@@ -15,6 +15,7 @@ use events::ids::{LogIndex, Sequence, Slot};
 use events::limits::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_HEARTBEATS_MAX};
 use events::vocabulary::{Event, EventError};
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::time::Duration;
 
 /// Bytes that an event takes besides its contents.
 const EVENT_OVERHEAD_BYTES: usize = 16;
@@ -110,6 +111,8 @@ struct OpenBatch<R, E> {
     events_bytes: usize,
     rows: Vec<R>,
     events: Vec<E>,
+    /// The smallest latency budget of its messages.
+    budget: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -152,6 +155,20 @@ impl<R, E> Queue<R, E> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.filling.batch.is_empty()
+    }
+
+    /// How long the next batch may wait for more messages. It is zero if somebody waits for one of them, or the queue is filling up.
+    #[must_use]
+    pub fn budget(&self) -> Duration {
+        let OpenBatch { rows, events, budget, .. } = &self.filling;
+        if events.is_empty() && rows.len() < self.limits.rows_max / 4 { *budget } else { Duration::ZERO }
+    }
+
+    /// Lowers the budget of the next batch to that of a heartbeat in it.
+    pub fn limit_budget(&mut self, budget: Duration) {
+        if !self.is_empty() {
+            self.filling.budget = self.filling.budget.min(budget);
+        }
     }
 
     /// Adds a routine heartbeat to the next batch, or lets it wait for an equal one that is in progress.
@@ -328,7 +345,14 @@ impl<R, E> OpenBatch<R, E> {
     fn new() -> Self {
         let unnamed = BatchId { node: 0, boot: 0, counter: 0 };
         let batch = Batch::new(unnamed);
-        OpenBatch { batch, tags: Vec::new(), events_bytes: 0, rows: Vec::new(), events: Vec::new() }
+        OpenBatch {
+            batch,
+            tags: Vec::new(),
+            events_bytes: 0,
+            rows: Vec::new(),
+            events: Vec::new(),
+            budget: Duration::MAX,
+        }
     }
 }
 

@@ -40,6 +40,7 @@ fn needed(method: &str, path: &str) -> Option<Right> {
             "post",
             "/v1/leader/transfer"
             | "/v1/snapshot"
+            | "/v1/heartbeat-interval"
             | "/v1/members"
             | "/v1/members/{id}/remove"
             | "/v1/restored",
@@ -239,5 +240,5 @@ async fn every_write_lists_the_key_that_makes_it_happen_once_or_may_be_repeated_
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 64, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 65, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod certify;
+mod heartbeat_interval;
 mod replace;
 mod restore;
 mod status;
@@ -54,6 +55,7 @@ pub(crate) enum ClusterCommand {
     /// harmful rules are reported and do not change the code.
     Status,
     TransferLeader(transfer::TransferArguments),
+    SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
 }
 
 /// Create the files of another node: for a region, or to replace a lost one
@@ -174,6 +176,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         }
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::Enrol(arguments) => super::enrol::run(global, &arguments),
+        ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
         ClusterCommand::Status => status::status(global).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
     }

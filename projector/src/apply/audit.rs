@@ -112,6 +112,7 @@ fn about_and_reason(event: &Event) -> Option<(String, &str)> {
         // Routine reports of programs would push people's changes out of the audit log.
         Event::UsageReported(_) => return None,
         Event::AuthorizerKeysRotated(event) => (none(), &event.reason),
+        Event::HeartbeatIntervalSet(event) => (format!("{} ms", event.heartbeat_millis), &event.reason),
         Event::MemberAdded(event) => (format!("node {}", event.node), &event.reason),
         Event::MemberRemoved(event) => (format!("node {}", event.node), &event.reason),
         Event::LotCreated(event) => (event.lot.to_string(), ""),

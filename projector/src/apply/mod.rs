@@ -231,6 +231,7 @@ impl Step<'_> {
             Event::CodesRefused(event) => self.codes_refused(&event),
             Event::ConnectionSeen(event) => self.connection_seen(&event),
             Event::UsageReported(event) => self.usage_reported(&event),
+            Event::HeartbeatIntervalSet(event) => self.heartbeat_interval_set(&event),
             Event::AuthorizerKeysRotated(event) => self.authorizer_keys_rotated(&event),
             Event::FlagCleared(event) => self.flag_cleared(&event),
             Event::FlagConfirmed(event) => self.flag_confirmed(&event),

@@ -189,6 +189,8 @@ pub enum Decline {
     OtherHardwareKey,
     #[error("another terminal may use this identity, so the key may be that of a copy")]
     MayBeCloned,
+    #[error("a license or an unused code has a lease that is shorter than two such intervals")]
+    LeaseTooShort,
 }
 
 /// A granted session, with everything that the answer needs.

@@ -52,7 +52,7 @@ pub(crate) mod restore;
 pub(crate) mod row;
 pub(crate) mod secret;
 pub(crate) mod session;
-mod silence;
+pub(crate) mod silence;
 mod sorted_set;
 pub(crate) mod source;
 pub(crate) mod steering;
@@ -186,6 +186,8 @@ pub(crate) struct Additions {
     pub accounts: Accounts,
     #[serde(with = "Since::<12>")]
     pub code_history: CodeHistory,
+    #[serde(with = "Since::<12>")]
+    pub interval_change: silence::IntervalChange,
 }
 
 impl State {

@@ -15,6 +15,7 @@
 //!   processes.rs   CPU and memory by process      log_bytes.rs   what a heartbeat leaves on a disk
 //!   open_files.rs  how many connections are possible
 //!   report.rs      one JSON document, or a table for people; goals.rs: what was to be reached; machine.rs: on what
+//!   fleet.rs       (c) in an open loop, with terminals that send once a minute: `muster-bench fleet`
 //!   alone.rs       (c) without the others, for whoever profiles it: `muster-bench alone`
 //!   detection.rs   (c) with all rules beside (c) without any: `muster-bench detection`
 //!   back_test.rs   a month of a million terminals judged by other rules: `muster-bench back-test`
@@ -40,6 +41,7 @@ pub mod detection;
 mod echo;
 mod engines;
 mod failover;
+pub mod fleet;
 mod goals;
 mod heartbeats;
 mod jetstream;
@@ -76,6 +78,8 @@ pub struct Plan {
     pub muster: PathBuf,
     pub nats_server: PathBuf,
     pub terminals: u32,
+    /// The interval that the cluster grants. Closed loops need the shortest one, since nodes enforce it.
+    pub heartbeat_millis: u32,
     /// NATS connections over which the terminals speak, the same number for every system.
     pub connections: usize,
     /// Each terminal has its own connection with TLS, and logs in at the gate.
@@ -125,6 +129,7 @@ impl Plan {
             muster,
             nats_server,
             terminals: 4_000,
+            heartbeat_millis: 100,
             connections: load::WORKERS,
             gate: false,
             connected: 10_000,

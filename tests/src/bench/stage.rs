@@ -22,8 +22,6 @@ use testbed::cluster::{LocalCluster, LocalPlan, sources};
 use testbed::factory::burn;
 use testbed::wait;
 
-/// The shortest interval that a cluster may grant. Nodes enforce it, and there are enough terminals to respect it.
-const HEARTBEAT_MILLIS: u32 = 100;
 /// Logins are not measured here, so the server need not pace them.
 const LOGINS_PER_SECOND: u32 = 100_000;
 const TICKET_WITHIN: Duration = Duration::from_secs(30);
@@ -51,7 +49,7 @@ impl Stage {
             gate: plan.gate,
             tls_logins_per_second: plan.gate.then_some(LOGINS_PER_SECOND),
             rules: plan.rules,
-            heartbeat_millis: HEARTBEAT_MILLIS,
+            heartbeat_millis: plan.heartbeat_millis,
             ..LocalPlan::new(&plan.muster, &plan.nats_server, dir, 3)
         });
         let LocalCluster { nodes: cluster, nats, public, .. } = local.await?;

@@ -14,7 +14,9 @@ use tests::bench::authorizer::{self, AuthorizerPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
-use tests::bench::{Part, Plan, alone, back_test, check_connections, detection, judge, replay, respond, run};
+use tests::bench::{
+    Part, Plan, alone, back_test, check_connections, detection, fleet, judge, replay, respond, run,
+};
 
 /// Compare muster with a NATS echo and JetStream R3, on this machine, in one interleaved run.
 ///
@@ -76,6 +78,12 @@ struct Common {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Measure log bytes and CPU time for a heartbeat, with terminals that each send once a minute; takes about five minutes
+    Fleet {
+        /// The sizes of the fleets
+        #[arg(long, value_name = "N", value_delimiter = ',', default_value = "1000,10000,100000", value_parser = clap::value_parser!(u32).range(120..))]
+        sizes: Vec<u32>,
+    },
     /// Reading history again: plain read, read + checksum + decrypt, full fold, beside a JetStream consumer that folds the
     /// same heartbeats; at 10,000, 100,000 and 1,000,000 devices
     Replay(Replay),
@@ -203,6 +211,10 @@ async fn main() -> Result<()> {
     let (smoke, (muster, nats_server)) = (arguments.common.smoke, programs(&arguments.common)?);
     match &arguments.command {
         None => show(json, &run(&plan_of(&arguments)?, &say).await?, |report| report.table()),
+        Some(Command::Fleet { sizes }) => {
+            let report = fleet::run(&plan_of(&arguments)?, if smoke { &[240] } else { sizes }, &say).await?;
+            show(json, &report, |report| report.text())
+        }
         Some(Command::Replay(flags)) => {
             let report = replay::run(&replay_plan_of(&arguments.common, flags)?, &say).await?;
             show(json, &report, |report| report.table())?;

@@ -10,9 +10,12 @@ use events::ids::Epoch;
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::DirectiveId;
 use projector::{DeviceView, Judgement, Projector};
+use std::time::Duration;
 
 /// A device may send heartbeats twice as often as it was told, and catch up this many at once.
 const BEATS_BURST: u32 = 32;
+/// A routine heartbeat may wait for this fraction of its interval.
+const BUDGETS_PER_INTERVAL: u64 = 120;
 
 /// What becomes of an authentic heartbeat.
 pub(super) enum Decision {
@@ -46,6 +49,8 @@ pub(super) struct Place {
     pub beside: bool,
     pub favour: Favour,
     pub rate: Rate,
+    /// How long it may wait for others, if it is routine.
+    pub budget: Duration,
 }
 
 /// Decides what becomes of a heartbeat whose tag verified.
@@ -69,9 +74,12 @@ pub(super) fn decide(
     };
     let propose = |routine, evidence| {
         let favour = if device.is_licensed() { Favour::Favoured } else { Favour::Common };
-        let every_millis = u64::from(interval(fold, &device, epoch)) / 2;
-        let rate = Rate { burst: BEATS_BURST, every_millis };
-        Decision::Propose(Place { routine, evidence, beside: device.is_beside(epoch), favour, rate })
+        let interval = u64::from(interval(fold, &device, epoch));
+        let rate = Rate { burst: BEATS_BURST, every_millis: interval / 2 };
+        // A person may wait for a command or a challenge to arrive.
+        let is_awaited = device.directive().is_some() || !device.asks(epoch).is_empty();
+        let budget = Duration::from_millis(if is_awaited { 0 } else { interval / BUDGETS_PER_INTERVAL });
+        Decision::Propose(Place { routine, evidence, beside: device.is_beside(epoch), favour, rate, budget })
     };
     match judgement {
         Judgement::Routine => propose(says_nothing_new(&device, heartbeat), false),

@@ -1,0 +1,27 @@
+//! Changes the heartbeat interval of the running cluster.
+
+use super::ApiState;
+use super::extract::Write;
+use super::refusal::{Answer, Refused};
+use super::shapes::{Done, SetHeartbeatInterval};
+use super::write::{author_and_reason, commit};
+use crate::config::HEARTBEAT_MS;
+use events::vocabulary::HeartbeatIntervalSet;
+
+/// Sets the heartbeat interval. Each terminal learns it from its next verdict.
+#[utoipa::path(post, path = "/v1/heartbeat-interval", tag = "cluster", operation_id = "set_heartbeat_interval",
+    request_body = SetHeartbeatInterval, responses((status = 200, body = Done)))]
+pub(super) async fn set(
+    state: ApiState,
+    Write { body, caller, key, .. }: Write<SetHeartbeatInterval>,
+) -> Answer<Done> {
+    let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
+    if !HEARTBEAT_MS.contains(&body.heartbeat_ms) {
+        let (shortest, longest) = HEARTBEAT_MS.into_inner();
+        return Err(Refused::malformed(format!(
+            "`heartbeat_ms`: expected {shortest} to {longest} milliseconds"
+        )));
+    }
+    super::levels::require(&state, 12, "changing the heartbeat interval")?;
+    commit(&state, key, HeartbeatIntervalSet { heartbeat_millis: body.heartbeat_ms, by, reason }.into()).await
+}
