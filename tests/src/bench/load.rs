@@ -230,7 +230,7 @@ async fn paced(
     while table.due.len() < requests.len() && began.elapsed() < within {
         tokio::select! {
             _ = tick.tick() => {
-                let due = (began.elapsed().as_secs_f64() * rate) as usize;
+                let due = (began.elapsed().as_secs_f64() * rate).ceil() as usize;
                 while table.due.len() < due.min(requests.len()) {
                     // A delay of the load generator counts, too.
                     let due_at = began + Duration::from_secs_f64(table.due.len() as f64 / rate);
