@@ -3,7 +3,7 @@
 mod generators;
 
 use super::routes;
-use super::shapes::{DeviceOrder, LicenseOrder, Refusal};
+use super::shapes::{DeviceOrder, HardwareKeyFilter, LicenseOrder, Refusal};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement
 
 #[derive(OpenApi)]
 #[openapi(
-    components(schemas(Refusal, DeviceOrder, LicenseOrder)),
+    components(schemas(Refusal, DeviceOrder, HardwareKeyFilter, LicenseOrder)),
     info(
         title = "muster",
         description = "Operators' API of a muster node. Any node answers reads from what it applied and passes writes to the leader. \

@@ -187,3 +187,15 @@ async fn every_path_of_the_document_is_served_with_its_method_and_no_other() {
         }
     }
 }
+
+/// Types that only a query uses are not collected automatically.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_schema_that_the_document_refers_to_is_in_it() {
+    let document = document(&served().await).await;
+    let text = document.to_string();
+    let named = text.split("\"#/components/schemas/").skip(1).filter_map(|rest| rest.split('"').next());
+    let named: BTreeSet<_> = named.collect();
+    let missing =
+        Vec::from_iter(named.iter().filter(|name| document["components"]["schemas"].get(name).is_none()));
+    assert!(named.len() > 100 && missing.is_empty(), "{missing:?}");
+}
