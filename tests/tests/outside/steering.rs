@@ -149,7 +149,8 @@ async fn challenge(browser: &mut Browser, device: &str) {
     browser.type_into("#challenge input[name=reason]", "a strange complaint");
     browser.click("#challenge button");
     assert!(browser.text().contains("is asked for proof"), "{}", browser.text());
-    until_it_says(browser, device, " proved otp, signature").await;
+    until_it_says(browser, device, "a terminal proved its identity").await;
+    assert_eq!(browser.ask("document.querySelector('[title$=\" proved otp, signature\"]') !== null"), true);
 }
 
 /// Tests another set of scenarios on the log, and adopts it.
