@@ -12,6 +12,8 @@ use serde::Serialize;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(60);
+/// Terminals of each worker that share a ticket.
+const ACTIVATED_AT_ONCE: usize = 250;
 /// Terminals, and the goals for them: log bytes and microseconds of all nodes' CPU for a heartbeat.
 const GOALS: [(u32, Option<f64>, Option<f64>); 4] = [
     (1_000, Some(100.0), None),
@@ -44,7 +46,12 @@ pub async fn run(plan: &Plan, sizes: &[u32], say: &dyn Fn(&str)) -> Result<Fleet
         let (plan, dir) =
             (Plan { terminals, heartbeat_millis, requests_max, ..plan.clone() }, super::own_folder()?);
         let mut stage = Stage::set_up(&plan, dir.path()).await?;
-        require_answers("activations", &activations::activate(&mut stage).await?)?;
+        for first in (0..stage.terminals[0].len()).step_by(ACTIVATED_AT_ONCE) {
+            require_answers(
+                "activations",
+                &activations::activate_some(&mut stage, first, ACTIVATED_AT_ONCE).await?,
+            )?;
+        }
         // The first heartbeat of a session is not routine.
         let first = heartbeats::measure(&mut stage, &plan, Pace::Window(256, 10 * INTERVAL)).await?;
         require_answers("first heartbeats", &first)?;

@@ -78,7 +78,7 @@ struct Common {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Measure log bytes and CPU time for a heartbeat, with terminals that each send once a minute; takes about five minutes
+    /// Measure log bytes and CPU time for a heartbeat, with terminals that each send once a minute
     Fleet {
         /// The sizes of the fleets
         #[arg(long, value_name = "N", value_delimiter = ',', default_value = "1000,10000,100000", value_parser = clap::value_parser!(u32).range(120..))]
