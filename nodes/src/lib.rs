@@ -25,7 +25,7 @@
 //! | [`applied_tree`] | the Merkle tree of the applied entries |
 //! | [`shared_projector`] | the fold, shared by who reads it |
 //! | [`peers`] | the wire between members: gRPC over mutual TLS, refused by identity first |
-//! | [`raft_types`], [`raft`] | openraft: types, log, state machine, network |
+//! | [`raft_types`], [`raft_format`], [`raft`] | openraft: types, their serialized form, log, state machine, network |
 //! | [`history`] | this node's log, read again for what its state does not contain |
 //! | [`proposer`] | the one way into the log: stamp and propose, or forward to who leads |
 //! | [`leader`] | what only a leader does: tick, order what the fold wants, watch clocks and digests |
@@ -60,6 +60,7 @@ pub mod node;
 pub mod peers;
 pub mod proposer;
 pub mod raft;
+pub mod raft_format;
 pub mod raft_types;
 mod rare_log;
 pub mod reloadable;

@@ -2,6 +2,7 @@
 
 use super::ProposeError;
 use crate::clock_guard::ClockVerdict;
+use crate::raft_format;
 use crate::raft_types::{SnapshotMeta, TypeConfig, Vote};
 use crate::shared_projector::LevelDigest;
 use crate::storage::view::LogEntry;
@@ -34,10 +35,10 @@ const _: () = {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum PeerRequest {
-    Append(AppendEntriesRequest<TypeConfig>),
-    Vote(VoteRequest<TypeConfig>),
-    PreVote(VoteRequest<TypeConfig>),
-    TransferLeader(TransferLeaderRequest<TypeConfig>),
+    Append(#[serde(with = "raft_format")] AppendEntriesRequest<TypeConfig>),
+    Vote(#[serde(with = "raft_format")] VoteRequest<TypeConfig>),
+    PreVote(#[serde(with = "raft_format")] VoteRequest<TypeConfig>),
+    TransferLeader(#[serde(with = "raft_format")] TransferLeaderRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
     /// A batch that a follower's ingress made, for the leader to stamp and propose.
     Forward(ForwardedBatch),
@@ -67,9 +68,9 @@ pub enum PeerRequest {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum PeerReply {
-    Append(AppendEntriesResponse<TypeConfig>),
-    Vote(VoteResponse<TypeConfig>),
-    TransferLeader(TransferLeaderResponse<TypeConfig>),
+    Append(#[serde(with = "raft_format")] AppendEntriesResponse<TypeConfig>),
+    Vote(#[serde(with = "raft_format")] VoteResponse<TypeConfig>),
+    TransferLeader(#[serde(with = "raft_format")] TransferLeaderResponse<TypeConfig>),
     Snapshot(SnapshotReceipt),
     /// The outcomes in postcard, or why there are none.
     Forward(Result<Bytes, ProposeError>),
@@ -190,7 +191,9 @@ pub struct SnapshotChunk {
     /// Identifies the bytes that are sent. The same snapshot of the same sender has the same number after an
     /// interruption.
     pub transfer: u64,
+    #[serde(with = "raft_format")]
     pub vote: Vote,
+    #[serde(with = "raft_format")]
     pub meta: SnapshotMeta,
     pub offset: u64,
     pub total: u64,
@@ -204,7 +207,7 @@ pub enum SnapshotReceipt {
     Kept {
         offset: u64,
     },
-    Installed(SnapshotResponse<TypeConfig>),
+    Installed(#[serde(with = "raft_format")] SnapshotResponse<TypeConfig>),
 }
 
 /// A member's report about itself.

@@ -3,6 +3,7 @@
 //! It only converts entries and votes to records and back. openraft's callbacks are called when storage reports that
 //! data is durable, which is after `fdatasync`.
 
+use crate::raft_format;
 use crate::raft_types::{Entry, EntryPayload, LogId, Membership, Payload, TypeConfig, Vote, log_id};
 use crate::storage::error::{PoisonError, StorageError};
 use crate::storage::gaps::GapTracker;
@@ -256,10 +257,10 @@ pub(super) fn entry_from_log(entry: LogEntry) -> io::Result<Entry> {
 
 /// The body of an entry that carries this membership.
 pub fn encode_membership(membership: &Membership) -> io::Result<Bytes> {
-    postcard::to_stdvec(membership).map(Bytes::from).map_err(io::Error::other)
+    raft_format::to_bytes(membership).map(Bytes::from).map_err(io::Error::other)
 }
 
 /// The membership in an entry's body, as the log keeps it.
 pub fn decode_membership(bytes: &[u8]) -> io::Result<Membership> {
-    postcard::from_bytes(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    raft_format::from_bytes(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

@@ -2,6 +2,7 @@
 
 use super::snapshot_bytes::SnapshotBytes;
 use crate::applied_tree::split_frontier;
+use crate::raft_format;
 use crate::raft_types::SnapshotMeta;
 use crate::storage::snapshot_cores::on_all_cores;
 use crate::storage::snapshot_file::SnapshotFiles;
@@ -61,7 +62,7 @@ impl SnapshotStore {
     /// Stores a snapshot durably in place of the former one, which remains if this fails.
     pub fn keep(&self, snapshot: &Snapshot) -> Result<(), io::Error> {
         let index = snapshot.meta.last_log_id.map_or(0, |log_id| log_id.index);
-        let meta = postcard::to_stdvec(&snapshot.meta).map_err(io::Error::other)?;
+        let meta = raft_format::to_bytes(&snapshot.meta).map_err(io::Error::other)?;
         // Copied in pieces, since a received snapshot is in a file and may be too large for memory.
         let piece = |offset, length| snapshot.data.piece(offset, length);
         Ok(self.0.save_from(index, &meta, snapshot.data.total(), &piece)?)
@@ -89,6 +90,6 @@ impl SnapshotStore {
 }
 
 fn read_meta(index: LogIndex, bytes: &[u8]) -> Result<SnapshotMeta, io::Error> {
-    postcard::from_bytes(bytes)
+    raft_format::from_bytes(bytes)
         .map_err(|e| io::Error::other(format!("snapshot at {index}: its meta is malformed: {e}")))
 }

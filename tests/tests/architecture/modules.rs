@@ -30,6 +30,7 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
             "applied_tree",
             "shared_projector",
             "raft_types",
+            "raft_format",
             "peers",
             "raft",
             "history",
