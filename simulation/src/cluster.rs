@@ -245,6 +245,7 @@ pub(crate) const LIMITS: Limits = Limits {
     heartbeat_ms: 60_000,
     queue_messages: 16_384,
     parked_per_source: 256,
+    sessions_kept: 131_072,
     activations_parallel: 2,
     disk_reserve_bytes: 0,
     checkpoint_ms: 0,

@@ -11,13 +11,33 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// A count is reused for this time per terminal, since counting a million takes a tenth of a second of one core.
-const COUNTS_FOR_EACH: Duration = Duration::from_micros(10);
+/// Counting visits every device, and health checks ask every second. So a larger fleet reuses a count for longer.
+const TERMINALS: Reuse = Reuse { per_device: Duration::from_micros(100), longest: Duration::from_secs(10) };
+/// Counting keys costs four times as much, and its result changes only with a key rotation.
+const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_secs(60) };
 const DAY_MILLIS: u64 = 86_400_000;
 
-/// What was counted last, and until when it is used.
+/// How long the result of a count is used.
+struct Reuse {
+    per_device: Duration,
+    longest: Duration,
+}
+
+impl Reuse {
+    fn until(&self, devices: u32) -> Instant {
+        Instant::now() + (self.per_device * devices).min(self.longest)
+    }
+}
+
 #[derive(Default)]
-pub(super) struct Census(Mutex<Option<(Instant, FleetCounts)>>);
+pub(super) struct Census(Mutex<LastCount>);
+
+#[derive(Default)]
+struct LastCount {
+    counts: FleetCounts,
+    terminals_until: Option<Instant>,
+    keys_until: Option<Instant>,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct FleetCounts {
@@ -38,26 +58,38 @@ impl Census {
     /// The last count, or a new one if that is old. It is made on a copy of the state, so that apply does not wait
     /// for it.
     pub async fn now(&self, state: &ApiState) -> FleetCounts {
-        let mut kept = self.0.lock().await;
-        if let Some((_, counted)) = kept.as_ref().filter(|(until, _)| Instant::now() < *until) {
-            return counted.clone();
+        let mut last = self.0.lock().await;
+        let now = Some(Instant::now());
+        if now < last.terminals_until {
+            return last.counts.clone();
         }
         let (frozen, charts, devices) =
             state.read(|fold| (fold.freeze(), fold.charts(), fold.counts().burned));
+        // A missing key is counted each time, so that the health issue ends as soon as its cause does.
+        let counts_keys = now >= last.keys_until || !last.counts.lacking.is_empty();
         let keyring = state.deps.keyring.clone();
-        let counted =
-            tokio::task::spawn_blocking(move || count(&frozen, &charts, &keyring)).await.unwrap_or_default();
-        *kept = Some((Instant::now() + COUNTS_FOR_EACH * devices, counted.clone()));
-        counted
+        let counting = tokio::task::spawn_blocking(move || {
+            let lacking = if counts_keys { missing_keys(&frozen, &keyring) } else { Vec::new() };
+            FleetCounts { lacking, ..count_terminals(&frozen, &charts) }
+        });
+        last.counts = counting.await.unwrap_or_default();
+        last.terminals_until = Some(TERMINALS.until(devices));
+        if counts_keys {
+            last.keys_until = Some(KEYS.until(devices));
+        }
+        last.counts.clone()
     }
 }
 
-fn count(frozen: &FrozenState, charts: &Charts, keyring: &Keyring) -> FleetCounts {
-    let uses = key_uses(&frozen.wrapped_under());
+fn missing_keys(frozen: &FrozenState, keyring: &Keyring) -> Vec<KeyUse> {
     let has = |one: &KeyUse| {
         let list = KeyList::ALL.into_iter().find(|list| list.as_str() == one.purpose);
         list.is_some_and(|list| keyring.key_numbers(list).0.contains(&one.key))
     };
+    key_uses(&frozen.wrapped_under()).into_iter().filter(|one| one.is_needed() && !has(one)).collect()
+}
+
+fn count_terminals(frozen: &FrozenState, charts: &Charts) -> FleetCounts {
     let terminals = frozen.terminals_by_region();
     let silent = terminals.values().map(|region| region.silent).sum();
     let this_hour = charts.hours.last().map(|hour| hour.began).unwrap_or_default();
@@ -70,7 +102,7 @@ fn count(frozen: &FrozenState, charts: &Charts, keyring: &Keyring) -> FleetCount
         silent_a_day_ago,
         banned: frozen.silent_by_ban(),
         restore: frozen.restore_progress(),
-        lacking: uses.into_iter().filter(|one| one.is_needed() && !has(one)).collect(),
+        lacking: Vec::new(),
     }
 }
 

@@ -110,6 +110,9 @@ pub trait Bus: Send + Sync + 'static {
 
     fn health(&self) -> watch::Receiver<BusHealth>;
 
+    /// Allows the bus to deliver messages up to `delay` late while they keep coming, so that one wake-up brings several.
+    fn allow_delay(&self, _delay: std::time::Duration) {}
+
     /// Which server carries the messages; none of a bus that has no servers.
     fn server(&self) -> Option<watch::Receiver<Option<UsedServer>>> {
         None

@@ -130,6 +130,10 @@ impl Drop for NatsBus {
 }
 
 impl Bus for NatsBus {
+    fn allow_delay(&self, delay: Duration) {
+        self.relay.gather_for(delay);
+    }
+
     fn subscribe<'a>(
         &'a self,
         pattern: &'a str,

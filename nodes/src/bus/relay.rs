@@ -41,7 +41,7 @@ const LAST_WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// While a node uses another region's server, it probes this often whether one of its own region answers again.
 const LOOK_FOR_HOME_EVERY: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 64 * 1024;
-/// After a read, the relay waits this long for more, so that under load one wake-up brings many messages. The first
+/// After a read, the relay waits at least this long for more, so that under load one wake-up brings many messages. The first
 /// message after a silence does not wait.
 const GATHERS_FOR: Duration = Duration::from_millis(1);
 /// The most servers that are remembered because another server named them.
@@ -67,6 +67,8 @@ struct Servers {
     places: ServerChoice,
     trust: Trust,
     writers: Writers,
+    /// The time between two reads, from [`GATHERS_FOR`] on.
+    gathers_for: Mutex<Duration>,
 }
 
 /// A connection to a server, encrypted or not.
@@ -90,7 +92,8 @@ impl Relay {
         let address = listener.local_addr()?;
         let (configured, discovered) = (Mutex::new(servers), Mutex::default());
         let places = ServerChoice::new(far);
-        let servers = Arc::new(Servers { configured, discovered, places, trust, writers });
+        let gathers_for = Mutex::new(GATHERS_FOR);
+        let servers = Arc::new(Servers { configured, discovered, places, trust, writers, gathers_for });
         let accepting = tokio::spawn(accept(listener, servers.clone())).abort_handle();
         Ok(Relay { address, accepting, servers })
     }
@@ -99,6 +102,11 @@ impl Relay {
     #[must_use]
     pub fn used(&self) -> watch::Receiver<Option<UsedServer>> {
         self.servers.places.used()
+    }
+
+    /// Sets the time between two reads from the server.
+    pub fn gather_for(&self, delay: Duration) {
+        *self.servers.gathers_for.lock() = delay.max(GATHERS_FOR);
     }
 
     /// Connects anew to each server of this region.
@@ -312,7 +320,8 @@ async fn deliver(
         clean.clear();
         read.reserve(READ_BYTES);
         if last_bytes < READ_BYTES / 2 {
-            sleep_until(last_read + GATHERS_FOR).await;
+            let gathers_for = *servers.gathers_for.lock();
+            sleep_until(last_read + gathers_for).await;
         }
         last_bytes = from.read_buf(&mut read).await?;
         last_read = Instant::now();

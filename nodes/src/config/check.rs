@@ -217,6 +217,7 @@ impl Checker<'_> {
         // More would never be used, since one batch takes no more.
         self.within("limits.queue_messages", limits.queue_messages as u64, 1, BATCH_HEARTBEATS_MAX as u64)?;
         self.within("limits.parked_per_source", limits.parked_per_source as u64, 0, 1 << 16)?;
+        self.within("limits.sessions_kept", limits.sessions_kept as u64, 1_024, 1 << 24)?;
         self.within("limits.activations_parallel", limits.activations_parallel as u64, 1, 256)?;
         self.within("limits.disk_reserve_bytes", limits.disk_reserve_bytes, 0, 1 << 50)?;
         self.within("limits.checkpoint_ms", limits.checkpoint_ms, 0, 86_400_000)?;

@@ -248,6 +248,8 @@ pub struct Limits {
     pub queue_messages: usize,
     /// Messages of one source that wait for this node to catch up (protocol.md rule 9).
     pub parked_per_source: usize,
+    /// Sessions whose keys are cached; up to twice as many are in memory.
+    pub sessions_kept: usize,
     /// P-384 operations at one time (protocol.md rule 15).
     pub activations_parallel: usize,
     /// With less free disk space than this, in bytes, the node accepts no messages.
@@ -270,6 +272,7 @@ impl Default for Limits {
             heartbeat_ms: 60_000,
             queue_messages: 16_384,
             parked_per_source: 256,
+            sessions_kept: 131_072,
             activations_parallel: 2,
             disk_reserve_bytes: 268_435_456,
             checkpoint_ms: 300_000,

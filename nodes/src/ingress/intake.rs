@@ -28,11 +28,17 @@ const REJOIN_AFTER: Duration = Duration::from_secs(1);
 /// What was delivered before this node left the group is taken within this.
 const DRAIN_WITHIN: Duration = Duration::from_secs(2);
 
+/// While only heartbeats arrive, the bus may delay messages by this fraction of the heartbeat interval,
+const DELAYS_PER_INTERVAL: u32 = 12_000;
+/// and by at most this much, because the next message may be one that a person waits for.
+const DELAY_MAX: Duration = Duration::from_millis(5);
+
 /// How many messages of one source are traced; others are admitted without a trace.
 const TRACES: Rate = Rate { burst: 256, every_millis: 100 };
 
 pub(super) struct Intake {
     context: Arc<IngressContext>,
+    bus: Arc<dyn Bus>,
     membership: Membership,
     /// Publishes whether this node is in the group.
     joined: watch::Sender<bool>,
@@ -76,7 +82,8 @@ impl Intake {
         joined: watch::Sender<bool>,
     ) -> Self {
         Intake {
-            membership: Membership::new(bus),
+            membership: Membership::new(Arc::clone(&bus)),
+            bus,
             joined,
             signals,
             parked: ParkingLot::new(limits.parked_per_source),
@@ -174,6 +181,8 @@ impl Intake {
                 Err(refused) => admitted.answers.extend(self.context.refuse(refused)),
             }
         }
+        let interval = self.context.projector.read(|fold| fold.heartbeat_millis());
+        self.bus.allow_delay(allowed_delay(received.iter().map(|message| message.kind), interval));
         self.admit_received(received, false, &mut admitted);
         self.finish(admitted).await;
     }
@@ -246,6 +255,14 @@ impl Intake {
     }
 }
 
+/// The delay that the bus may add after a burst of messages of these kinds.
+fn allowed_delay(mut kinds: impl Iterator<Item = UpKind>, interval_millis: u32) -> Duration {
+    match kinds.all(|kind| kind == UpKind::Heartbeat) {
+        true => (Duration::from_millis(interval_millis.into()) / DELAYS_PER_INTERVAL).min(DELAY_MAX),
+        false => Duration::ZERO,
+    }
+}
+
 fn due_in_millis(parked: &ParkingLot, context: &IngressContext) -> Option<u64> {
     let now = context.now_millis();
     parked.due_in_millis(now).into_iter().chain(context.looks_in_millis(now)).min()
@@ -256,5 +273,19 @@ fn without_place(until: WaitCondition) -> RejectionReason {
     match until {
         WaitCondition::Applied(_) => RejectionReason::Unavailable,
         WaitCondition::CaughtUp => RejectionReason::NotAuthentic,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_heartbeats_with_a_long_interval_allow_a_delay() {
+        let delay = |kinds: &[UpKind], interval| allowed_delay(kinds.iter().copied(), interval).as_millis();
+        assert_eq!(delay(&[UpKind::Heartbeat], 60_000), 5);
+        assert_eq!(delay(&[UpKind::Heartbeat], 86_400_000), 5);
+        assert_eq!(delay(&[UpKind::Heartbeat], 1_000), 0);
+        assert_eq!(delay(&[UpKind::Heartbeat, UpKind::Hello], 60_000), 0);
     }
 }

@@ -142,7 +142,7 @@ pub struct IngressLimits {
     pub activations_parallel: usize,
     /// Activations that may wait for them; further ones are refused as `UNAVAILABLE`.
     pub activations_waiting: usize,
-    /// Sessions whose keys are kept ready, about 2 KiB each; up to twice as many are in memory.
+    /// Sessions whose keys are kept ready, about 1.4 kB each; up to twice as many are in memory.
     pub sessions_kept: usize,
     /// How many messages of one source may fail authentication before its messages are not decrypted any more.
     pub failures: Rate,
@@ -161,6 +161,7 @@ impl From<&Limits> for IngressLimits {
         let Limits {
             queue_messages,
             parked_per_source,
+            sessions_kept,
             activations_parallel,
             danger_explain_refusals,
             logins_per_second,
@@ -175,7 +176,7 @@ impl From<&Limits> for IngressLimits {
             parked_per_source,
             activations_parallel,
             activations_waiting: 256 * activations_parallel,
-            sessions_kept: 131_072,
+            sessions_kept,
             failures: FAILURES,
             window: Duration::from_millis(REJECTION_WINDOW_MILLIS),
             explains_refusals: danger_explain_refusals,

@@ -260,6 +260,7 @@ fn the_defaults_of_the_reference_are_those_of_the_code() {
         ("limits.heartbeat_ms", limits.heartbeat_ms.to_string()),
         ("limits.queue_messages", limits.queue_messages.to_string()),
         ("limits.parked_per_source", limits.parked_per_source.to_string()),
+        ("limits.sessions_kept", limits.sessions_kept.to_string()),
         ("limits.disk_reserve_bytes", limits.disk_reserve_bytes.to_string()),
         ("limits.activations_parallel", limits.activations_parallel.to_string()),
         ("limits.checkpoint_ms", limits.checkpoint_ms.to_string()),

@@ -389,6 +389,7 @@ pub fn config(dir: &Path, node: NodeId, count: NodeId, raft: RaftTimers) -> Node
             heartbeat_ms: 1_000,
             queue_messages: 64,
             parked_per_source: 4,
+            sessions_kept: 131_072,
             activations_parallel: 1,
             disk_reserve_bytes: 1_000_000,
             checkpoint_ms: 0,
