@@ -76,6 +76,9 @@ impl DevCluster {
         for config in &files.node_configs {
             let mut text = read_text(config)?
                 .replace("adopt_shipped = true", &format!("adopt_shipped = {}", plan.rules));
+            if let Some(sessions) = plan.sessions_kept {
+                text = text.replace("[limits]\n", &format!("[limits]\nsessions_kept = {sessions}\n"));
+            }
             if let Some(endpoint) = plan.otlp {
                 text += &format!("\n[telemetry]\notlp_endpoint = {}\n", toml::Value::from(endpoint));
             }

@@ -15,6 +15,7 @@ pub mod sales;
 pub mod sources;
 pub mod tap;
 
+use crate::generated::ActiveFleet;
 use crate::ports;
 use anyhow::{Context as _, Result};
 use control::files::read_text;
@@ -62,6 +63,10 @@ pub struct LocalPlan<'a> {
     pub otlp: Option<&'a str>,
     /// With a clock, all nodes run in this process and use it. Otherwise each is a process, which can be killed.
     pub clock: Option<Arc<dyn Clock>>,
+    /// The nodes start with the log of this fleet, whose heartbeat interval replaces `heartbeat_millis`.
+    pub fleet: Option<&'a ActiveFleet>,
+    /// The nodes' `limits.sessions_kept`, if it is not the default.
+    pub sessions_kept: Option<u32>,
 }
 
 impl<'a> LocalPlan<'a> {
@@ -80,6 +85,8 @@ impl<'a> LocalPlan<'a> {
             heartbeat_millis: 1_000,
             otlp: None,
             clock: None,
+            fleet: None,
+            sessions_kept: None,
         }
     }
 }
@@ -105,6 +112,10 @@ impl LocalCluster {
         let authority = tls.as_ref().map(|tls| read_text(&tls.authority)).transpose()?;
         let mut nodes = DevCluster::lay_out(&plan, format!("nats://{address}"), &own, authority)?;
         let keyring = read_keyring(&nodes.files.keyring)?;
+        if let Some(fleet) = plan.fleet {
+            let configs = nodes.files.node_configs.iter().map(|config| NodeConfig::load(config));
+            fleet.install(&keyring, &configs.collect::<Result<Vec<_>, _>>()?)?;
+        }
         let (users, gate) =
             ([&[own, tap.clone()], plan.users].concat(), plan.gate.then(|| GatePublic::of(&keyring)));
         let nats = nats::start_with_tls(plan.nats_server, &dir, address, &users, tls, gate.as_ref()).await?;

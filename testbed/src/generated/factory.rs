@@ -25,13 +25,12 @@ const SOURCE_UNITS: u32 = 1000;
 const COMPONENTS: [ComponentKind; 4] =
     [ComponentKind::SocSerial, ComponentKind::EmmcCid, ComponentKind::MacAddress, ComponentKind::BoardSerial];
 
-/// Cluster, lots, stations and codes.
-pub(super) fn found(
+/// Lots, their stations, and a code for each unit.
+pub(super) fn create_lots_and_codes(
     writer: &mut LogWriter,
     plan: &LogPlan,
     go_on: &mut dyn FnMut() -> Result<()>,
 ) -> Result<()> {
-    writer.commit_events([cluster(plan).into()])?;
     for number in 0..plan.devices.div_ceil(LOT_UNITS) {
         writer.pass(1000);
         writer.commit_events(lot_and_station(plan, number))?;

@@ -2,11 +2,12 @@
 //! source and outages.
 
 use super::LogPlan;
+use super::active_fleet::UsableSessions;
 use super::factory::{code, device, source, wrapped};
 use super::writer::LogWriter;
 use anyhow::Result;
 use events::batch::{Batch, HeartbeatRow};
-use events::ids::BootId;
+use events::ids::{BootId, SourceId};
 use events::limits::{BATCH_HEARTBEATS_MAX, SPOOLED_BODIES_MAX};
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
@@ -65,6 +66,7 @@ enum Incident {
 pub(super) struct Fleet<'a> {
     plan: &'a LogPlan,
     chance: Chance,
+    sessions: Option<&'a UsableSessions<'a>>,
     terminals: Vec<Terminal>,
     /// Rows that arrive late: when their batch is due, counted in batches, and the row.
     late: Vec<(u64, HeartbeatRow)>,
@@ -82,12 +84,25 @@ impl<'a> Fleet<'a> {
         Fleet {
             plan,
             chance,
+            sessions: None,
             terminals: vec![terminal; plan.devices as usize],
             late: Vec::new(),
             outspoken: Vec::new(),
             refusals_due: 0,
             batches: 0,
             written: 0,
+        }
+    }
+
+    /// Terminals activate with these sessions.
+    pub(super) fn with(self, sessions: &'a UsableSessions<'a>) -> Self {
+        Fleet { sessions: Some(sessions), ..self }
+    }
+
+    fn source(&self, unit: u32, away: bool) -> Result<SourceId> {
+        match self.sessions {
+            Some(UsableSessions { sources, .. }) => Ok(sources[unit as usize % sources.len()].clone()),
+            None => source(self.plan, unit, away),
         }
     }
 
@@ -309,7 +324,7 @@ impl<'a> Fleet<'a> {
             seen,
             acked: row.sequence - 1,
             digest: row.digest,
-            source: source(plan, unit, terminal.away)?,
+            source: self.source(unit, terminal.away)?,
             body: HeartbeatBody {
                 number: terminal.number,
                 uptime_seconds: terminal.sequence.saturating_mul(plan.interval_seconds),
@@ -338,6 +353,7 @@ impl<'a> Fleet<'a> {
     }
 
     fn activation(&mut self, writer: &LogWriter, unit: u32) -> Result<Event> {
+        let source = self.source(unit, false)?;
         let chance = &mut self.chance;
         let (transcript, signature) =
             (chance.bytes::<TRANSCRIPT_BYTES>().to_vec(), chance.bytes::<96>().to_vec());
@@ -360,8 +376,10 @@ impl<'a> Fleet<'a> {
             epoch: terminal.epoch,
             epoch_claimed: 0,
             server_nonce,
-            resumption: wrapped(chance),
-            source: source(self.plan, unit, false)?,
+            resumption: self
+                .sessions
+                .map_or_else(|| wrapped(chance), |real| real.secrets[unit as usize].clone()),
+            source,
         }
         .into())
     }

@@ -8,12 +8,15 @@
 //!
 //! The seed determines everything that the fold reads, so the same plan has the same state digest everywhere. Keys
 //! and salts are new each time. Nothing is signed or sealed for devices: public keys and wrapped secrets are random
-//! bytes, which the fold stores without reading them.
+//! bytes, which the fold stores without reading them. Only an [`ActiveFleet`] has session secrets that terminals can use.
 
+mod active_fleet;
 pub(crate) mod factory;
 mod fleet;
 mod pending_folder;
 mod writer;
+
+pub use active_fleet::ActiveFleet;
 
 use anyhow::{Context as _, Result, ensure};
 use control::exit::{USAGE, coded};
@@ -23,11 +26,13 @@ use events::limits::BATCH_HEARTBEATS_MAX;
 use events::time::Timestamp;
 use fleet::Fleet;
 use nodes::entropy::{EntropyRng, OsEntropy};
+use nodes::storage::birth::BirthFile;
+use nodes::storage::disk::OsDisk;
 use pending_folder::PendingFolder;
 use serde::{Deserialize, Serialize};
 use simulation::Chance;
 use std::path::{Path, PathBuf};
-use writer::LogWriter;
+use writer::{LogOwner, LogWriter};
 
 /// 2026-01-01T00:00:00Z: the default beginning of a log.
 pub const BEGIN: Timestamp = Timestamp::from_millis(1_767_225_600_000);
@@ -130,8 +135,13 @@ pub fn make(
     let keyring = Keyring::generate(&mut EntropyRng(&OsEntropy), ClusterId::from_bytes(chance.bytes()));
     folder.write_keyring(&keyring)?;
 
-    let mut writer = LogWriter::begin(&folder.data(), &keyring, plan)?;
-    factory::found(&mut writer, plan, &mut || go_on(LogProgress { heartbeats: 0, devices: 0 }))?;
+    let owner = LogOwner::alone();
+    BirthFile::fresh(keyring.cluster, owner.node, 1, &OsEntropy).write_to(&OsDisk, &folder.data())?;
+    let mut writer = LogWriter::begin(&folder.data(), &keyring, plan, &owner)?;
+    writer.commit_events([factory::cluster(plan).into()])?;
+    factory::create_lots_and_codes(&mut writer, plan, &mut || {
+        go_on(LogProgress { heartbeats: 0, devices: 0 })
+    })?;
     factory::import(&mut writer, plan, &mut |devices| go_on(LogProgress { heartbeats: 0, devices }))?;
     let mut fleet = Fleet::new(plan, chance);
     fleet.activate(&mut writer, &mut |devices| go_on(LogProgress { heartbeats: 0, devices }))?;

@@ -4,29 +4,30 @@ use super::LogPlan;
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use events::batch::{Batch, BatchId, stamped};
-use events::ids::LogIndex;
+use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
 use events::time::Timestamp;
 use events::vocabulary::Event;
+use nodes::config::NodeConfig;
 use nodes::entropy::OsEntropy;
 use nodes::raft::log_store::encode_membership;
 use nodes::raft_types::{Membership, PeerNode};
 use nodes::storage::LOG_FOLDER;
-use nodes::storage::birth::{BIRTH_FILE, BirthFile, EmptyLogPolicy};
+use nodes::storage::birth::{BIRTH_FILE, EmptyLogPolicy};
 use nodes::storage::disk::OsDisk;
 use nodes::storage::error::PoisonError;
 use nodes::storage::log::{DurableLog, LogOptions};
 use nodes::storage::node_history::NodeHistory;
 use nodes::storage::tree_index::{IndexWriter, TreeIndex};
 use nodes::storage::view::LogEntry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// The node that owns the log. It is always the leader.
-const NODE: u64 = 1;
+/// The leader of every term.
+const LEADER: NodeId = 1;
 /// Nodes that receive messages. Each numbers its own batches.
 const NODES: u64 = 3;
 /// The most bytes in the writer's queue, which has no limit of its own.
@@ -59,25 +60,45 @@ pub(super) struct LogSummary {
     pub(super) events: u64,
 }
 
-/// The first entry: the membership of a cluster with one node, so that a node can start with the generated log.
-fn alone() -> Result<Bytes> {
-    let node = PeerNode {
-        peers_address: String::from("nobody:1"),
-        name: String::from("node-1"),
-        region: String::from("home"),
-    };
-    let membership = Membership::new(vec![BTreeSet::from([NODE])], BTreeMap::from([(NODE, node)]))?;
-    Ok(encode_membership(&membership)?)
+/// The node whose log is written, and the members of its cluster.
+pub(super) struct LogOwner {
+    pub(super) node: NodeId,
+    members: BTreeMap<NodeId, PeerNode>,
+}
+
+impl LogOwner {
+    /// The only node of a cluster.
+    pub(super) fn alone() -> Self {
+        let node = PeerNode {
+            peers_address: String::from("nobody:1"),
+            name: String::from("node-1"),
+            region: String::from("home"),
+        };
+        LogOwner { node: LEADER, members: BTreeMap::from([(LEADER, node)]) }
+    }
+
+    pub(super) fn member(config: &NodeConfig) -> Self {
+        let members = config.members.iter().map(|member| {
+            let (peers_address, name) = (member.address.clone(), member.name.clone());
+            (member.id, PeerNode { peers_address, name, region: member.region.to_string() })
+        });
+        LogOwner { node: config.node, members: members.collect() }
+    }
+
+    /// The body of the first entry.
+    fn membership(&self) -> Result<Bytes> {
+        let voters = self.members.keys().copied().collect();
+        Ok(encode_membership(&Membership::new(vec![voters], self.members.clone())?)?)
+    }
 }
 
 impl LogWriter {
-    /// Begins the log of a new node in `data`, with a first leader.
-    pub(super) fn begin(data: &Path, keyring: &Keyring, plan: &LogPlan) -> Result<Self> {
+    /// Begins the log of a new node in `data`, which has its bootstrap file, with a first leader.
+    pub(super) fn begin(data: &Path, keyring: &Keyring, plan: &LogPlan, owner: &LogOwner) -> Result<Self> {
         let (cluster, now) = (keyring.cluster, plan.begin.as_millis());
-        BirthFile::fresh(cluster, NODE, 1, &OsEntropy).write_to(&OsDisk, data)?;
         let keys = keyring.segment_keys().context("the keyring's keys for segments")?;
         let birth = EmptyLogPolicy::BirthFile(data.join(BIRTH_FILE));
-        let options = LogOptions::new(data.join(LOG_FOLDER), cluster, NODE, keys, birth);
+        let options = LogOptions::new(data.join(LOG_FOLDER), cluster, owner.node, keys, birth);
         let options = LogOptions { segment_bytes_target: plan.segment_bytes, ..options };
         let log = DurableLog::open(Arc::new(OsDisk), Arc::new(OsEntropy), options)?;
         let index = TreeIndex::new(Arc::new(OsDisk), vec![data.to_owned()], keyring)?;
@@ -98,7 +119,7 @@ impl LogWriter {
             durable,
             under_way_bytes,
         };
-        writer.append(EntryBody::Membership(alone()?))?;
+        writer.append(EntryBody::Membership(owner.membership()?))?;
         writer.lead()?;
         Ok(writer)
     }
@@ -106,7 +127,7 @@ impl LogWriter {
     /// A leader of the next term begins.
     pub(super) fn lead(&mut self) -> Result<()> {
         self.term += 1;
-        let vote = VoteRecord { term: self.term, node: NODE, committed: true };
+        let vote = VoteRecord { term: self.term, node: LEADER, committed: true };
         self.log.save_vote(vote, Box::new(|_| ()))?;
         self.append(EntryBody::Blank)
     }

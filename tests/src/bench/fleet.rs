@@ -1,103 +1,197 @@
-//! The open loop: distinct terminals that each send once a minute, whether or not the answers are late. It measures what an
-//! operator pays for a heartbeat, in log and in CPU.
+//! The open loop: distinct terminals that each send once a minute, whether or not the answers are late. It measures
+//! what an operator pays for a heartbeat, in log bytes and CPU time, and what the cluster costs without any.
 
-use super::load::Pace;
-use super::machine::Machine;
+use super::goals::{Goal, at_most};
+use super::load::{Pace, Request, WORKERS, Worker, open, send};
+use super::processes::{CpuMark, resident_bytes_of_nodes};
 use super::report::Measurement;
-use super::stage::Stage;
-use super::{Plan, activations, heartbeats};
-use anyhow::{Result, ensure};
-use control::output::{Table, thousands};
+use super::servers::connect_terminal;
+use super::terminals::refusal;
+use super::{Plan, log_bytes};
+use anyhow::{Context as _, Result, ensure};
+use async_nats::ConnectOptions;
+use control::output::thousands;
+use events::envelope::heartbeat::HeartbeatHead;
+use events::envelope::{HeartbeatStatus, RequestDigest};
+use events::ids::Sequence;
+use events::vocabulary::heartbeat::HeartbeatBody;
+use nodes::storage::LOG_FOLDER;
 use serde::Serialize;
+use std::fmt::Write as _;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
+use testbed::cluster::{LocalCluster, LocalPlan, REGION, sources};
+use testbed::generated::ActiveFleet;
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Terminals of each worker that share a ticket.
-const ACTIVATED_AT_ONCE: usize = 250;
-/// Terminals, and the goals for them: log bytes and microseconds of all nodes' CPU for a heartbeat.
-const GOALS: [(u32, Option<f64>, Option<f64>); 4] = [
+/// Unmeasured heartbeats of each terminal. NATS picks one of three nodes for each, so after eight of them a node has
+/// seen 96 % of the devices, and its caches are close to their steady state.
+const WARM_UP_ROUNDS: usize = 8;
+const WARM_UP_WINDOW: usize = 8192;
+/// Fleet size, and its goals for a heartbeat: log bytes, and microseconds of CPU time on all nodes.
+pub const GOALS: [(u32, Option<f64>, Option<f64>); 4] = [
     (1_000, Some(100.0), None),
     (10_000, Some(30.0), Some(500.0)),
     (100_000, Some(22.0), Some(80.0)),
     (1_000_000, None, Some(25.0)),
 ];
 
-#[derive(Serialize)]
-pub struct FleetReport {
-    #[serde(flatten)]
-    machine: Machine,
-    fleets: Vec<FleetFigures>,
-}
-
-#[derive(Serialize)]
-struct FleetFigures {
-    terminals: u32,
+#[derive(Clone, Debug, Serialize)]
+pub struct FleetFigures {
+    pub terminals: u32,
+    pub heartbeats: Measurement,
     /// CPU time of the three nodes together for one heartbeat, idle work included.
-    node_micros_each: f64,
-    heartbeats: Measurement,
+    pub node_micros_each: f64,
+    /// Cores that the three nodes use together while no terminal sends.
+    pub idle_cores: f64,
+    /// Resident memory of the largest node.
+    pub node_memory_bytes: u64,
 }
 
-pub async fn run(plan: &Plan, sizes: &[u32], say: &dyn Fn(&str)) -> Result<FleetReport> {
-    let mut report = FleetReport { machine: Machine::this(), fleets: Vec::new() };
-    for &terminals in sizes {
-        say(&format!("provisioning and activating {} terminals", thousands(terminals)));
-        // `heartbeats::measure` prepares half of `requests_max`: one heartbeat of each terminal.
-        let (heartbeat_millis, requests_max) = (u32::try_from(INTERVAL.as_millis())?, 2 * terminals as usize);
-        let (plan, dir) =
-            (Plan { terminals, heartbeat_millis, requests_max, ..plan.clone() }, super::own_folder()?);
-        let mut stage = Stage::set_up(&plan, dir.path()).await?;
-        for first in (0..stage.terminals[0].len()).step_by(ACTIVATED_AT_ONCE) {
-            require_answers(
-                "activations",
-                &activations::activate_some(&mut stage, first, ACTIVATED_AT_ONCE).await?,
-            )?;
-        }
-        // The first heartbeat of a session is not routine.
-        let first = heartbeats::measure(&mut stage, &plan, Pace::Window(256, 10 * INTERVAL)).await?;
-        require_answers("first heartbeats", &first)?;
-
-        let rate = f64::from(terminals) / INTERVAL.as_secs_f64();
-        let lasts = if plan.smoke { Duration::from_secs(3) } else { INTERVAL / 2 };
-        let heartbeats = heartbeats::measure(&mut stage, &plan, Pace::PerSecond(rate, lasts)).await?;
-        require_answers("heartbeats", &heartbeats)?;
-        let nodes = heartbeats.cpu_cores.iter().filter(|(process, _)| process.starts_with("node "));
-        let node_micros_each = nodes.map(|(_, cores)| cores).sum::<f64>() * 1e6 / heartbeats.per_second;
-        report.fleets.push(FleetFigures { terminals, node_micros_each, heartbeats });
+pub async fn measure(plan: &Plan, terminals: u32, dir: &Path, say: &dyn Fn(&str)) -> Result<FleetFigures> {
+    let say = |step: &str| say(&format!("{} terminals: {step}", thousands(terminals)));
+    say("generating their log and starting three nodes");
+    let mut run = FleetRun::start(plan, terminals, dir).await?;
+    say("warming up");
+    for _ in 0..if plan.smoke { 1 } else { WARM_UP_ROUNDS } {
+        run.send_round(Pace::Window(WARM_UP_WINDOW, 10 * INTERVAL)).await?;
     }
-    Ok(report)
+    say("one heartbeat a minute");
+    let lasts = if plan.smoke { Duration::from_secs(2) } else { INTERVAL / 2 };
+    let rate = f64::from(terminals) / INTERVAL.as_secs_f64();
+    let heartbeats = run.send_round(Pace::PerSecond(rate, lasts)).await?;
+    ensure!(heartbeats.failed.is_empty(), "heartbeats failed: {:?}", heartbeats.failed);
+    say("idle");
+    let mark = CpuMark::now();
+    tokio::time::sleep(lasts / 3).await;
+    let idle = mark.cores_since();
+    Ok(FleetFigures {
+        terminals,
+        node_micros_each: heartbeats.micros_each(|process| process.starts_with("node ")),
+        heartbeats,
+        idle_cores: idle.iter().filter(|(name, _)| name.starts_with("node ")).map(|(_, cores)| cores).sum(),
+        node_memory_bytes: resident_bytes_of_nodes(),
+    })
 }
 
-fn require_answers(what: &str, measured: &Measurement) -> Result<()> {
-    ensure!(measured.answered > 0 && measured.failed.is_empty(), "{what} failed: {:?}", measured.failed);
-    Ok(())
+/// A cluster with a generated fleet. Each worker is one NATS user, and sends for every [`WORKERS`]th terminal.
+struct FleetRun {
+    cluster: LocalCluster,
+    fleet: ActiveFleet,
+    terminals: usize,
+    workers: Vec<Worker>,
+    sequence: Sequence,
 }
 
-impl FleetReport {
-    #[must_use]
-    pub fn text(&self) -> String {
-        let mut table = Table::with_head(&[
-            "terminals",
-            "heartbeats/s",
-            "log bytes each",
-            "node CPU each, µs",
-            "p50, p99 in ms",
-        ]);
-        let judged = |value: f64, goal: Option<f64>| match goal {
-            Some(goal) => {
-                format!("{value:.1} (goal {goal}: {})", if value <= goal { "met" } else { "missed" })
-            }
-            None => format!("{value:.1}"),
+impl FleetRun {
+    async fn start(plan: &Plan, terminals: u32, dir: &Path) -> Result<Self> {
+        let users: Vec<_> =
+            (0..WORKERS).map(user_name).map(|name| sources::crowd_user(&name, &name)).collect();
+        let ids = users.iter().map(|user| format!("{REGION}.{}", user.name).parse());
+        let fleet =
+            ActiveFleet::new(terminals, INTERVAL.as_secs().try_into()?, ids.collect::<Result<_, _>>()?);
+        let cluster = LocalCluster::start(LocalPlan {
+            users: &users,
+            gate: false,
+            rules: plan.rules,
+            fleet: Some(&fleet),
+            sessions_kept: plan.sessions_kept,
+            ..LocalPlan::new(&plan.muster, &plan.nats_server, dir, 3)
+        });
+        let cluster = cluster.await?;
+        let url = cluster.nats.url();
+        let connect = |worker: usize, _| {
+            let (name, password) = (users[worker].name.clone(), users[worker].password.clone());
+            connect_terminal(ConnectOptions::with_user_and_password(name, password), &url, None)
         };
-        for FleetFigures { terminals, node_micros_each, heartbeats } in &self.fleets {
-            let (_, bytes, micros) = GOALS.into_iter().find(|goal| goal.0 == *terminals).unwrap_or_default();
-            table.row([
-                thousands(*terminals),
-                format!("{:.0}", heartbeats.per_second),
-                judged(heartbeats.log_bytes_each.unwrap_or(f64::NAN), bytes),
-                judged(*node_micros_each, micros),
-                format!("{:.0}, {:.0}", heartbeats.p50_ms, heartbeats.p99_ms),
-            ]);
-        }
-        format!("{}\n{table}", self.machine)
+        let workers = open(WORKERS, connect, |worker, _| format!("*.{}.>", user_name(worker))).await?;
+        cluster.nodes.settle().await?;
+        let (terminals, sequence) = (terminals as usize, ActiveFleet::LAST_SEQUENCE);
+        Ok(FleetRun { cluster, fleet, terminals, workers, sequence })
     }
+
+    /// Sends one heartbeat for each terminal, or for as many as `pace` has time for.
+    async fn send_round(&mut self, pace: Pace) -> Result<Measurement> {
+        self.sequence += 1;
+        let seal_all =
+            |worker| (worker..self.terminals).step_by(WORKERS).map(|unit| self.seal(unit)).collect();
+        let lists: Vec<Arc<Vec<Request>>> = (0..WORKERS).map(seal_all).map(Arc::new).collect();
+        let nodes = &self.cluster.nodes;
+        let log = nodes.data_directory(nodes.ids().next().context("no nodes")?)?.join(LOG_FOLDER);
+        nodes.settle().await?;
+        let before = log_bytes::of(&log)?;
+        let run = send(&mut self.workers, &lists, pace).await?;
+        nodes.settle().await?;
+        let grown = log_bytes::of(&log)?.saturating_sub(before);
+
+        let mut measured = Measurement::of(run, |worker, number, answer| {
+            let request = RequestDigest::of(&lists[worker][number].payload);
+            let verdict = self.fleet.session_keys(number * WORKERS + worker).open_verdict(&request, answer);
+            match verdict.map_err(|_| refusal(answer))?.status {
+                // After a leader change, a node proposes its batch again, and finds the heartbeats committed.
+                HeartbeatStatus::Committed | HeartbeatStatus::Retried => Ok(()),
+                stale @ HeartbeatStatus::EpochStale => Err(stale.to_string()),
+            }
+        });
+        ensure!(measured.answered > 0, "no heartbeat was answered: {:?}", measured.failed);
+        measured.log_bytes_each = Some(grown as f64 / measured.answered as f64);
+        Ok(measured)
+    }
+
+    fn seal(&self, unit: usize) -> Request {
+        let (device, sequence, user) = (self.fleet.device(unit), self.sequence, user_name(unit % WORKERS));
+        let head =
+            HeartbeatHead { device, epoch: ActiveFleet::EPOCH, sequence, acked: sequence - 1, seen: 0 };
+        let body = HeartbeatBody { number: sequence, firmware: ActiveFleet::FIRMWARE, ..Default::default() };
+        // The numbers of different rounds differ, so that a late answer is not taken for a new one.
+        let number = sequence as usize * self.terminals + unit / WORKERS;
+        Request {
+            over: 0,
+            subject: format!("muster.v1.{REGION}.up.{user}.{device}.heartbeat").into(),
+            reply: format!("_INBOX_{device}.{user}.{number}").into(),
+            payload: self.fleet.session_keys(unit).seal_heartbeat(&head, &body).into(),
+        }
+    }
+}
+
+fn user_name(worker: usize) -> String {
+    format!("b{worker}")
+}
+
+pub fn table(fleets: &[FleetFigures]) -> String {
+    let mut text = String::from(
+        "| terminals that send once a minute | heartbeats/s | log bytes each | µs of CPU each, all nodes | p50 ms | p99 ms \
+         | cores when idle, all nodes | MB of memory, one node |\n|---|---|---|---|---|---|---|---|\n",
+    );
+    for FleetFigures { terminals, heartbeats, node_micros_each, idle_cores, node_memory_bytes } in fleets {
+        let Measurement { per_second, p50_ms, p99_ms, log_bytes_each, .. } = heartbeats;
+        let _ = writeln!(
+            text,
+            "| {} | {per_second:.0} | {:.1} | {node_micros_each:.1} | {p50_ms:.0} | {p99_ms:.0} | {idle_cores:.3} | {} |",
+            thousands(*terminals),
+            log_bytes_each.unwrap_or(f64::NAN),
+            node_memory_bytes / 1_000_000,
+        );
+    }
+    text + "\n"
+}
+
+pub fn goals(fleets: &[FleetFigures]) -> Vec<Goal> {
+    let mut goals = Vec::new();
+    for (terminals, bytes, micros) in GOALS {
+        let figures = fleets.iter().find(|figures| figures.terminals == terminals);
+        let goal = |what: &str, most: f64, measured: Option<f64>| {
+            at_most(
+                &format!("{} terminals, {what}", thousands(terminals)),
+                most,
+                measured.unwrap_or(f64::NAN),
+            )
+        };
+        let measured = figures.and_then(|figures| figures.heartbeats.log_bytes_each);
+        goals.extend(bytes.map(|most| goal("log bytes per heartbeat", most, measured)));
+        let measured = figures.map(|figures| figures.node_micros_each);
+        goals.extend(micros.map(|most| goal("µs of node CPU per heartbeat", most, measured)));
+    }
+    goals
 }

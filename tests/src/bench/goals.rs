@@ -6,6 +6,9 @@ use super::connected::ConnectedFigures;
 use super::report::{Measurement, Report, System};
 use serde::Serialize;
 
+/// Windows, and the ratios to JetStream that were measured there before routine heartbeats waited for each other.
+const CLOSED_LOOP_FLOORS: [(usize, f64); 3] = [(64, 0.43), (1024, 0.82), (8192, 1.49)];
+
 /// A goal and its result.
 #[derive(Clone, Debug, Serialize)]
 pub struct Goal {
@@ -47,14 +50,20 @@ impl Report {
         let half = |of: fn(&Measurement) -> f64| self.half_load.get(&System::Muster).map_or(f64::NAN, of);
         let changes = |at: usize| self.changes.get(at).map_or(f64::NAN, ChangeFigures::least);
         let real = format!("{} connections with TLS, heartbeats to", plan.connected);
-        let mut goals = vec![
+        let mut goals = super::fleet::goals(&self.fleets);
+        goals.extend(self.connected.as_ref().map(|c| c.open_loop.clone()).unwrap_or_default().goals());
+        goals.extend(CLOSED_LOOP_FLOORS.map(|(window, least)| {
+            let goal = format!("window {window}, no worse than without the latency budget: heartbeats to JetStream sync always");
+            at_least(&goal, least, self.ratio(System::JetStreamAlways, window))
+        }));
+        goals.extend([
             at_least(
                 &format!("{real} JetStream sync always"),
                 1.0,
                 connected(|c| c.ratio(System::JetStreamAlways)),
             ),
             at_least(&format!("{real} NATS echo"), 0.7, connected(|c| c.ratio(System::Echo))),
-        ];
+        ]);
         for (system, name, least) in [
             (System::JetStreamAlways, "JetStream sync always", 1.0),
             (System::Pipeline, "JetStream sync always with a consumer that judges", 2.0),

@@ -14,11 +14,21 @@ use std::time::Duration;
 const REST: Duration = Duration::from_secs(2);
 
 pub async fn measure(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measurement> {
-    let requests_max = plan.requests_max / 2;
+    Ok(measure_beside(stage, plan, pace, async {}).await?.0)
+}
+
+/// As [`measure`]; `beside` starts together with the first heartbeat.
+pub async fn measure_beside<T>(
+    stage: &mut Stage,
+    plan: &Plan,
+    pace: Pace,
+    beside: impl Future<Output = T>,
+) -> Result<(Measurement, T)> {
+    let requests_max = pace.requests_max().unwrap_or(plan.requests_max / 2);
     let lists: Vec<_> = stage
         .terminals
         .iter()
-        .map(|terminals| seal(terminals, requests_max / stage.terminals.len()))
+        .map(|terminals| seal(terminals, requests_max.div_ceil(stage.terminals.len())))
         .collect();
     if !plan.smoke {
         tokio::time::sleep(REST).await;
@@ -27,7 +37,8 @@ pub async fn measure(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measu
     stage.cluster.settle().await?;
     let before = log_bytes::of(&folder)?;
 
-    let run = send(&mut stage.workers, &lists, pace).await?;
+    let (run, other) = tokio::join!(send(&mut stage.workers, &lists, pace), beside);
+    let run = run?;
     for (own, result) in stage.terminals.iter_mut().zip(&run.results) {
         count_sent(own, result.count);
     }
@@ -42,7 +53,7 @@ pub async fn measure(stage: &mut Stage, plan: &Plan, pace: Pace) -> Result<Measu
     });
     measured.log_bytes_each = Some(grown as f64 / measured.answered.max(1) as f64);
 
-    Ok(measured)
+    Ok((measured, other))
 }
 
 /// Seals heartbeats in turn: one of each terminal, then the next of each.

@@ -50,6 +50,16 @@ pub enum Pace {
     PerSecond(f64, Duration),
 }
 
+impl Pace {
+    /// How many requests it sends at most; none if that depends on the answers.
+    pub fn requests_max(self) -> Option<usize> {
+        match self {
+            Pace::Window(..) => None,
+            Pace::PerSecond(rate, within) => Some((rate * within.as_secs_f64()).ceil() as usize),
+        }
+    }
+}
+
 /// What came of one [`send`].
 pub struct Run {
     /// By worker.
@@ -119,13 +129,17 @@ pub fn connections_of(worker: usize, connections: usize) -> usize {
 pub async fn send(workers: &mut Vec<Worker>, requests: &[Arc<Vec<Request>>], pace: Pace) -> Result<Run> {
     ensure!(workers.len() == requests.len(), "one list of requests for each worker");
     let (share, mark) = (workers.len(), CpuMark::now());
-    let tasks = workers.drain(..).zip(requests.iter().cloned()).map(|(worker, requests)| {
+    let tasks = workers.drain(..).zip(requests.iter().cloned()).zip(0..).map(|((worker, requests), turn)| {
         tokio::spawn(async move {
             match pace {
                 Pace::Window(window, within) => {
                     windowed(worker, &requests, (window / share).max(1), within).await
                 }
-                Pace::PerSecond(rate, within) => paced(worker, &requests, rate / share as f64, within).await,
+                Pace::PerSecond(rate, within) => {
+                    // The workers take turns, so that requests do not arrive in pairs.
+                    tokio::time::sleep(Duration::from_secs_f64(f64::from(turn) / rate.max(1.0))).await;
+                    paced(worker, &requests, rate / share as f64, within).await
+                }
             }
         })
     });

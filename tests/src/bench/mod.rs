@@ -9,13 +9,13 @@
 //!   stage.rs       (c) three `muster node`s, real TLS              │
 //!   terminals.rs       sealed requests, answers opened            ─┘
 //!   activations.rs, heartbeats.rs, failover.rs   what is asked of (c)
-//!   connected.rs   (a), (b) and (c) with a connection and TLS for each terminal
+//!   fleet.rs       (c) in an open loop, with up to a million terminals that send once a minute
+//!   connected.rs   (a), (b) and (c) with a connection and TLS for each terminal; open_loop.rs: at fixed rates
 //!   changes.rs     operators' changes, in one region and between regions
 //!   servers.rs, plain_load.rs   what (a), (b) and (d) share
 //!   processes.rs   CPU and memory by process      log_bytes.rs   what a heartbeat leaves on a disk
 //!   open_files.rs  how many connections are possible
 //!   report.rs      one JSON document, or a table for people; goals.rs: what was to be reached; machine.rs: on what
-//!   fleet.rs       (c) in an open loop, with terminals that send once a minute: `muster-bench fleet`
 //!   alone.rs       (c) without the others, for whoever profiles it: `muster-bench alone`
 //!   detection.rs   (c) with all rules beside (c) without any: `muster-bench detection`
 //!   back_test.rs   a month of a million terminals judged by other rules: `muster-bench back-test`
@@ -41,7 +41,7 @@ pub mod detection;
 mod echo;
 mod engines;
 mod failover;
-pub mod fleet;
+mod fleet;
 mod goals;
 mod heartbeats;
 mod jetstream;
@@ -51,6 +51,7 @@ mod log_bytes;
 pub mod logins;
 mod machine;
 mod open_files;
+mod open_loop;
 mod pipeline;
 mod plain_load;
 mod processes;
@@ -86,12 +87,20 @@ pub struct Plan {
     pub gate: bool,
     /// Terminals of [`Part::Connected`].
     pub connected: u32,
+    /// Further terminals, which activate while the others send heartbeats.
+    pub newcomers: u32,
+    /// The fleet sizes of [`Part::Fleet`].
+    pub fleets: Vec<u32>,
+    /// The size of the nodes' session-key cache in [`Part::Fleet`], if it is not the default.
+    pub sessions_kept: Option<u32>,
     /// What is measured; everything if there is none.
     pub only: Vec<Part>,
     pub windows: Vec<usize>,
     pub rounds: usize,
     /// How long each measurement sends.
     pub measure_for: Duration,
+    /// How long each measurement of an open loop with TLS sends.
+    pub open_loop_for: Duration,
     /// The most requests that one measurement prepares.
     pub requests_max: usize,
     /// How long each engine is measured.
@@ -107,7 +116,9 @@ pub struct Plan {
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Part {
-    /// Heartbeats with a connection and TLS for each terminal, and the import
+    /// Log bytes and CPU time per heartbeat, with terminals that each send once a minute
+    Fleet,
+    /// Heartbeats with a TLS connection for each terminal, activations beside them, and the import
     Connected,
     /// Heartbeats over a few connections, activations, resumes and fail-over
     Windows,
@@ -133,10 +144,14 @@ impl Plan {
             connections: load::WORKERS,
             gate: false,
             connected: 10_000,
+            newcomers: 0,
+            sessions_kept: None,
+            fleets: fleet::GOALS.map(|(terminals, ..)| terminals).into(),
             only: Vec::new(),
             windows: vec![64, GOAL_WINDOW, 8192],
             rounds: 3,
             measure_for: Duration::from_secs(3),
+            open_loop_for: Duration::from_secs(8),
             requests_max: 1_000_000,
             engine_for: Duration::from_secs(2),
             resume_passes: 3,
@@ -152,6 +167,8 @@ impl Plan {
             terminals: 48,
             connections: 10,
             connected: 20,
+            fleets: vec![240],
+            open_loop_for: Duration::from_millis(300),
             windows: vec![64],
             rounds: 1,
             measure_for: Duration::from_millis(300),
@@ -180,6 +197,9 @@ impl Plan {
 pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<Report> {
     let mut report = Report::begin(plan);
     let has = |part| plan.only.is_empty() || plan.only.contains(&part);
+    for &terminals in plan.fleets.iter().filter(|_| has(Part::Fleet)) {
+        report.fleets.push(fleet::measure(plan, terminals, own_folder()?.path(), say).await?);
+    }
     if has(Part::Connected) {
         report.connected = Some(connected::measure(plan, own_folder()?.path(), say).await?);
     }

@@ -28,7 +28,8 @@ pub fn check(plan: &mut Plan) -> Result<()> {
         connections <= most,
         "--connections {connections} is too much: the limit of {allowed} open files (`ulimit -Hn`) allows {most}"
     );
-    plan.connected = plan.connected.min(u32::try_from(allowed - OTHER_FILES).unwrap_or(u32::MAX));
+    // A twentieth is left for the terminals that activate beside the load.
+    plan.connected = plan.connected.min(u32::try_from((allowed - OTHER_FILES) / 21 * 20).unwrap_or(u32::MAX));
     Ok(())
 }
 

@@ -47,7 +47,11 @@ impl PlainLoad {
                 let reply = format!("answers.{worker}.{over}.{number}").into();
                 Request { over, subject: self.subject.clone(), reply, payload: payload.clone() }
             };
-            Arc::new((0..plan.requests_max / WORKERS).map(request).collect())
+            Arc::new(
+                (0..pace.requests_max().unwrap_or(plan.requests_max).div_ceil(WORKERS))
+                    .map(request)
+                    .collect(),
+            )
         };
         let lists: Vec<_> = (0..WORKERS).map(list).collect();
         let run = send(&mut self.workers, &lists, pace).await?;

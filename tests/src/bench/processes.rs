@@ -27,7 +27,7 @@ impl CpuMark {
             let before = self.seconds.get(&name).copied().unwrap_or(0.0);
             (name, (seconds - before) / elapsed)
         });
-        used.filter(|(_, cores)| *cores >= 0.005).collect()
+        used.filter(|(_, cores)| *cores >= 0.001).collect()
     }
 }
 
@@ -51,6 +51,12 @@ impl MemoryMark {
         });
         each.collect()
     }
+}
+
+/// The resident memory of the largest node.
+pub fn resident_bytes_of_nodes() -> u64 {
+    let nodes = by_name(resident_kib).into_iter().filter(|(name, _)| name.starts_with("node "));
+    nodes.map(|(_, kib)| kib as u64 * 1024).max().unwrap_or(0)
 }
 
 fn by_name(measure: fn(u32) -> Option<f64>) -> BTreeMap<String, f64> {

@@ -3,6 +3,7 @@
 use super::Plan;
 use super::changes::ChangeFigures;
 use super::connected::ConnectedFigures;
+use super::fleet::{self, FleetFigures};
 use super::goals::{self, Goal};
 use super::load::Run;
 use super::machine::Machine;
@@ -84,6 +85,12 @@ impl Measurement {
             log_bytes_each: None,
         }
     }
+
+    /// CPU time of the selected processes for one answer.
+    pub fn micros_each(&self, counts: impl Fn(&str) -> bool) -> f64 {
+        let cores = self.cpu_cores.iter().filter(|(process, _)| counts(process)).map(|(_, cores)| cores);
+        cores.sum::<f64>() * 1e6 / self.per_second
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -136,6 +143,7 @@ pub struct Report {
     pub terminals: u32,
     pub connections: usize,
     pub payload_bytes: usize,
+    pub fleets: Vec<FleetFigures>,
     pub engines: Vec<EngineFigures>,
     pub activations: Option<ActivationFigures>,
     pub resumes: Vec<Measurement>,
@@ -159,6 +167,7 @@ impl Report {
             terminals: plan.terminals,
             connections: plan.connections,
             payload_bytes: events::envelope::heartbeat::HEARTBEAT_BYTES,
+            fleets: Vec::new(),
             engines: Vec::new(),
             activations: None,
             resumes: Vec::new(),
@@ -204,6 +213,9 @@ impl Report {
     pub fn table(&self) -> String {
         let smoke = if self.smoke { "; a smoke run shows nothing about speed" } else { "" };
         let mut text = format!("{}; payload {} bytes{smoke}\n\n", self.machine, self.payload_bytes);
+        if !self.fleets.is_empty() {
+            text += &fleet::table(&self.fleets);
+        }
         text.extend(self.connected.as_ref().map(ConnectedFigures::table));
         if !self.rounds.is_empty() {
             self.windows(&mut text);
@@ -315,9 +327,7 @@ impl Report {
         let resumes = self.resumes.iter().map(|m| ("resumes".to_owned(), System::Muster, m));
         let activations =
             self.activations.iter().map(|a| ("activations".to_owned(), System::Muster, &a.measured));
-        let connected = self.connected.iter().flat_map(|figures| &figures.systems);
-        let connected =
-            connected.flat_map(|(s, all)| all.rounds.iter().map(|m| ("connected".to_owned(), *s, m)));
+        let connected = self.connected.iter().flat_map(ConnectedFigures::measurements);
         let changes = self.changes.iter().flat_map(|figures| [&figures.at_leader, &figures.at_follower]);
         let changes = changes.map(|m| ("changes".to_owned(), System::Muster, m));
         let all = connected.chain(activations).chain(resumes).chain(rounds).chain(half).chain(changes);

@@ -14,13 +14,11 @@ use tests::bench::authorizer::{self, AuthorizerPlan};
 use tests::bench::logins::{self, LoginsPlan};
 use tests::bench::replay::{ReplayPlan, fold};
 use tests::bench::restart::{self, RestartPlan};
-use tests::bench::{
-    Part, Plan, alone, back_test, check_connections, detection, fleet, judge, replay, respond, run,
-};
+use tests::bench::{Part, Plan, alone, back_test, check_connections, detection, judge, replay, respond, run};
 
 /// Compare muster with a NATS echo and JetStream R3, on this machine, in one interleaved run.
 ///
-/// Takes about ten minutes and all cores; other load on the machine makes the results less exact. Exit code 0 means
+/// Takes about half an hour and all cores; other load on the machine makes the results less exact. Exit code 0 means
 /// that it ran, not that the goals were met; the report shows those.
 #[derive(Parser)]
 struct Arguments {
@@ -46,6 +44,12 @@ struct Arguments {
     /// Terminals of the part `connected`; at most as many as there may be open files [default: 10000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
     connected: Option<u32>,
+    /// Fleet sizes of the part `fleet`; a million needs 12 GB of memory and 8 GB of disk [default: 1000,10000,100000,1000000]
+    #[arg(long, value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(120..=10_000_000))]
+    fleets: Vec<u32>,
+    /// The nodes' `limits.sessions_kept` in the part `fleet`
+    #[arg(long, value_name = "N")]
+    sessions_kept: Option<u32>,
     /// Only these parts
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<Part>,
@@ -78,12 +82,6 @@ struct Common {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Measure log bytes and CPU time for a heartbeat, with terminals that each send once a minute
-    Fleet {
-        /// The sizes of the fleets
-        #[arg(long, value_name = "N", value_delimiter = ',', default_value = "1000,10000,100000", value_parser = clap::value_parser!(u32).range(120..))]
-        sizes: Vec<u32>,
-    },
     /// Reading history again: plain read, read + checksum + decrypt, full fold, beside a JetStream consumer that folds the
     /// same heartbeats; at 10,000, 100,000 and 1,000,000 devices
     Replay(Replay),
@@ -211,10 +209,6 @@ async fn main() -> Result<()> {
     let (smoke, (muster, nats_server)) = (arguments.common.smoke, programs(&arguments.common)?);
     match &arguments.command {
         None => show(json, &run(&plan_of(&arguments)?, &say).await?, |report| report.table()),
-        Some(Command::Fleet { sizes }) => {
-            let report = fleet::run(&plan_of(&arguments)?, if smoke { &[240] } else { sizes }, &say).await?;
-            show(json, &report, |report| report.text())
-        }
         Some(Command::Replay(flags)) => {
             let report = replay::run(&replay_plan_of(&arguments.common, flags)?, &say).await?;
             show(json, &report, |report| report.table())?;
@@ -326,8 +320,12 @@ fn plan_of(arguments: &Arguments) -> Result<Plan> {
     plan.terminals = arguments.terminals.unwrap_or(plan.terminals).max(2);
     plan.connections = arguments.connections.unwrap_or(plan.connections);
     plan.connected = arguments.connected.unwrap_or(plan.connected);
+    plan.sessions_kept = arguments.sessions_kept;
     plan.only.clone_from(&arguments.only);
     check_connections(&mut plan)?;
+    if !arguments.fleets.is_empty() {
+        plan.fleets.clone_from(&arguments.fleets);
+    }
     if !arguments.windows.is_empty() {
         plan.windows.clone_from(&arguments.windows);
     }

@@ -1,0 +1,156 @@
+//! The open loop with a TLS connection for each terminal: server CPU time at a fixed rate, the highest sustained rate,
+//! and the latency of activations beside that load.
+
+use super::Plan;
+use super::goals::{Goal, at_least, at_most};
+use super::load::Pace;
+use super::report::{Measurement, System, by_process, median};
+use anyhow::Result;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+/// What 10,000 connections offer in the goals: the load of 480,000 terminals that send once a minute.
+const PER_SECOND_AND_CONNECTION: f64 = 0.8;
+/// A rate is sustained if every request is answered, and 99 % of them within this time.
+const SUSTAINED_P99_MS: f64 = 1_000.0;
+/// The search changes the rate by this factor until the outcome flips, and then bisects.
+const SEARCH_FACTOR: f64 = 1.2;
+const SEARCH_STEPS: usize = 5;
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct OpenLoopFigures {
+    pub systems: BTreeMap<System, OpenLoopResults>,
+    /// Activations while muster takes half of its highest rate.
+    pub activations: Option<Measurement>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct OpenLoopResults {
+    /// The rounds at the fixed rate.
+    pub steady: Vec<Measurement>,
+    /// The highest sustained rate that the search found.
+    pub highest: Option<Measurement>,
+}
+
+/// Measures one system. The search for its highest rate starts at its `closed_loop` rate.
+pub async fn measure(
+    plan: &Plan,
+    closed_loop: f64,
+    mut send: impl AsyncFnMut(Pace) -> Result<Measurement>,
+) -> Result<OpenLoopResults> {
+    let mut steady = Vec::new();
+    for _ in 0..plan.rounds {
+        let rate = PER_SECOND_AND_CONNECTION * plan.connections as f64;
+        steady.push(send(Pace::PerSecond(rate, plan.open_loop_for)).await?);
+    }
+    let (mut search, mut highest) = (RateSearch::default(), None);
+    let mut rate = closed_loop;
+    for _ in 0..if plan.smoke { 1 } else { SEARCH_STEPS } {
+        let measured = send(Pace::PerSecond(rate, plan.open_loop_for)).await?;
+        let is_sustained = measured.failed.is_empty() && measured.p99_ms < SUSTAINED_P99_MS;
+        if is_sustained {
+            highest = Some(measured);
+        }
+        rate = search.next(rate, is_sustained);
+    }
+    Ok(OpenLoopResults { steady, highest })
+}
+
+/// Each rate that it proposes is above all sustained rates, and below all others.
+#[derive(Default)]
+struct RateSearch {
+    sustained: Option<f64>,
+    too_high: Option<f64>,
+}
+
+impl RateSearch {
+    fn next(&mut self, tried: f64, is_sustained: bool) -> f64 {
+        *(if is_sustained { &mut self.sustained } else { &mut self.too_high }) = Some(tried);
+        match (self.sustained, self.too_high) {
+            (Some(low), Some(high)) => f64::midpoint(low, high),
+            (Some(_), None) => tried * SEARCH_FACTOR,
+            (None, _) => tried / SEARCH_FACTOR,
+        }
+    }
+}
+
+impl OpenLoopResults {
+    fn median(&self, of: impl Fn(&Measurement) -> f64) -> f64 {
+        median(self.steady.iter().map(of).collect())
+    }
+
+    /// CPU time of the NATS servers and nodes for one heartbeat.
+    fn server_micros(&self) -> f64 {
+        self.median(|round| {
+            round.micros_each(|name| name.starts_with("node ") || name.starts_with("nats-server"))
+        })
+    }
+
+    pub fn highest_rate(&self) -> f64 {
+        self.highest.as_ref().map_or(f64::NAN, |measured| measured.per_second)
+    }
+}
+
+impl OpenLoopFigures {
+    pub fn table(&self, connections: usize) -> String {
+        let mut text = format!(
+            "| {connections} connections with TLS, open loop | heartbeats/s | p50 ms | p99 ms | µs of server CPU each \
+             | cores used | highest rate with p99 under 1 s |\n|---|---|---|---|---|---|---|\n"
+        );
+        for (system, results) in &self.systems {
+            let _ = writeln!(
+                text,
+                "| {} | {:.0} | {:.1} | {:.1} | {:.1} | {} | {:.0} |",
+                system.name(),
+                results.median(|round| round.per_second),
+                results.median(|round| round.p50_ms),
+                results.median(|round| round.p99_ms),
+                results.server_micros(),
+                results.steady.last().map(|round| by_process(&round.cpu_cores)).unwrap_or_default(),
+                results.highest_rate(),
+            );
+        }
+        if let Some(Measurement { answered, p50_ms, p99_ms, .. }) = &self.activations {
+            let _ = writeln!(
+                text,
+                "\n{answered} activations beside half of the highest rate: p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms"
+            );
+        }
+        text + "\n"
+    }
+
+    pub fn goals(&self) -> Vec<Goal> {
+        let ratio = |of: fn(&OpenLoopResults) -> f64| {
+            let of = |system| self.systems.get(&system).map_or(f64::NAN, of);
+            of(System::Muster) / of(System::JetStreamAlways)
+        };
+        let (cpu, rate) = (ratio(OpenLoopResults::server_micros), ratio(OpenLoopResults::highest_rate));
+        // A refused activation has no latency, and must not improve the percentile.
+        let p99 =
+            |measured: &Measurement| if measured.failed.is_empty() { measured.p99_ms } else { f64::MAX };
+        vec![
+            at_most("open loop with TLS, server CPU relative to JetStream sync always", 1.0, cpu),
+            at_least("open loop with TLS, highest rate relative to JetStream sync always", 0.85, rate),
+            at_most(
+                "activation beside that load, p99 in ms",
+                50.0,
+                self.activations.as_ref().map_or(f64::NAN, p99),
+            ),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_approaches_the_limit_from_either_side() {
+        for start in [800.0, 1_000.0, 1_300.0] {
+            let (mut search, mut rate) = (RateSearch::default(), start);
+            (0..SEARCH_STEPS).for_each(|_| rate = search.next(rate, rate <= 1_050.0));
+            assert!((1_000.0..=1_050.0).contains(&search.sustained.unwrap()), "from {start}");
+        }
+    }
+}
