@@ -103,6 +103,8 @@ pub struct EncodedSnapshotMeta {
     last: Option<EncodedLogId>,
     membership_at: Option<EncodedLogId>,
     membership: EncodedMembership,
+    /// Written empty, and ignored.
+    snapshot_id: String,
 }
 
 impl RaftFormat for SnapshotMeta {
@@ -113,6 +115,7 @@ impl RaftFormat for SnapshotMeta {
             last: self.last_log_id.as_ref().map(encode_id),
             membership_at: self.last_membership.log_id().as_ref().map(encode_id),
             membership: self.last_membership.membership().to_encoded(),
+            snapshot_id: String::new(),
         }
     }
 
@@ -332,10 +335,10 @@ mod tests {
     #[test]
     fn stored_metadata_has_the_released_bytes() {
         assert_format(&membership(), MEMBERSHIP);
-        assert_format(&SnapshotMeta::default(), "00 00 0000");
+        assert_format(&SnapshotMeta::default(), "00 00 0000 00");
         let last_membership = StoredMembership::new(Some(log_id(2, 4)), membership());
         let meta = SnapshotMeta { last_log_id: Some(log_id(3, 300)), last_membership };
-        assert_format(&meta, &format!("0103ac02 010204 {MEMBERSHIP}"));
+        assert_format(&meta, &format!("0103ac02 010204 {MEMBERSHIP} 00"));
     }
 
     #[test]
