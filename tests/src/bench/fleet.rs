@@ -20,15 +20,20 @@ use serde::Serialize;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use testbed::cluster::{LocalCluster, LocalPlan, REGION, sources};
 use testbed::generated::ActiveFleet;
+use testbed::wait;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Unmeasured heartbeats of each terminal. NATS picks one of three nodes for each, so after eight of them a node has
 /// seen 96 % of the devices, and its caches are close to their steady state.
 const WARM_UP_ROUNDS: usize = 8;
 const WARM_UP_WINDOW: usize = 8192;
+/// A minute after its start, a node replays the generated log once, to create the replay snapshots that it lacks.
+const REPLAY_STARTS_AFTER: Duration = Duration::from_secs(62);
+/// Nodes that use fewer cores than this have finished such background work.
+const QUIET_CORES: f64 = 0.3;
 /// Fleet size, and its goals for a heartbeat: log bytes, and microseconds of CPU time on all nodes.
 pub const GOALS: [(u32, Option<f64>, Option<f64>); 4] = [
     (1_000, Some(100.0), None),
@@ -53,9 +58,15 @@ pub async fn measure(plan: &Plan, terminals: u32, dir: &Path, say: &dyn Fn(&str)
     let say = |step: &str| say(&format!("{} terminals: {step}", thousands(terminals)));
     say("generating their log and starting three nodes");
     let mut run = FleetRun::start(plan, terminals, dir).await?;
+    let started = Instant::now();
     say("warming up");
     for _ in 0..if plan.smoke { 1 } else { WARM_UP_ROUNDS } {
         run.send_round(Pace::Window(WARM_UP_WINDOW, 10 * INTERVAL)).await?;
+    }
+    if !plan.smoke {
+        tokio::time::sleep(REPLAY_STARTS_AFTER.saturating_sub(started.elapsed())).await;
+        let is_quiet = async || Ok((node_cores(Duration::from_secs(3)).await < QUIET_CORES).then_some(()));
+        wait::answer("the nodes finish their background work", 10 * INTERVAL, is_quiet).await?;
     }
     say("one heartbeat a minute");
     let lasts = if plan.smoke { Duration::from_secs(2) } else { INTERVAL / 2 };
@@ -63,16 +74,20 @@ pub async fn measure(plan: &Plan, terminals: u32, dir: &Path, say: &dyn Fn(&str)
     let heartbeats = run.send_round(Pace::PerSecond(rate, lasts)).await?;
     ensure!(heartbeats.failed.is_empty(), "heartbeats failed: {:?}", heartbeats.failed);
     say("idle");
-    let mark = CpuMark::now();
-    tokio::time::sleep(lasts / 3).await;
-    let idle = mark.cores_since();
     Ok(FleetFigures {
         terminals,
         node_micros_each: heartbeats.micros_each(|process| process.starts_with("node ")),
         heartbeats,
-        idle_cores: idle.iter().filter(|(name, _)| name.starts_with("node ")).map(|(_, cores)| cores).sum(),
+        idle_cores: node_cores(lasts / 3).await,
         node_memory_bytes: resident_bytes_of_nodes(),
     })
+}
+
+/// The cores that all nodes use during the next `period`.
+async fn node_cores(period: Duration) -> f64 {
+    let mark = CpuMark::now();
+    tokio::time::sleep(period).await;
+    mark.cores_since().iter().filter(|(name, _)| name.starts_with("node ")).map(|(_, cores)| cores).sum()
 }
 
 /// A cluster with a generated fleet. Each worker is one NATS user, and sends for every [`WORKERS`]th terminal.

@@ -27,7 +27,7 @@ impl CpuMark {
             let before = self.seconds.get(&name).copied().unwrap_or(0.0);
             (name, (seconds - before) / elapsed)
         });
-        used.filter(|(_, cores)| *cores >= 0.001).collect()
+        used.filter(|(_, cores)| *cores >= 0.005).collect()
     }
 }
 
