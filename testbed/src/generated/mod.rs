@@ -8,7 +8,7 @@
 //!
 //! The seed determines everything that the fold reads, so the same plan has the same state digest everywhere. Keys
 //! and salts are new each time. Nothing is signed or sealed for devices: public keys and wrapped secrets are random
-//! bytes, which the fold stores without reading them. Only an [`ActiveFleet`] has session secrets that terminals can use.
+//! bytes, which the projector stores without reading them. Only an [`ActiveFleet`] has session secrets that terminals can use.
 
 mod active_fleet;
 pub(crate) mod factory;
