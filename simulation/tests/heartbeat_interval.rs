@@ -57,3 +57,28 @@ fn an_interval_in_which_leases_would_run_out_is_declined() {
         assert_eq!(fleet.projector().read(projector::Projector::heartbeat_millis), in_force);
     }
 }
+
+#[test]
+fn a_silent_terminal_stays_silent_through_changes_and_their_undo() {
+    let mut fleet = DrivenFleet::new(&["eu"; 2]);
+    fleet.activate(&Rules::shipped());
+    fleet.cut_power(0);
+    (0..240).for_each(|_| fleet.pass_second());
+    let silent = |fleet: &DrivenFleet| {
+        fleet.projector().read(|fold| [0, 1].map(|slot| fold.device(slot).unwrap().is_silent()))
+    };
+    let before = silent(&fleet);
+    assert_eq!(before.iter().filter(|is_silent| **is_silent).count(), 1);
+    for seconds in [86_400, 60] {
+        fleet.commit(&[set(seconds)]);
+        (0..120).for_each(|_| fleet.pass_second());
+        assert_eq!(silent(&fleet), before, "with an interval of {seconds} s");
+    }
+    // The running terminal sleeps for a day now, and more changes than the projector keeps must not make it silent.
+    for seconds in 10..40 {
+        fleet.commit(&[set(seconds)]);
+        (0..10).for_each(|_| fleet.pass_second());
+    }
+    let running = before.iter().position(|is_silent| !is_silent).unwrap();
+    assert!(!silent(&fleet)[running]);
+}

@@ -8,23 +8,18 @@ use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::state::State;
 use crate::state::checkpoints::CheckpointView;
 use crate::state::session::{Session, Standing};
-use crate::state::silence::IntervalChange;
 use crate::vocabulary::LicenseState;
 use events::log::checkpoint::CHECKPOINT_SIGNATURE_BYTES_MAX;
-use events::vocabulary::license::Plan;
 use events::vocabulary::{CheckpointSigned, ClusterCreated, HeartbeatIntervalSet, LevelRaised};
 
-/// After so many of the former intervals, every running terminal knows the new one.
-const INTERVALS_TO_SPREAD: u64 = 3;
-
 impl State {
-    /// Whether a license that has not expired, or a batch with unused codes, has a lease shorter than this.
-    fn has_lease_below(&self, millis: u64) -> bool {
-        let is_shorter = |plan: &Plan| u64::from(plan.lease_seconds) * 1000 < millis;
-        let mut in_use = self.licenses.iter().filter(|license| license.state != LicenseState::Expired);
-        let mut on_sale = self.code_batches.iter().filter(|batch| batch.used + batch.void < batch.issued);
-        on_sale.any(|batch| is_shorter(&batch.plan))
-            || in_use.any(|license| self.plan_of(license).is_some_and(is_shorter))
+    /// The shortest lease of the licenses that have not expired and of the batches with unused codes.
+    pub(super) fn shortest_lease_seconds(&self) -> Option<u32> {
+        let in_use = self.licenses.iter().filter(|license| license.state != LicenseState::Expired);
+        let on_sale = self.code_batches.iter().filter(|batch| batch.used + batch.void < batch.issued);
+        let plans =
+            on_sale.map(|batch| &batch.plan).chain(in_use.filter_map(|license| self.plan_of(license)));
+        plans.map(|plan| plan.lease_seconds).min()
     }
 }
 
@@ -66,14 +61,11 @@ impl Step<'_> {
         if new == old {
             return Outcome::Duplicate;
         }
-        if new > old && self.state.has_lease_below(2 * u64::from(new)) {
+        let is_too_short = |lease_seconds| u64::from(lease_seconds) * 1000 < 2 * u64::from(new);
+        if new > old && self.state.shortest_lease_seconds().is_some_and(is_too_short) {
             return Outcome::Declined(Decline::LeaseTooShort);
         }
-        let last = self.state.additions.interval_change;
-        let is_known_to_all =
-            self.now.millis_since(last.at) > u64::from(last.longest_before) * INTERVALS_TO_SPREAD;
-        let longest_before = if is_known_to_all { old } else { old.max(last.longest_before) };
-        self.state.additions.interval_change = IntervalChange { at: self.now, longest_before };
+        self.state.additions.interval_changes.record(self.now, old, new);
         self.state.heartbeat_millis = new;
         Outcome::Accepted
     }

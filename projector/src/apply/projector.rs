@@ -121,6 +121,12 @@ impl Projector {
         self.state.heartbeat_millis
     }
 
+    /// The shortest lease that a license or an unused code has. It limits the heartbeat interval.
+    #[must_use]
+    pub fn shortest_lease_seconds(&self) -> Option<u32> {
+        self.state.shortest_lease_seconds()
+    }
+
     /// None before `ClusterCreated` was applied.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {

@@ -187,7 +187,7 @@ pub(crate) struct Additions {
     #[serde(with = "Since::<12>")]
     pub code_history: CodeHistory,
     #[serde(with = "Since::<12>")]
-    pub interval_change: silence::IntervalChange,
+    pub interval_changes: silence::IntervalChanges,
 }
 
 impl State {

@@ -21,19 +21,43 @@ pub(crate) struct Round {
     pub listens_since: Timestamp,
 }
 
-/// The last change of the heartbeat interval; all zero if there was none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct IntervalChange {
-    pub at: Timestamp,
-    /// The longest interval that a terminal may still follow if it was not heard since, in milliseconds.
-    pub longest_before: u32,
+/// The latest changes of the heartbeat interval, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IntervalChanges(Vec<IntervalChange>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct IntervalChange {
+    at: Timestamp,
+    old_millis: u32,
+    new_millis: u32,
+}
+
+impl IntervalChanges {
+    const KEPT: usize = 16;
+
+    pub(crate) fn record(&mut self, at: Timestamp, old_millis: u32, new_millis: u32) {
+        if self.0.len() == Self::KEPT {
+            // Keeping the longer interval can delay the detection of silence, but never causes a false positive.
+            let oldest = self.0.remove(0);
+            self.0[0].old_millis = self.0[0].old_millis.max(oldest.old_millis);
+        }
+        self.0.push(IntervalChange { at, old_millis, new_millis });
+    }
 }
 
 impl State {
-    /// The interval to expect of a terminal that is granted `granted`, and was last heard at `heard`.
-    pub(crate) fn expected_interval(&self, granted: u32, heard: Timestamp) -> u64 {
-        let change = &self.additions.interval_change;
-        u64::from(if heard <= change.at { granted.max(change.longest_before) } else { granted })
+    /// The longest interval that a terminal last heard at `heard` may follow. `throttle` is its own minimum, or 0.
+    ///
+    /// A verdict that was in flight may have carried a later interval, so later changes count too, but only those that were
+    /// made before the terminal was silent.
+    pub(crate) fn expected_interval(&self, throttle: u32, heard: Timestamp) -> u64 {
+        let changes = &self.additions.interval_changes.0;
+        let later = &changes[changes.partition_point(|change| change.at < heard)..];
+        let when_heard = later.first().map_or(self.heartbeat_millis, |change| change.old_millis);
+        later.iter().fold(when_heard.max(throttle).into(), |interval, change| {
+            let was_silent = change.at.millis_since(heard) > MISSED_MAX * interval;
+            if was_silent { interval } else { interval.max(change.new_millis.into()) }
+        })
     }
 
     /// How long the terminal in a device's row waits between heartbeats.
@@ -43,18 +67,23 @@ impl State {
 
     /// As [`State::interval_of`], of the terminal in `row`, which may be another one with the device's identity.
     pub(crate) fn interval_in(&self, slot: Slot, row: &Row) -> u32 {
+        self.throttle_in(slot, row).max(self.heartbeat_millis)
+    }
+
+    /// The interval that a throttle imposes on the terminal in `row`, or 0.
+    pub(crate) fn throttle_in(&self, slot: Slot, row: &Row) -> u32 {
         if !row.has(marks::THROTTLED) {
-            return self.heartbeat_millis;
+            return 0;
         }
         let throttle = self.records.get(slot).and_then(|record| record.incidents.throttle);
-        throttle.map_or(self.heartbeat_millis, |throttle| throttle.interval_millis.max(self.heartbeat_millis))
+        throttle.map_or(0, |throttle| throttle.interval_millis)
     }
 
     /// Whether it was heard before, is neither revoked nor retired, and missed [`MISSED_MAX`] heartbeats.
     pub(crate) fn is_silent(&self, slot: Slot, row: &Row) -> bool {
         let is_served = !matches!(row.legitimacy, Legitimacy::Revoked | Legitimacy::Retired);
         let was_heard = row.epoch != 0 && row.last_heard != Timestamp::ZERO;
-        let patience = self.expected_interval(self.interval_in(slot, row), row.last_heard) * MISSED_MAX;
+        let patience = self.expected_interval(self.throttle_in(slot, row), row.last_heard) * MISSED_MAX;
         is_served && was_heard && self.stamp.millis_since(row.last_heard) > patience
     }
 }

@@ -73,8 +73,7 @@ impl Projector {
 
 impl WorkingState {
     fn is_recent(&self, heard: Timestamp) -> bool {
-        self.stamp.millis_since(heard)
-            <= MISSED_HEARTBEATS * self.expected_interval(self.heartbeat_millis, heard)
+        self.stamp.millis_since(heard) <= MISSED_HEARTBEATS * self.expected_interval(0, heard)
     }
 
     fn is_outdated_token(&self, slot: Slot, session: &SessionSeen) -> bool {
@@ -94,7 +93,8 @@ impl SessionSurvey {
         let source = state.sources.get(row.source).or_else(|| state.sources.get(license.source?))?;
         let heard = row.last_heard.max(license.created_at).max(state.round.listens_since);
         let unheard = state.stamp.millis_since(heard);
-        let patience = MISSED_HEARTBEATS * state.expected_interval(state.interval_of(slot), row.last_heard);
+        let patience =
+            MISSED_HEARTBEATS * state.expected_interval(state.throttle_in(slot, row), row.last_heard);
         let is_silent = unheard > patience;
         // Without addresses, a NATS user that is silent as a whole is one site with a broken uplink.
         let elsewhere = match row.places.includes(session.address.as_bytes()) {

@@ -54,7 +54,7 @@ impl Step<'_> {
     }
 
     fn fell_silent(&self, slot: Slot, row: &Row) -> bool {
-        let interval = self.state.expected_interval(self.state.interval_in(slot, row), row.last_heard);
+        let interval = self.state.expected_interval(self.state.throttle_in(slot, row), row.last_heard);
         let after = (INTERVALS * interval).max(SILENCE_MILLIS_MIN);
         let unheard = self.now.millis_since(row.last_heard.max(self.state.round.listens_since));
         row.last_heard > Timestamp::ZERO
