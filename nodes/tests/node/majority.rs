@@ -31,6 +31,8 @@ impl Chance {
 struct World {
     members: Members,
     disks: BTreeMap<NodeId, MemDisk>,
+    /// The disk operation at which each member will lose power.
+    planned_cuts: BTreeMap<NodeId, usize>,
     acknowledged: BTreeSet<u32>,
     next: u32,
 }
@@ -42,30 +44,38 @@ impl World {
         let as_disks = disks.iter().map(|(node, disk)| (*node, disk.as_disk())).collect();
         let timers = RaftTimers { proposal_ms_max: 3_000, ..timers() };
         let members = Members::start_on(timers, as_disks).await;
-        World { members, disks, acknowledged: BTreeSet::new(), next: 0 }
+        World { members, disks, planned_cuts: BTreeMap::new(), acknowledged: BTreeSet::new(), next: 0 }
     }
 
-    /// Proposes lots one after the other until one is not acknowledged, or there are enough.
-    async fn live(&mut self, count: u32) {
-        let leader = self.members.leader().await;
-        for number in self.next..self.next + count {
-            self.next = number + 1;
+    /// Proposes lots one at a time, until `count` more are acknowledged or one fails after a power cut.
+    async fn live(&mut self, count: usize) {
+        let (enough, last_attempt) = (self.acknowledged.len() + count, self.next + 10 * count as u32);
+        let mut leader = self.members.leader().await;
+        while self.acknowledged.len() < enough {
+            let number = self.next;
+            self.next += 1;
+            assert!(number < last_attempt, "proposals keep failing without a power cut");
             let proposer = self.members.core(leader).proposer();
-            // Without power nobody answers: whether the lot came to be is unknown.
+            // Without power nobody answers, so the outcome of this lot is unknown.
             let event = [lot_created(number)];
             let proposed = tokio::select! {
                 proposed = proposer.propose_events(&event) => proposed.is_ok(),
                 _ = self.members.core(leader).failed() => false,
             };
-            if !proposed {
+            if proposed {
+                self.acknowledged.insert(number);
+            } else if self.planned_cuts.iter().all(|(node, at)| self.disks[node].operations() < *at) {
+                // A busy machine caused an election.
+                leader = self.members.leader().await;
+            } else {
                 return;
             }
-            self.acknowledged.insert(number);
         }
     }
 
     /// The power of all members goes; what each disk had not synced is gone, kept, or both in part.
     fn cut_power(&mut self, left: impl Fn(NodeId) -> Left) {
+        self.planned_cuts.clear();
         for node in 1..=3 {
             self.members.abandon(node);
             let disk = self.disks[&node].after_power_cut(left(node));
@@ -180,8 +190,10 @@ async fn what_was_acknowledged_survives_a_power_cut_of_all_and_damage_of_one() {
         // A first cut in peace, so that each log has two files and more.
         world.cut_power(|node| Left::Some(case * 7 + node));
         world.start_again().await.unwrap();
-        for disk in world.disks.values() {
-            disk.cut_power_after(40 + chance.below(120));
+        for (node, disk) in &world.disks {
+            let operations = 40 + chance.below(120);
+            world.planned_cuts.insert(*node, disk.operations() + operations);
+            disk.cut_power_after(operations);
         }
         world.live(60).await;
         world.cut_power(|node| Left::Some(case * 31 + node));
