@@ -2,10 +2,12 @@
 //!
 //! Leader ids are of the standard kind (at most one leader per term), so a log id is (term, index).
 
+use crate::config::{MemberConfig, NodeConfig};
 use bytes::Bytes;
 use events::ids::NodeId;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 
 openraft::declare_raft_types!(
@@ -54,6 +56,19 @@ pub struct PeerNode {
     /// The operators' name of the node.
     pub name: String,
     pub region: String,
+}
+
+impl PeerNode {
+    /// The members in a node's configuration.
+    #[must_use]
+    pub fn configured(config: &NodeConfig) -> BTreeMap<NodeId, PeerNode> {
+        let node = |member: &MemberConfig| PeerNode {
+            peers_address: member.address.clone(),
+            name: member.name.clone(),
+            region: member.region.to_string(),
+        };
+        config.members.iter().map(|member| (member.id, node(member))).collect()
+    }
 }
 
 impl fmt::Debug for Payload {

@@ -5,8 +5,6 @@ use crate::config::NodeConfig;
 use crate::peers::watch::PeerReports;
 use crate::raft::MusterRaft;
 use crate::raft_types::PeerNode;
-use events::ids::NodeId;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -33,7 +31,7 @@ pub(super) async fn form_cluster(
             return;
         }
         if all_are_empty(&round, config.members.len()) {
-            match raft.initialize(membership(&config)).await {
+            match raft.initialize(PeerNode::configured(&config)).await {
                 Ok(()) => tracing::info!(members = config.members.len(), "formed the cluster"),
                 Err(error) => tracing::warn!(%error, "cannot form the cluster"),
             }
@@ -47,13 +45,4 @@ fn somebody_has_a_log(reports: &PeerReports) -> bool {
 
 fn all_are_empty(reports: &PeerReports, members: usize) -> bool {
     reports.len() + 1 == members && reports.values().all(|report| report.reachable)
-}
-
-pub(super) fn membership(config: &NodeConfig) -> BTreeMap<NodeId, PeerNode> {
-    let node = |member: &crate::config::MemberConfig| PeerNode {
-        peers_address: member.address.clone(),
-        name: member.name.clone(),
-        region: member.region.to_string(),
-    };
-    config.members.iter().map(|member| (member.id, node(member))).collect()
 }

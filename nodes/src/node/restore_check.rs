@@ -6,7 +6,7 @@ use crate::config::NodeConfig;
 use crate::peers::tls::{PeerTls, check_member};
 use crate::peers::{PeerAddress, PeerReply, PeerRequest, PeerTransport, Roster, TonicTransport};
 use crate::raft::log_store::encode_membership;
-use crate::raft_types::Membership;
+use crate::raft_types::{Membership, PeerNode};
 use crate::storage::backup::{Backup, NewMembership};
 use crate::storage::disk::OsDisk;
 use events::ids::NodeId;
@@ -40,7 +40,7 @@ pub fn members_of(backup: &Backup, config: &NodeConfig) -> Roster {
 
 /// The members of a rebuilt cluster: those of the configuration, all as voters.
 pub fn configured_membership(config: &NodeConfig) -> Result<NewMembership, NodeError> {
-    let nodes = super::form::membership(config);
+    let nodes = PeerNode::configured(config);
     let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
     let membership = membership.map_err(|error| NodeError::Failed(error.to_string()))?;
     encode_membership(&membership).map(NewMembership).map_err(NodeError::io)

@@ -78,11 +78,7 @@ impl LogOwner {
     }
 
     pub(super) fn member(config: &NodeConfig) -> Self {
-        let members = config.members.iter().map(|member| {
-            let (peers_address, name) = (member.address.clone(), member.name.clone());
-            (member.id, PeerNode { peers_address, name, region: member.region.to_string() })
-        });
-        LogOwner { node: config.node, members: members.collect() }
+        LogOwner { node: config.node, members: PeerNode::configured(config) }
     }
 
     /// The body of the first entry.
