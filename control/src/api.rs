@@ -377,11 +377,10 @@ impl Api {
             return answer.into_result().map(drop);
         }
         let tried = failures.join("\n  ");
-        Err(refused(
-            UNREACHABLE,
-            last_code,
-            format!("no node could answer; tried\n  {tried}\nAre the nodes up? `muster cluster status`"),
-        ))
+        // A node that gave a reason is running.
+        let hint = if last_code.is_some() { "For details, run" } else { "Are the nodes up?" };
+        let why = format!("no node could answer; tried\n  {tried}\n{hint} `muster cluster status`");
+        Err(refused(UNREACHABLE, last_code, why))
     }
 
     async fn ask(

@@ -72,6 +72,9 @@ fn in_plain_words(message: &str) -> String {
         Some((got, "u8" | "u16" | "u32" | "u64" | "usize")) if got.starts_with("invalid type") => {
             format!("{got}, expected a whole number such as 12, without quotes")
         }
+        Some((got, "u8" | "u16" | "u32" | "u64" | "usize")) if got.contains("integer `-") => {
+            format!("{got}, expected a whole number that is not negative")
+        }
         _ if message == "duplicate key" => "it stands here a second time; once is enough".to_owned(),
         _ => message.replace('\n', "; "),
     }
@@ -128,6 +131,7 @@ mod tests {
     fn a_mistake_is_named_with_its_place_and_without_its_line() {
         for (right, wrong, place, why) in [
             ("= 5", "= \"5\"", "line 5, column 16: field `raft.heartbeat_ms`: ", "whole number such as 12"),
+            ("= 5", "= -5", "line 5, column 16: field `raft.heartbeat_ms`: ", "not negative"),
             ("id = 1", "id = 1;", "line 7, ", "field `members.id`: a line of this file ends without `;`"),
             ("id = 1", "id = 1\nid = 2", "line 8, column 1: field `members.id`: ", "a second time"),
             ("node = 1", "token = 1", "line 1, column 1: missing field", "`node`"),

@@ -6,7 +6,9 @@ use super::refusal::{Answer, Refused};
 use super::shapes::{Done, SetHeartbeatInterval};
 use super::write::{author_and_reason, commit};
 use crate::config::HEARTBEAT_MS;
+use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
+use projector::{Decline, Projector};
 
 /// Sets the heartbeat interval. Each terminal learns it from its next verdict.
 #[utoipa::path(post, path = "/v1/heartbeat-interval", tag = "cluster", operation_id = "set_heartbeat_interval",
@@ -23,5 +25,16 @@ pub(super) async fn set(
         )));
     }
     super::levels::require(&state, 12, "changing the heartbeat interval")?;
-    commit(&state, key, HeartbeatIntervalSet { heartbeat_millis: body.heartbeat_ms, by, reason }.into()).await
+    let event = HeartbeatIntervalSet { heartbeat_millis: body.heartbeat_ms, by, reason };
+    commit(&state, key, event.into()).await.map_err(|refused| name_longest_interval(&state, refused))
+}
+
+fn name_longest_interval(state: &ApiState, refused: Refused) -> Refused {
+    if !refused.is(Decline::LeaseTooShort) {
+        return refused;
+    }
+    let Some(lease) = state.read(Projector::shortest_lease_seconds) else { return refused };
+    let (lease, longest) = (in_words(lease.into()), in_words((lease / 2).into()));
+    let advice = format!("the shortest lease is {lease}, so choose an interval of at most {longest}");
+    refused.with_advice(Decline::LeaseTooShort, &advice)
 }

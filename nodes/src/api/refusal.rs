@@ -159,7 +159,7 @@ impl Refused {
                 "let the owner type the activation code, or wait until the device is no longer suspect; then bind it with `--key`"
             }
             Decline::LeaseTooShort => {
-                "choose a shorter interval, since those terminals would lose their service; `muster code show` lists the leases"
+                "choose a shorter interval, or those terminals could not renew their tokens in time"
             }
             Decline::UnknownFlag => "check the id: `muster flag list`",
             Decline::UnknownOrder => "check the index: `muster operation list`",

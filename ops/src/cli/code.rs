@@ -11,6 +11,7 @@ use super::lists::Consent;
 use super::{Global, Signature};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
+use control::api::Api;
 use control::api::confirmation::Confirmation;
 use control::api::uploads::register_codes;
 use control::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, code_of, in_words, refusal_of, usage};
@@ -22,8 +23,8 @@ use events::license::code::{ActivationCode, CodeError};
 use events::text::trim;
 use events::vocabulary::license::Plan;
 use nodes::api::shapes::{
-    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, UseCode,
-    VoidCode, VoidCodes,
+    CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, Status,
+    UseCode, VoidCode, VoidCodes,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
@@ -252,6 +253,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     let done = interrupt.or_result_of(register_codes(&api, &codes, unsent.reference)).await;
     let done = done.context(unsent.what_to_do)?;
     UnsentNote::remove(&file);
+    warn_of_short_lease(&api, &codes.sold.plan).await;
     let (batch, count, Done { index, duplicate, .. }) = (codes.batch, codes.codes.len(), done);
     let adds = codes.top_up.map(|_| {
         format!("\neach adds {} to the license of its terminal", sales::term_text(&codes.sold.plan))
@@ -260,6 +262,19 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         format!("valid since log index {index}\n{}{}", term_text(&codes.sold.plan), adds.unwrap_or_default());
     let text = format!("{count} codes of {batch} in {}; {valid}", file.display());
     global.answer(fields! { batch, count, file, index, duplicate }, &text)
+}
+
+/// Released versions accept any lease, so this is a warning. A token that may not read the status gets none.
+async fn warn_of_short_lease(api: &Api, plan: &Plan) {
+    let interval = api.get::<Status>("/v1/status").await.ok().and_then(|status| status.heartbeat_ms);
+    let needed_seconds = (2 * u64::from(interval.unwrap_or(0))).div_ceil(1_000);
+    if u64::from(plan.lease_seconds) < needed_seconds {
+        say(&format!(
+            "muster: warning: the lease is shorter than two heartbeat intervals ({}), so tokens may expire before they are renewed; \
+             shorten the interval, or void these codes and issue others with a longer --lease-hours",
+            times::in_words(needed_seconds)
+        ));
+    }
 }
 
 fn how_to_resume(global: &Global, file: &Path, reference: Option<&str>) -> String {

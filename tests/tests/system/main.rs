@@ -18,6 +18,7 @@ mod garbage;
 mod gate;
 mod guides;
 mod hardware_keys;
+mod heartbeat_interval;
 mod kubernetes;
 mod limits;
 mod listing;

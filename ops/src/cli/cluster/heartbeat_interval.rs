@@ -1,16 +1,22 @@
 //! `muster cluster set-heartbeat`.
 
+use crate::cli::answer::fields;
+use crate::cli::lists::Consent;
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use nodes::api::shapes::{Done, SetHeartbeatInterval};
+use control::api::confirmation::Confirmation;
+use control::output::say;
+use nodes::api::shapes::{Done, SetHeartbeatInterval, Status};
 use nodes::config::HEARTBEAT_MS;
-use std::time::Duration;
+
+/// A longer interval is slow to undo, so a person must confirm it.
+const CONFIRM_ABOVE_MILLIS: u32 = 10 * 60_000;
 
 /// Change the heartbeat interval of the running cluster
 ///
 /// Each terminal learns it from its next verdict. A longer interval saves log and CPU, but commands take up to one interval to
-/// reach a terminal. `muster cluster status --json` shows the current one as `heartbeat_ms`.
+/// reach a terminal. Raising it above 10 minutes asks for confirmation. `muster cluster status` shows the current interval.
 #[derive(Args)]
 pub(crate) struct SetHeartbeatArguments {
     /// The new interval, with its unit, from 100ms to 1d: 30s, 5min
@@ -18,6 +24,8 @@ pub(crate) struct SetHeartbeatArguments {
     interval: u32,
     #[command(flatten)]
     signature: Signature,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// A bare number is refused, since seconds and milliseconds are both plausible.
@@ -28,14 +36,34 @@ fn millis(text: &str) -> Result<u32, String> {
 }
 
 pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Result<()> {
-    let SetHeartbeatArguments { interval, signature: Signature { reason, by } } = arguments;
+    let SetHeartbeatArguments { interval, signature: Signature { reason, by }, consent } = arguments;
+    let api = global.api()?;
+    let current = api.get::<Status>("/v1/status").await?.heartbeat_ms;
+    let new = interval_text(interval);
+    let effect = format!(
+        "with an interval of {new}, a command can take that long to reach a terminal, and so can a return to a shorter interval"
+    );
+    if Confirmation::current() == Confirmation::DryRun {
+        let text = format!("{effect}\nthe leases were not checked, and nothing was changed");
+        return global.answer(fields! { heartbeat_ms: interval, current_heartbeat_ms: current }, &text);
+    }
+    if interval > CONFIRM_ABOVE_MILLIS && current.is_some_and(|current| interval > current) {
+        say(&format!("muster: warning: {effect}"));
+        consent.ask(global, "Change the heartbeat interval?")?;
+    }
     let request = SetHeartbeatInterval { heartbeat_ms: interval, by: Some(by), reason };
-    let done: Done = global.api()?.post("/v1/heartbeat-interval", &request).await?;
-    let interval = Duration::from_millis(interval.into());
+    let done: Done = api.post("/v1/heartbeat-interval", &request).await?;
     global.print(&done, |done| match done.duplicate {
-        true => format!("the heartbeat interval is {interval:?} already"),
-        false => format!("the heartbeat interval is {interval:?} since log index {}; each terminal learns it from its next verdict", done.index),
+        true => format!("the heartbeat interval is already {new}"),
+        false => format!("the heartbeat interval is {new} since log index {}; each terminal learns it from its next verdict", done.index),
     })
+}
+
+pub(super) fn interval_text(millis: u32) -> String {
+    match millis % 1_000 {
+        0 => events::span::in_words((millis / 1_000).into()),
+        _ => format!("{millis} ms"),
+    }
 }
 
 #[cfg(test)]

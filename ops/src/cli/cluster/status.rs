@@ -1,5 +1,6 @@
 //! `muster cluster status`: asks every node for its state, and summarises them.
 
+use super::heartbeat_interval::interval_text;
 use crate::cli::Global;
 use anyhow::{Context, Result};
 use control::exit::answered;
@@ -213,8 +214,11 @@ fn human_counts(status: &Status) -> String {
             format!("silent: {silent}, which missed more than 3 heartbeats: muster device list --silent\n")
         }
     };
+    let interval =
+        status.heartbeat_ms.map(|millis| format!("heartbeat interval: {}\n", interval_text(millis)));
+    let interval = interval.unwrap_or_default();
     format!(
-        "devices: {}{of_them}\n{silent}heartbeats: {}\nopen flags: {}\n",
+        "devices: {}{of_them}\n{silent}heartbeats: {}\n{interval}open flags: {}\n",
         counts.burned,
         counts.heartbeats,
         if flags.is_empty() { "none".to_owned() } else { flags.join(", ") }

@@ -1,0 +1,38 @@
+//! `muster cluster set-heartbeat` on a running cluster.
+
+use crate::support::muster;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn risky_intervals_and_leases_are_named_before_they_harm_terminals() {
+    let staged = tests::staged(10).await;
+    let context = staged.stage.context_file.display().to_string();
+    let run = |line: &str| {
+        let arguments: Vec<_> = line.split(' ').chain(["--context", &context]).collect();
+        muster(staged.dir.path(), &arguments)
+    };
+    let shows =
+        |interval: &str| run("cluster status").stdout.contains(&format!("heartbeat interval: {interval}\n"));
+
+    let dry_run = run("cluster set-heartbeat 2h --reason test --dry-run");
+    assert!(dry_run.code == 0 && dry_run.stdout.contains("nothing was changed"), "{}", dry_run.stderr);
+    assert!(!shows("2 hours"));
+
+    let changed = run("cluster set-heartbeat 2h --reason test");
+    assert!(
+        changed.code == 0 && changed.stderr.contains("warning: with an interval of 2 hours"),
+        "{}",
+        changed.stderr
+    );
+    assert!(shows("2 hours"));
+
+    let issued = run("code issue --count 1 --out short.csv --lease-hours 3");
+    assert!(
+        issued.code == 0 && issued.stderr.contains("two heartbeat intervals (4 hours)"),
+        "{}",
+        issued.stderr
+    );
+    assert_eq!(run("code issue --count 1 --out long.csv --lease-hours 4").stderr, "");
+
+    let refused = run("cluster set-heartbeat 3h --reason test");
+    assert!(refused.code == 4 && refused.stderr.contains("at most 1 hour 30 minutes"), "{}", refused.stderr);
+}
