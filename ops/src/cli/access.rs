@@ -132,7 +132,7 @@ const CALLERS: &[Column<CallerAccess>] = &[
     ("role or jobs", |caller| if caller.role.is_empty() { "-".to_owned() } else { caller.role.clone() }),
     ("known from", |caller| if caller.is_configured { "configuration" } else { "audit log" }.to_owned()),
     ("login", |caller| if caller.is_revoked { "revoked" } else { "allowed" }.to_owned()),
-    ("last change", |caller| super::device::when(caller.last_change)),
+    ("last change", |caller| super::time_text::when(caller.last_change)),
 ];
 
 const NOT_LISTED: &str =

@@ -7,6 +7,7 @@ use control::output::{Table, agrees, say};
 use control::views::scenarios::adopted_at;
 use events::ids::LogIndex;
 use nodes::api::shapes::{Done, Policies, ScenariosInForce};
+use projector::scenario::ScenarioSet;
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
@@ -33,7 +34,7 @@ impl RulesInForce {
 
     pub(super) fn rules(&self) -> Result<Rules> {
         let policies = self.policies.adopted.as_ref().map(|adopted| adopted.text.clone());
-        Ok(Rules { scenarios: super::scenario::set_of(&self.scenarios)?, policies })
+        Ok(Rules { scenarios: set_of(&self.scenarios)?, policies })
     }
 
     pub(super) fn policies_since(&self) -> LogIndex {
@@ -68,6 +69,12 @@ impl RulesInForce {
         };
         api.post_unless_changed(path, request, since, is_changed).await
     }
+}
+
+/// The scenarios in force; empty before the first adoption.
+pub(super) fn set_of(known: &ScenariosInForce) -> Result<ScenarioSet> {
+    let text = known.adopted.as_ref().map_or("", |adopted| adopted.text.as_str());
+    Ok(ScenarioSet::read_adopted(text)?)
 }
 
 /// The fields of one rule, in the order in which people read them.

@@ -1,7 +1,9 @@
 //! `muster case`: why a device was restricted, and people's decisions about it.
 
+use super::case_text::{human_ask, human_ladder, way_back};
 use super::lists::{fail_if_refused, send_in_parts};
-use super::replay::moment;
+use super::moments::moment;
+use super::time_text::{end, until_when};
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -10,7 +12,6 @@ use control::exit::usage;
 use control::listing::{Listing, pages};
 use control::offline::Moment;
 use control::output::{Column, agrees, counted, joined, or_dash};
-use control::times::from_now;
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
@@ -18,7 +19,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes::api::shapes::{CaseDetail, CasePage, DecideCases, DecidedCases, DevicePage, Policies};
 use projector::view::FlagSubject;
-use projector::{AskView, CaseStanding, CaseView};
+use projector::{CaseStanding, CaseView};
 use std::collections::BTreeSet;
 
 /// Cases of one request.
@@ -256,10 +257,6 @@ fn what(case: &CaseView) -> String {
     asked.unwrap_or_else(|| or_dash(case.step))
 }
 
-pub(super) fn end(until: Timestamp) -> String {
-    if until == Timestamp::ZERO { "without end".to_owned() } else { until.to_string() }
-}
-
 /// What a person on the telephone needs comes first.
 fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let case = &detail.case;
@@ -291,15 +288,8 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let policy = case.policy.as_deref().unwrap_or("the built-in one, from before there were policies");
     say("done", &format!("{step}, since {}, by policy {policy}", case.opened_at));
     say("finding", &format!("{} {}, log index {}", case.kind, case.flag, joined(&case.evidence, ", ")));
-    detail.ladders.iter().for_each(|ladder| text.push_str(&super::policy::human_ladder(ladder)));
+    detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     text.trim_end().to_owned()
-}
-
-/// What gives the rights back before the end, with a command that can be copied; none if nothing is taken.
-pub(super) fn way_back(case: &CaseView) -> Option<String> {
-    let decide = format!("muster case decide {}", case.case);
-    let is_taken = case.standing != CaseStanding::Ended && !case.way_back.is_empty();
-    is_taken.then(|| case.way_back.replace("muster case decide", &decide))
 }
 
 fn standing(case: &CaseView, now: Timestamp) -> String {
@@ -307,15 +297,6 @@ fn standing(case: &CaseView, now: Timestamp) -> String {
         CaseStanding::Ended => format!("ended {}", case.ended_at),
         CaseStanding::Asks => "waits for people".to_owned(),
         CaseStanding::InForce => format!("in force {}", until_when(case.until, now)),
-    }
-}
-
-/// `until 2026-12-21T05:12:40.031Z, 2h 10m from now`
-pub(super) fn until_when(until: Timestamp, now: Timestamp) -> String {
-    match (until, from_now(until, now)) {
-        (Timestamp::ZERO, _) => "without end".to_owned(),
-        (_, None) => format!("until {until}"),
-        (_, Some(left)) => format!("until {until}, {left}"),
     }
 }
 
@@ -343,31 +324,6 @@ fn held_besides(detail: &CaseDetail) -> Option<(DeviceId, Legitimacy)> {
     let is_for_this = case.standing != CaseStanding::Ended
         && matches!(case.step, Some(OperationKind::Restrict | OperationKind::Revoke));
     case.device.zip(legitimacy.filter(is_bound)).filter(|_| !is_for_this)
-}
-
-/// The question to people, and who answered.
-pub(super) fn human_ask(case: &CaseView) -> String {
-    let Some(AskView { kind, needed, given, until, settled }) = &case.asks else {
-        return "nobody is asked anything".to_owned();
-    };
-    let who: Vec<_> = given.iter().map(|given| given.by.as_str()).collect();
-    let who = if who.is_empty() { String::new() } else { format!(" ({})", who.join("; ")) };
-    match (*settled, given.len() >= usize::from(*needed)) {
-        (_, true) => format!("`{kind}` was allowed{who}"),
-        (true, false) => format!("`{kind}` was not allowed{who}"),
-        (false, false) => format!("{} of {needed} people allowed `{kind}`{who}, until {until}", given.len()),
-    }
-}
-
-/// A case in one line, for the description of its device, and what gives the rights back.
-pub(super) fn human_lines(case: &CaseView, now: Timestamp) -> String {
-    let step = case.step.map_or("asks", |step| step.as_str());
-    let until = match case.standing {
-        CaseStanding::Ended => format!("ended {}", case.ended_at),
-        CaseStanding::Asks | CaseStanding::InForce => until_when(case.until, now),
-    };
-    let way_back = way_back(case).map_or_else(String::new, |way| format!("  way back    {way}\n"));
-    format!("case          {}: {step} {until}. {}\n{way_back}", case.case, case.reason)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod sale;
 mod unsent;
 
 use super::answer::fields;
+use super::code_input::{code_or_id, read_code};
 use super::interrupt::Interrupt;
 use super::license::state_text;
 use super::lists::Consent;
@@ -19,23 +20,17 @@ use control::output::{counted, say};
 use control::times::{self, Unit};
 use control::views::sales;
 use events::ids::{CodeBatchId, LicenseId};
-use events::license::code::{ActivationCode, CodeError};
-use events::text::trim;
 use events::vocabulary::license::Plan;
 use nodes::api::shapes::{
     CodeFate, CodeFound, Done, FindCode, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, Status,
-    UseCode, VoidCode, VoidCodes,
+    VoidCode, VoidCodes,
 };
 use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
 use serde::Serialize;
-use std::io::{BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use unsent::UnsentNote;
 use zeroize::Zeroizing;
-
-/// The most bytes that are read of a line with a code.
-const CODE_BYTES_MAX: u64 = 1_024;
 
 #[derive(Subcommand)]
 pub(crate) enum CodeCommand {
@@ -332,28 +327,6 @@ impl VoidResult {
             refused: refused.map(|refusal| format!("DECLINED: {}; {}", refusal.message, refusal.what_to_do)),
         }
     }
-}
-
-/// A request for the code with this id, or else for the one on standard input.
-pub(super) fn code_or_id(code_id: Option<LicenseId>, Signature { reason, by }: Signature) -> Result<UseCode> {
-    Ok(UseCode { code: code_id.is_none().then(read_code).transpose()?, code_id, by: Some(by), reason })
-}
-
-fn read_code() -> Result<PlainCode> {
-    if std::io::stdin().is_terminal() {
-        say("Type the code:");
-    }
-    let mut text = Zeroizing::new(Vec::with_capacity(CODE_BYTES_MAX as usize));
-    let mut input = std::io::stdin().lock().take(CODE_BYTES_MAX);
-    // Whoever types ends with the line; a file may begin with an empty one.
-    match std::io::stdin().is_terminal() {
-        true => input.read_until(b'\n', &mut text)?,
-        false => input.read_to_end(&mut text)?,
-    };
-    let text = events::text::decode(&text).map_err(usage)?;
-    let line = text.lines().find(|line| !trim(line).is_empty()).unwrap_or_default();
-    let code: ActivationCode = line.parse().map_err(|why: CodeError| usage(why))?;
-    Ok(PlainCode(Zeroizing::new(code.to_string())))
 }
 
 async fn find(global: &Global) -> Result<()> {

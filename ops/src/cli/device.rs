@@ -5,25 +5,24 @@ mod orders;
 mod theft;
 
 use super::Global;
+use super::device_text::{human_detail, human_replayed_story, human_story};
+use super::log_files::warn_of_damage;
 use super::naming::LabelArguments;
 use super::progress::Progress;
-use super::replay::warn_of_damage;
+use super::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::api::Api;
 use control::listing::Listing;
 use control::offline::story::device_story;
 use control::offline::{Fold, Moment, open_logs, read_keyring};
-use control::output::{Column, Table, counted, joined, or_dash};
-use control::views::holders::proof_of;
-use control::views::sales::{entitlements_text, license_status};
+use control::output::{Column, or_dash};
 use control::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
-use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes::api::shapes::{DeviceDetail, DevicePage, Story};
+use nodes::api::shapes::DevicePage;
 use orders::{ChallengeArguments, OrderArguments, TimedOrderArguments};
-use projector::view::{DeviceSummary, Explanation, FlagView, RefusedView, Service, ServiceReason, StoryLine};
+use projector::view::{DeviceSummary, ServiceReason};
 use serde::de::DeserializeOwned;
 use std::path::PathBuf;
 
@@ -185,7 +184,7 @@ fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()
     let story = device_story(&mut fold, arguments.device, from, until, |fold| progress.show(fold))?;
     progress.end();
     warn_of_damage(&fold.compensated_damage());
-    global.print(&story, super::replay::human_story)
+    global.print(&story, human_replayed_story)
 }
 
 async fn list(global: &Global, arguments: &ListArguments) -> Result<()> {
@@ -228,156 +227,3 @@ const COLUMNS: &[Column<DeviceSummary>] = &[
     ("flags", |device| device.flags.len().to_string()),
     ("service", |device| service_text(device.service.as_ref())),
 ];
-
-pub(super) fn human_detail(detail: &DeviceDetail) -> String {
-    let DeviceSummary { device, legitimacy, lot, station, unit, record, .. } = &detail.summary;
-    let summary = &detail.summary;
-    let mut text = format!(
-        "{device}  {legitimacy}\n\
-         burned        unit {unit} of {lot} at {station}, {}; record {record}; imported at log index {}\n\
-         session       epoch {} ({} pending, {} superseded kept), suite {}, source {}\n\
-         heard         {}, the last {}; boot {}, firmware {}\n",
-        when(summary.burned_at),
-        summary.imported,
-        summary.epoch,
-        summary.pending.len(),
-        summary.superseded.len(),
-        summary.suite.map_or("-", |suite| suite.as_str()),
-        summary.source.as_ref().map_or("-", |source| source.as_str()),
-        counted(summary.heartbeats, "heartbeat"),
-        when(summary.last_heard),
-        summary.boot_count,
-        summary.firmware,
-    );
-    if let Some(service @ Service { action, until, .. }) = &summary.service {
-        let until = until.map(|until| format!(" until {until}")).unwrap_or_default();
-        let action = action.map(|action| format!("; the customer's next step: {action}")).unwrap_or_default();
-        text.push_str(&format!("service       {}{until}{action}\n", service_text(Some(service))));
-    }
-    match &detail.license {
-        Some(license) => text.push_str(&format!(
-            "license       {} {}, plan {} ({}), from {}, ends {}\n",
-            license.license,
-            license_status(license),
-            license.plan.name,
-            entitlements_text(&license.plan.entitlements),
-            license.reseller,
-            when(license.expires)
-        )),
-        None => text.push_str("license       none\n"),
-    }
-    for flag in &detail.flags {
-        text.push_str(&format!("flag          {}\n", human_flag(flag)));
-    }
-    let now = super::now();
-    detail.cases.iter().for_each(|case| text.push_str(&super::case::human_lines(case, now)));
-    detail.ladders.iter().for_each(|ladder| text.push_str(&super::policy::human_ladder(ladder)));
-    for operation in &detail.operations {
-        let settled = operation.settled.map_or_else(
-            || "not settled".to_owned(),
-            |settled| format!("{} at log index {}", settled.settlement, settled.index),
-        );
-        text.push_str(&format!(
-            "operation     {} ordered at log index {} ({}): {settled}\n",
-            operation.directive.kind, operation.directive.id.index, operation.ordered_at
-        ));
-    }
-    text
-}
-
-fn human_story(story: &Story) -> String {
-    let hint = match story.lines.iter().any(|line| line.left_out.is_some()) {
-        true => "\n`muster device explain --whole` shows the lines that were left out",
-        false => "",
-    };
-    let ladders: String = story.ladders.iter().map(super::policy::human_ladder).collect();
-    format!("{}{ladders}{}{hint}", human_present(story), human_lines(&story.lines))
-}
-
-/// How a device stands now, why, and its cases.
-pub(super) fn human_present(story: &Story) -> String {
-    let Story { summary, explanation, cases, .. } = story;
-    let now = super::now();
-    let cases: String = cases.iter().map(|case| super::case::human_lines(case, now)).collect();
-    let why = match explanation {
-        Some(explanation) => human_explanation(summary, explanation),
-        None => format!("{} is {}\n", summary.device, summary.legitimacy),
-    };
-    why + &cases
-}
-
-/// The state of a device, what to do next, and the most important facts.
-pub(super) fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> String {
-    let Explanation { sentence, next_step, offline_since, refusals, holders, update, usage, .. } =
-        explanation;
-    let mut text = format!("{} is {sentence}\n", summary.device);
-    let mut say = |head: &str, what: String| text.push_str(&format!("{head:<14}{what}\n"));
-    next_step.iter().for_each(|step| say("next step", step.clone()));
-    summary.label.iter().for_each(|label| say("label", label.clone()));
-    offline_since.iter().for_each(|since| say("offline since", since.to_string()));
-    if let Some(key) = &explanation.hardware_key {
-        say("hardware key", key.to_string());
-        say("public key", key.key.to_string());
-    }
-    if let Some(update) = update {
-        let result = update.failure.clone().unwrap_or_else(|| control::output::name_of(&update.state));
-        say("update", format!("to firmware {} by {}: {result}", update.firmware, update.rollout));
-        update.words.iter().for_each(|words| say("it said", words.clone()));
-    }
-    for seen in usage {
-        let reports = counted(u64::from(seen.reports), "report");
-        say("service", format!("{} ({reports}, the last {})", seen.summary, seen.last));
-    }
-    for RefusedView { reason, source, count, last } in refusals {
-        say("refused", format!("{} as {reason} at {source}, the last {last}", counted(*count, "time")));
-    }
-    for holder in holders {
-        let source = holder.source.as_ref().map_or("an unknown source", |source| source.as_str());
-        let now = match holder.legitimacy {
-            Some(standing) => {
-                let proof = proof_of(holder).map_or_else(String::new, |proof| format!("; {proof}"));
-                format!(", {standing}{proof}")
-            }
-            None if holder.is_current => ", holds the session now".to_owned(),
-            None => String::new(),
-        };
-        say(
-            "holder",
-            format!(
-                "at {source}, start {} of its agent, firmware {}; epoch {} since {}, heard {}{now}",
-                holder.boot_count, holder.firmware, holder.epoch, holder.since, holder.last_heard
-            ),
-        );
-    }
-    text
-}
-
-/// The lines of a history.
-pub(super) fn human_lines(lines: &[StoryLine]) -> String {
-    let mut table = Table::with_head(&["log index", "when", "what"]);
-    for line in lines {
-        table.row([line.index.to_string(), when(line.stamp), line.what.clone()]);
-    }
-    table.to_string()
-}
-
-/// One flag in one line, with its evidence.
-pub(super) fn human_flag(flag: &FlagView) -> String {
-    let cleared = flag.cleared.as_ref().map_or_else(String::new, |cleared| {
-        format!("; cleared by {} at log index {}: {}", cleared.by, cleared.index, cleared.reason)
-    });
-    format!(
-        "{} {} on {}, raised {} at log index {}, shown {}, evidence at {}{cleared}",
-        flag.id,
-        flag.kind,
-        flag.subject,
-        flag.raised_at,
-        flag.raised,
-        counted(flag.count, "time"),
-        joined(&flag.evidence, ", ")
-    )
-}
-
-pub(super) fn when(stamp: Timestamp) -> String {
-    if stamp == Timestamp::ZERO { "never".to_owned() } else { stamp.to_string() }
-}

@@ -1,7 +1,8 @@
 //! `muster find`: finds a device, license or source by what a customer reads out.
 
 use super::Global;
-use super::device::{ask_story, human_present};
+use super::device::ask_story;
+use super::device_text::human_present;
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;

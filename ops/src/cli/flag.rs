@@ -4,7 +4,9 @@ mod clear;
 mod export;
 mod report;
 
-use super::device::{human_flag, when};
+use super::case_text::{self, human_ladder};
+use super::device_text::human_flag;
+use super::time_text::{until_when, when};
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -132,8 +134,8 @@ async fn judge(
 async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
     let detail: FlagDetail = api.get(&format!("/v1/flags/{flag}")).await.ok()?;
     let case = detail.case.filter(|case| case.step.is_some() && case.standing != CaseStanding::Ended)?;
-    let way_back = super::case::way_back(&case)?;
-    let (number, until) = (case.case, super::case::until_when(case.until, super::now()));
+    let way_back = case_text::way_back(&case)?;
+    let (number, until) = (case.case, until_when(case.until, super::now()));
     Some(format!("\nwhat was taken in case {number} stays so {until}: {way_back}"))
 }
 
@@ -266,7 +268,7 @@ fn human_detail(detail: &FlagDetail) -> String {
             ),
         );
     }
-    ladders.iter().for_each(|ladder| text.push_str(&super::policy::human_ladder(ladder)));
+    ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     text.trim_end().to_owned()
 }
 

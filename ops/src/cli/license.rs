@@ -4,10 +4,10 @@ pub(super) mod change_list;
 mod renew;
 mod subscription;
 
-use super::device::when;
 use super::interrupt::Interrupt;
 use super::lists::Changed;
 use super::naming::LicenseReferenceArguments;
+use super::time_text::when;
 use super::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};

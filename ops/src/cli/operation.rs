@@ -117,7 +117,7 @@ async fn answer_ask(global: &Global, how: &str, answer: AnswerArguments) -> Resu
             true => "you said this before".to_owned(),
             false => format!("at log index {}", done.index),
         };
-        format!("{when}: {}", super::case::human_ask(&now))
+        format!("{when}: {}", super::case_text::human_ask(&now))
     })
 }
 

@@ -2,25 +2,23 @@
 
 mod adopt;
 
-pub(super) use adopt::{refuse_idle_among, refuse_idle_in};
-
 use super::Global;
 use super::answer::fields;
-use super::back_test::human_report;
-use super::replay::Files;
-use super::replay::what_if::{SignalOptions, back_test};
+use super::back_test::{SignalOptions, back_test};
+use super::back_test_text::human_report;
+use super::log_files::Files;
+use super::rule_files::{read_policies, refuse_idle_in};
 use adopt::{AdoptArguments, TestArguments};
 use anyhow::Result;
 use clap::Subcommand;
 use control::exit::{CHECK_FAILED, answered, coded, usage};
-use control::files::read_toml;
 use control::offline::Moment;
 use control::output::joined;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{Policies, PolicyText};
+use projector::PartView;
 use projector::policy::{self, Policy};
 use projector::scenario::TrialRules;
-use projector::{LadderView, PartView};
 use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
@@ -90,19 +88,9 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
     global.print(found, human_policy)
 }
 
-/// Reads a file and reports every error that a node would refuse, with name and line.
-pub(super) fn read(file: &Path) -> Result<(String, Vec<Policy>)> {
-    let text = read_toml(file)?;
-    let policies = policy::read(&text).map_err(|error| crate::scenarios::at(file, &error))?;
-    match policies.is_empty() {
-        true => Err(usage(format!("{} has no policy ([policy.NAME])", file.display()))),
-        false => Ok((text.to_string(), policies)),
-    }
-}
-
 /// Shows what the policies would have done in a log, with the findings in it.
 fn try_out(global: &Global, file: &Path, files: &Files) -> Result<()> {
-    let (text, policies) = read(file)?;
+    let (text, policies) = read_policies(file)?;
     let instead = TrialRules { policies: Some(text.clone()), ..TrialRules::default() };
     let back_test = back_test(global, files, &SignalOptions::default(), instead, Moment::END)?;
     refuse_idle_in(&back_test, file, &text)?;
@@ -176,17 +164,4 @@ fn human_when(policy: &Policy) -> String {
         text.push_str(&format!(" in {}", joined(lots, ", ")));
     }
     text
-}
-
-/// A device's position in one policy's steps.
-pub(super) fn human_ladder(ladder: &LadderView) -> String {
-    let LadderView { policy, kind, flag, now, next, steps, .. } = ladder;
-    let steps: Vec<_> = steps
-        .iter()
-        .map(|step| if step.is_here { format!("[{}]", step.kind) } else { step.kind.to_string() })
-        .collect();
-    format!(
-        "policy        {policy}, for {kind} {flag}: {}\n  now         {now}\n  next        {next}\n",
-        steps.join(" → ")
-    )
 }

@@ -3,19 +3,19 @@
 mod at;
 mod diff;
 mod export;
-pub(crate) mod what_if;
+mod what_if;
 
 use super::Global;
-use super::device::{human_lines, when};
-use super::progress::Progress;
+use super::device_text::human_replayed_story;
+use super::log_files::{Files, warn_of_damage};
+use super::moments::{moment, until};
+use super::time_text::when;
 use crate::spent::{Spent, memory_peak_bytes};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use control::exit::{USAGE, coded};
 use control::offline::story::{DeviceStory, device_story};
-use control::offline::{Fold, Moment, Span, open_fold, read_keyring};
-use control::output::say;
-use control::times::{self, TimeError, TimeRole};
+use control::offline::{Fold, Moment, Span};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -23,8 +23,6 @@ use projector::settings::Settings;
 use projector::view::Counts;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::num::NonZero;
-use std::path::PathBuf;
 
 /// Fold a node's log from its first entry and print the state's digest. This only reads, and the node may run
 /// meanwhile. The digest at an index equals the one that the running nodes reported there.
@@ -59,30 +57,6 @@ enum ReplayCommand {
     Settings,
 }
 
-/// The log to read, and how.
-#[derive(Args)]
-pub(crate) struct Files {
-    /// A node's data directory; the directories of several nodes of one cluster are read as one history, and complete
-    /// each other
-    #[arg(long, value_name = "DIR", global = true, num_args = 1..)]
-    data: Vec<PathBuf>,
-    /// The cluster's keyring [default: the one that the context names]
-    #[arg(long, value_name = "FILE", global = true)]
-    keyring: Option<PathBuf>,
-    /// Skip and count events of kinds that this version does not know; the state then differs from the cluster's
-    #[arg(long, global = true)]
-    skip_unknown: bool,
-    /// Use no starting point: fold every entry from the first one on
-    #[arg(long, global = true)]
-    from_first_entry: bool,
-    /// Cores to use; with two or more, a separate thread reads each log ahead [default: all]
-    #[arg(long, value_name = "N", global = true)]
-    threads: Option<NonZero<usize>>,
-    /// Show the progress, also with --json and without a terminal
-    #[arg(long, global = true)]
-    progress: bool,
-}
-
 #[derive(Args)]
 struct Window {
     /// Stop after this moment
@@ -94,61 +68,6 @@ struct Window {
     /// Show this device's history (dev_…)
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-}
-
-/// Reads a typed moment. A day means its beginning.
-pub(super) fn moment(text: &str) -> Result<Moment, String> {
-    Moment::parse(text, super::now(), TimeRole::Since).map_err(|error| error.to_string())
-}
-
-/// As [`moment`], for the end of a period. A day means its end.
-pub(super) fn until(text: &str) -> Result<Moment, String> {
-    Moment::parse(text, super::now(), TimeRole::Until).map_err(|error| error.to_string())
-}
-
-/// As [`moment`], where no log index is possible.
-pub(super) fn past_time(text: &str) -> Result<Timestamp, TimeError> {
-    times::time(text, super::now(), TimeRole::Since)
-}
-
-impl Files {
-    /// One log, with default options.
-    pub(crate) fn of(data: Vec<PathBuf>, keyring: Option<PathBuf>) -> Self {
-        Files { data, keyring, skip_unknown: false, from_first_entry: false, threads: None, progress: false }
-    }
-
-    /// Begins to fold the given logs, as late as `span` allows.
-    fn open(&self, global: &Global, span: Span) -> Result<(Fold, Progress)> {
-        self.open_these(global, self.data()?, span)
-    }
-
-    fn open_these(&self, global: &Global, data: &[PathBuf], span: Span) -> Result<(Fold, Progress)> {
-        let keyring = read_keyring(&self.keyring(global)?)?;
-        // Skipped events are counted from the first entry on.
-        let since = if self.from_first_entry || self.skip_unknown { Moment::BEGINNING } else { span.since };
-        let mut fold = open_fold(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
-        let progress = Progress::new(global, self.progress, fold.logs.bytes_total()?);
-        if self.threads() > 1 {
-            fold = fold.reading_ahead()?;
-        }
-        Ok((fold, progress))
-    }
-
-    fn data(&self) -> Result<&[PathBuf]> {
-        match self.data.is_empty() {
-            true => Err(coded(USAGE, "give --data DIR, a node's data directory")),
-            false => Ok(&self.data),
-        }
-    }
-
-    fn keyring(&self, global: &Global) -> Result<PathBuf> {
-        super::keyring_path(global, self.keyring.clone())
-    }
-
-    fn threads(&self) -> usize {
-        let all = || std::thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN);
-        self.threads.unwrap_or_else(all).get()
-    }
 }
 
 #[derive(Serialize)]
@@ -301,20 +220,13 @@ fn rate(events: u64, seconds: f64) -> f64 {
     if seconds > 0.0 { events as f64 / seconds } else { 0.0 }
 }
 
-/// Warns on stderr about damaged folders that others compensated: the answer is right, but the folder is not.
-pub(super) fn warn_of_damage(damaged: &[String]) {
-    for why in damaged {
-        say(&format!("muster: warning: {why}. Used the other folders instead."));
-    }
-}
-
 /// A line about skipped events; empty if there are none.
-pub(super) fn human_skipped(skipped: &BTreeMap<u16, u64>) -> String {
+fn human_skipped(skipped: &BTreeMap<u16, u64>) -> String {
     skipped_in_words(skipped).map_or_else(String::new, |words| format!("\nSKIPPED     {words}"))
 }
 
 /// The skipped events in words; none if there are none.
-pub(super) fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
+fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
     let kinds: Vec<_> = skipped.iter().map(|(kind, count)| format!("{count} of kind {kind}")).collect();
     let kinds = (!kinds.is_empty()).then(|| kinds.join(", "))?;
     Some(format!("{kinds}: this version does not know them, so the state differs from the cluster's"))
@@ -367,21 +279,9 @@ fn human(report: &ReplayReport) -> String {
     }
     text.push_str(&human_skipped(&report.skipped));
     if let Some(story) = &report.story {
-        text.push_str(&format!("\n\n{}", human_story(story)));
+        text.push_str(&format!("\n\n{}", human_replayed_story(story)));
     }
     text
-}
-
-pub(super) fn human_story(story: &DeviceStory) -> String {
-    let (summary, lines) = (&story.summary, human_lines(&story.lines));
-    format!(
-        "{} is {}, as of log index {}\n{lines}{} heartbeats, the last {}",
-        summary.device,
-        summary.legitimacy,
-        story.applied,
-        summary.heartbeats,
-        when(summary.last_heard)
-    )
 }
 
 fn human_counts(counts: &Counts) -> String {

@@ -2,6 +2,7 @@
 
 mod adopt;
 
+use super::adoption::set_of;
 use super::{Global, Signature};
 use crate::scenarios;
 use adopt::AdoptionArguments;
@@ -156,12 +157,6 @@ pub(crate) async fn run(global: &Global, command: ScenarioCommand) -> Result<()>
 
 async fn in_force(global: &Global) -> Result<ScenariosInForce> {
     global.api()?.get("/v1/scenarios").await
-}
-
-/// The scenarios in force; empty before the first adoption.
-pub(super) fn set_of(known: &ScenariosInForce) -> Result<ScenarioSet> {
-    let text = known.adopted.as_ref().map_or("", |adopted| adopted.text.as_str());
-    Ok(ScenarioSet::read_adopted(text)?)
 }
 
 fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {

@@ -2,7 +2,7 @@
 
 use super::Global;
 use super::progress::Progress;
-use super::replay::what_if::{policies_at, scenarios_at};
+use super::rule_files::{policies_at, refuse_idle_among, scenarios_at};
 use crate::honest_fleet::HonestFleet;
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -52,7 +52,7 @@ pub(super) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
     }
     if let Some(file) = &arguments.policy {
         let text = policies_at(file)?;
-        super::policy::refuse_idle_among(PolicyTargets::scenarios_of(&rules.scenarios), file, &text)?;
+        refuse_idle_among(PolicyTargets::scenarios_of(&rules.scenarios), file, &text)?;
         rules.policies = Some(text);
     }
     let is_shipped = arguments.scenarios.is_none() && arguments.policy.is_none();

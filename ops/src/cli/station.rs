@@ -1,10 +1,11 @@
 //! `muster station`: a provisioning station on a factory line. Everything but `register` and `revoke` works offline.
 
+mod records;
+mod terminal;
+
 use super::answer::fields;
 use super::interrupt::Interrupt;
 use super::lists::Consent;
-use super::records::{self, RecordsArguments};
-use super::terminal::TerminalArguments;
 use super::{Global, factory_dir, factory_public, now};
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -21,8 +22,10 @@ use nodes::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_cluster_public, load_factory_key, load_factory_public};
 use provisioning::lot::{FIRMWARE_FILE, Lot, load_certificate, load_firmware};
 use provisioning::station::{BurnConsent, BurnError, OpenError, Station, VerifiedUnit, setup};
+use records::RecordsArguments;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use terminal::TerminalArguments;
 
 /// How long a command waits for another one in the same station's folder.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -305,7 +308,7 @@ fn give_up(global: &Global, dir: &Path) -> Result<()> {
 
 /// Opens a station. It waits for another command in the same folder, because a factory line may burn and export at
 /// the same time.
-pub(super) fn open(dir: &Path) -> Result<Station> {
+fn open(dir: &Path) -> Result<Station> {
     let until = Instant::now() + PATIENCE;
     loop {
         match Station::open(dir, now()) {

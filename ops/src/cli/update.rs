@@ -1,8 +1,8 @@
 //! `muster update`: signs offers, and starts, shows and stops their rollouts.
 
 use super::answer::fields;
-use super::device::when;
 use super::now;
+use super::time_text::when;
 use super::{Global, Signature};
 use crate::rollouts::phases::percent;
 use crate::rollouts::windows::windows_text;

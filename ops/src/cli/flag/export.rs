@@ -2,7 +2,7 @@
 
 use super::ListArguments;
 use crate::cli::Global;
-use crate::cli::replay::moment;
+use crate::cli::moments::moment;
 use crate::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
 use anyhow::Result;
 use clap::Args;

@@ -1,7 +1,7 @@
 //! `muster flag report`: an attack in a few lines, or the numbers of a month.
 
 use crate::cli::Global;
-use crate::cli::replay::moment;
+use crate::cli::moments::moment;
 use anyhow::Result;
 use clap::Args;
 use control::api::Api;

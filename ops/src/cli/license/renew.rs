@@ -1,8 +1,8 @@
 //! `muster license renew`.
 
 use super::{change, has_moved, report, show};
-use crate::cli::device::when;
 use crate::cli::interrupt::Interrupt;
+use crate::cli::time_text::when;
 use crate::cli::{Global, Signature, now, span, until};
 use anyhow::Result;
 use clap::Args;

@@ -1,8 +1,8 @@
 //! `muster license change-plan`, `top-up`, `pause` and `undo`.
 
 use super::{change, report, show};
-use crate::cli::code::code_or_id;
-use crate::cli::device::when;
+use crate::cli::code_input::code_or_id;
+use crate::cli::time_text::when;
 use crate::cli::{Global, Signature, now};
 use anyhow::Result;
 use clap::Args;

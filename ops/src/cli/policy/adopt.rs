@@ -1,13 +1,13 @@
 //! `muster policy check` and `adopt`: shows what other policies would change, and whom they would hit: on history, in the
 //! honest fleet, and at once.
 
-use super::{human_policies, human_policy, human_when, read};
+use super::{human_policies, human_policy, human_when};
 use crate::cli::adoption::{
-    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet,
+    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
-use crate::cli::replay::past_time;
-use crate::cli::{Global, Signature};
-use crate::cli::{lot, scenario};
+use crate::cli::moments::past_time;
+use crate::cli::rule_files::read_policies;
+use crate::cli::{Global, Signature, lot};
 use crate::honest_fleet::HonestFleet;
 use crate::scenarios::at;
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -20,8 +20,8 @@ use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use nodes::api::shapes::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios};
 use projector::AdoptionPreview;
-use projector::policy::{FindingType, Policy, PolicyTargets};
-use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, Status};
+use projector::policy::{Policy, PolicyTargets};
+use projector::scenario::{BackTestReport, ScenarioSet, Status};
 use serde::Serialize;
 use simulation::Rules;
 use std::collections::BTreeMap;
@@ -81,7 +81,7 @@ struct PolicyPlan {
 }
 
 pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &TestArguments) -> Result<()> {
-    let (text, policies) = read(file)?;
+    let (text, policies) = read_policies(file)?;
     if offline {
         let planned = PolicyPlan { policies, ..PolicyPlan::default() };
         return global.print(&planned, |planned| human_policies(&planned.policies));
@@ -108,7 +108,7 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
 
 /// Compares a file of policies with those in force. Nothing is changed.
 async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> Result<PolicyPlan> {
-    let scenarios = scenario::set_of(&in_force.scenarios)?;
+    let scenarios = set_of(&in_force.scenarios)?;
     refuse_idle(api, &scenarios, file, &text).await?;
     let PolicyReport { policies, preview } = api.look_up("/v1/policies/check", &PolicyText { text }).await?;
     let before = in_force.policies.adopted.as_ref().map_or(&[][..], |adopted| &adopted.policies[..]);
@@ -190,22 +190,6 @@ async fn refuse_idle(api: &Api, scenarios: &ScenarioSet, file: &Path, text: &str
     PolicyTargets { scenarios, lots }.check(text).map_err(|error| at(file, &error))
 }
 
-/// As [`refuse_idle`], for the scenarios that judged a log.
-pub(in crate::cli) fn refuse_idle_in(tested: &BackTestReport, file: &Path, text: &str) -> Result<()> {
-    let finds = |hits: &ScenarioHits| FindingType { kind: hits.raises, about: hits.group_by };
-    let scenarios = tested.scenarios.iter().map(|hits| (hits.scenario.clone(), finds(hits))).collect();
-    refuse_idle_among(scenarios, file, text)
-}
-
-/// As [`refuse_idle`], for these scenarios.
-pub(in crate::cli) fn refuse_idle_among(
-    scenarios: BTreeMap<String, FindingType>,
-    file: &Path,
-    text: &str,
-) -> Result<()> {
-    PolicyTargets { scenarios, lots: None }.check(text).map_err(|error| at(file, &error))
-}
-
 /// The policies by name, with their fields in words.
 fn fields(policies: &[Policy]) -> BTreeMap<String, Fields> {
     let fields = |policy: &Policy| {
@@ -259,7 +243,7 @@ fn human_plan(planned: &PolicyPlan) -> String {
 
 pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<()> {
     let AdoptArguments { file, signature: Signature { reason, by }, beyond_breaker, yes, test } = arguments;
-    let (api, (text, _)) = (global.api()?, read(&file)?);
+    let (api, (text, _)) = (global.api()?, read_policies(&file)?);
     let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;
     let planned = loop {

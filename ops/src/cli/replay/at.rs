@@ -1,8 +1,11 @@
 //! `muster replay at`: the state at a moment.
 
-use super::{Files, human_counts, human_skipped, moment, warn_of_damage};
+use super::{human_counts, human_skipped};
 use crate::cli::Global;
-use crate::cli::device::{human_detail, when};
+use crate::cli::device_text::human_detail;
+use crate::cli::log_files::{Files, warn_of_damage};
+use crate::cli::moments::moment;
+use crate::cli::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control::offline::{Fold, Moment, Span, story};

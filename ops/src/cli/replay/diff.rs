@@ -1,9 +1,12 @@
 //! `muster replay diff`: the differences between two moments, logs or settings, by device, with the entry that caused
 //! each.
 
-use super::{Files, human_skipped, moment, until, warn_of_damage};
+use super::human_skipped;
 use crate::cli::Global;
-use crate::cli::device::{human_flag, when};
+use crate::cli::device_text::human_flag;
+use crate::cli::log_files::{Files, warn_of_damage};
+use crate::cli::moments::{moment, until};
+use crate::cli::time_text::when;
 use anyhow::Result;
 use clap::Args;
 use control::exit::{CHECK_FAILED, USAGE, answered, coded};

@@ -1,8 +1,10 @@
 //! `muster replay export`: exports tables for other programs.
 
-use super::{Files, human_skipped, moment, skipped_in_words, until, warn_of_damage};
+use super::{human_skipped, skipped_in_words};
 use crate::cli::Global;
 use crate::cli::interrupt::Interrupt;
+use crate::cli::log_files::{Files, warn_of_damage};
+use crate::cli::moments::{moment, until};
 use anyhow::Result;
 use clap::Args;
 use control::exit::{USAGE, coded};

@@ -2,11 +2,12 @@
 //! honest fleet where that tells something new, and adopts them.
 
 use crate::cli::adoption::{
-    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet,
+    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
-use crate::cli::back_test::{fullest, human_report};
-use crate::cli::replay::what_if::{SignalOptions, back_test, back_test_from_state};
-use crate::cli::replay::{Files, past_time};
+use crate::cli::back_test::{SignalOptions, back_test, back_test_from_state};
+use crate::cli::back_test_text::{fullest, human_report};
+use crate::cli::log_files::Files;
+use crate::cli::moments::past_time;
 use crate::cli::{Global, Signature};
 use crate::honest_fleet::HonestFleet;
 use anyhow::Result;
@@ -84,7 +85,7 @@ pub(super) async fn adopt(
     let api = global.api()?;
     loop {
         let in_force = RulesInForce::read(&api).await?;
-        let set = change(super::set_of(&in_force.scenarios)?)?;
+        let set = change(set_of(&in_force.scenarios)?)?;
         let Some(said) = show_and_adopt(global, &api, &in_force, &set, how).await? else { continue };
         return global.print(&said, |said| match said.adopted {
             None => "nothing was adopted".to_owned(),
@@ -107,7 +108,7 @@ async fn show_and_adopt(
     how: &AdoptionArguments,
 ) -> Result<Option<ScenarioPlan>> {
     let known = &in_force.scenarios;
-    let (before, text) = (super::set_of(known)?, set.text());
+    let (before, text) = (set_of(known)?, set.text());
     let report: ScenarioReport =
         api.look_up("/v1/scenarios/check", &ScenarioText { text: text.clone() }).await?;
     let ((back_test, not_tested), honest_fleet) = match needs_test(&before, set, how) {

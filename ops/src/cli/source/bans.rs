@@ -1,7 +1,7 @@
 //! `muster source ban`, `unban`, `bans`.
 
-use crate::cli::case::end;
 use crate::cli::lists::Consent;
+use crate::cli::time_text::end;
 use crate::cli::{Global, Signature};
 use anyhow::Result;
 use clap::Args;

@@ -1,7 +1,7 @@
 //! `muster update devices` and `group`: the devices of a rollout, and those that get one first.
 
-use crate::cli::device::when;
 use crate::cli::lists::{Consent, ROWS_UNASKED_MAX};
+use crate::cli::time_text::when;
 use crate::cli::{Global, Signature};
 use crate::device_list::DeviceList;
 use crate::rollouts::{failures, last_words, pending};

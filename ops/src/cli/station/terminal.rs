@@ -56,7 +56,7 @@ impl TerminalArguments {
         work: impl FnOnce(&mut Station, &mut Terminal<'_>, Option<HardwareKey>) -> Result<T>,
     ) -> Result<T> {
         let (board, values) = self.connect()?;
-        let mut station = super::station::open(&self.dir)?;
+        let mut station = super::open(&self.dir)?;
         let mut spellings = Spellings::open(&self.dir, &station)?;
         for value in
             values.iter().filter(|value| !self.raw_components && !spellings.has(value.kind, &value.bytes))
@@ -93,7 +93,7 @@ impl TerminalArguments {
     pub(super) fn verify(&self) -> Result<VerifiedUnit> {
         let (board, values) = self.connect()?;
         let verified =
-            self.with_terminal(&mut super::station::open(&self.dir)?, board, &values, |station, terminal| {
+            self.with_terminal(&mut super::open(&self.dir)?, board, &values, |station, terminal| {
                 station.verify_unit(terminal).map_err(|error| check_failed(&error))
             });
         let may_differ =

@@ -1,9 +1,9 @@
 //! `muster station records`: makes records for boards that are sold already, from a list of their serial numbers.
 
-use super::answer::fields;
-use super::progress::Progress;
 use super::terminal::parse_kind_and;
-use super::{Global, now};
+use crate::cli::answer::fields;
+use crate::cli::progress::Progress;
+use crate::cli::{Global, now};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use control::exit::usage;
@@ -44,7 +44,7 @@ pub(crate) struct RecordsArguments {
 /// Checks the whole list first. After an interruption the same command goes on.
 pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     let RecordsArguments { dir, list, out, columns, raw_components } = arguments;
-    let (text, mut station) = (read_list(list)?, super::station::open(dir)?);
+    let (text, mut station) = (read_list(list)?, super::open(dir)?);
     let BoardList { boards, columns, skipped, repeated } =
         read_boards(&text, &station.firmware().policy, columns, *raw_components)
             .map_err(|why| usage(format!("{}: {why}", list.display())))?;

@@ -1,0 +1,37 @@
+//! Reads an activation code from standard input, which keeps it out of the shell history.
+
+use super::Signature;
+use anyhow::Result;
+use control::exit::usage;
+use control::output::say;
+use events::ids::LicenseId;
+use events::license::code::{ActivationCode, CodeError};
+use events::text::trim;
+use nodes::api::shapes::{PlainCode, UseCode};
+use std::io::{BufRead, IsTerminal, Read};
+use zeroize::Zeroizing;
+
+/// The most bytes that are read of a line with a code.
+const CODE_BYTES_MAX: u64 = 1_024;
+
+/// A request for the code with this id, or else for the one on standard input.
+pub(super) fn code_or_id(code_id: Option<LicenseId>, Signature { reason, by }: Signature) -> Result<UseCode> {
+    Ok(UseCode { code: code_id.is_none().then(read_code).transpose()?, code_id, by: Some(by), reason })
+}
+
+pub(super) fn read_code() -> Result<PlainCode> {
+    if std::io::stdin().is_terminal() {
+        say("Type the code:");
+    }
+    let mut text = Zeroizing::new(Vec::with_capacity(CODE_BYTES_MAX as usize));
+    let mut input = std::io::stdin().lock().take(CODE_BYTES_MAX);
+    // Whoever types ends with the line; a file may begin with an empty one.
+    match std::io::stdin().is_terminal() {
+        true => input.read_until(b'\n', &mut text)?,
+        false => input.read_to_end(&mut text)?,
+    };
+    let text = events::text::decode(&text).map_err(usage)?;
+    let line = text.lines().find(|line| !trim(line).is_empty()).unwrap_or_default();
+    let code: ActivationCode = line.parse().map_err(|why: CodeError| usage(why))?;
+    Ok(PlainCode(Zeroizing::new(code.to_string())))
+}

@@ -1,0 +1,87 @@
+//! The flags that select the log directories to replay, and opening them.
+
+use super::Global;
+use super::progress::Progress;
+use anyhow::Result;
+use clap::Args;
+use control::exit::{USAGE, coded};
+use control::offline::{Fold, Moment, Span, open_fold, read_keyring};
+use control::output::say;
+use std::num::NonZero;
+use std::path::PathBuf;
+
+/// The log to read, and how.
+#[derive(Args)]
+pub(crate) struct Files {
+    /// A node's data directory; the directories of several nodes of one cluster are read as one history, and complete
+    /// each other
+    #[arg(long, value_name = "DIR", global = true, num_args = 1..)]
+    data: Vec<PathBuf>,
+    /// The cluster's keyring [default: the one that the context names]
+    #[arg(long, value_name = "FILE", global = true)]
+    keyring: Option<PathBuf>,
+    /// Skip and count events of kinds that this version does not know; the state then differs from the cluster's
+    #[arg(long, global = true)]
+    pub(super) skip_unknown: bool,
+    /// Use no starting point: fold every entry from the first one on
+    #[arg(long, global = true)]
+    from_first_entry: bool,
+    /// Cores to use; with two or more, a separate thread reads each log ahead [default: all]
+    #[arg(long, value_name = "N", global = true)]
+    threads: Option<NonZero<usize>>,
+    /// Show the progress, also with --json and without a terminal
+    #[arg(long, global = true)]
+    progress: bool,
+}
+
+impl Files {
+    /// One log, with default options.
+    pub(crate) fn of(data: Vec<PathBuf>, keyring: Option<PathBuf>) -> Self {
+        Files { data, keyring, skip_unknown: false, from_first_entry: false, threads: None, progress: false }
+    }
+
+    /// Begins to fold the given logs, as late as `span` allows.
+    pub(super) fn open(&self, global: &Global, span: Span) -> Result<(Fold, Progress)> {
+        self.open_these(global, self.data()?, span)
+    }
+
+    pub(super) fn open_these(
+        &self,
+        global: &Global,
+        data: &[PathBuf],
+        span: Span,
+    ) -> Result<(Fold, Progress)> {
+        let keyring = read_keyring(&self.keyring(global)?)?;
+        // Skipped events are counted from the first entry on.
+        let since = if self.from_first_entry || self.skip_unknown { Moment::BEGINNING } else { span.since };
+        let mut fold = open_fold(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
+        let progress = Progress::new(global, self.progress, fold.logs.bytes_total()?);
+        if self.threads() > 1 {
+            fold = fold.reading_ahead()?;
+        }
+        Ok((fold, progress))
+    }
+
+    pub(super) fn data(&self) -> Result<&[PathBuf]> {
+        match self.data.is_empty() {
+            true => Err(coded(USAGE, "give --data DIR, a node's data directory")),
+            false => Ok(&self.data),
+        }
+    }
+
+    pub(super) fn keyring(&self, global: &Global) -> Result<PathBuf> {
+        super::keyring_path(global, self.keyring.clone())
+    }
+
+    pub(super) fn threads(&self) -> usize {
+        let all = || std::thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN);
+        self.threads.unwrap_or_else(all).get()
+    }
+}
+
+/// Warns on stderr about damaged folders that others compensated: the answer is right, but the folder is not.
+pub(super) fn warn_of_damage(damaged: &[String]) {
+    for why in damaged {
+        say(&format!("muster: warning: {why}. Used the other folders instead."));
+    }
+}
