@@ -1,6 +1,7 @@
 //! Which module of a crate may import which.
 
 use super::*;
+use std::collections::BTreeMap;
 
 const PROJECTOR_LAYERS: &[&str] =
     &["parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
@@ -104,12 +105,16 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
     ),
 ];
 
+/// The identifier at the start of `path`.
+fn first_segment(path: &str) -> &str {
+    let path = path.trim_start();
+    let end = path.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(path.len());
+    &path[..end]
+}
+
 /// The modules of its own crate that a line names.
 fn modules_named(line: &str) -> impl Iterator<Item = &str> {
-    line.split("crate::").skip(1).map(|rest| {
-        let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
-        &rest[..end]
-    })
+    line.split("crate::").skip(1).map(first_segment)
 }
 
 #[test]
@@ -139,6 +144,110 @@ fn modules_import_in_one_direction() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Maps each module to the sibling modules that it imports.
+type ImportGraph = BTreeMap<String, BTreeSet<String>>;
+
+/// The first segment of a path such as `a::b`, or of each path in a group such as `{a, b::{c, d}}`.
+fn first_segments(paths: &str) -> Vec<&str> {
+    let Some(group) = paths.strip_prefix('{') else { return vec![first_segment(paths)] };
+    let (mut segments, mut nesting) = (vec![first_segment(group)], 0);
+    for (at, character) in group.char_indices() {
+        match character {
+            '{' => nesting += 1,
+            '}' if nesting == 0 => break,
+            '}' => nesting -= 1,
+            ',' if nesting == 0 => segments.push(first_segment(&group[at + 1..])),
+            _ => {}
+        }
+    }
+    segments.retain(|segment| !segment.is_empty());
+    segments
+}
+
+/// The items of `cli` that `source` refers to, for a module that is `depth` levels below `cli`.
+fn cli_items_named(source: &str, depth: usize) -> BTreeSet<&str> {
+    let mut items = BTreeSet::new();
+    for prefix in ["crate::cli::".to_owned(), "super::".repeat(depth)] {
+        for (at, _) in source.match_indices(prefix.as_str()) {
+            if !source[..at].ends_with("::") {
+                items.extend(first_segments(&source[at + prefix.len()..]));
+            }
+        }
+    }
+    items
+}
+
+/// The imports among the top-level modules of `ops/src/cli`. Imports of a submodule count for its parent.
+fn cli_import_graph() -> ImportGraph {
+    let dir = root().join("ops/src/cli");
+    let mut graph = ImportGraph::new();
+    for path in sources_of("ops") {
+        let Ok(inside) = path.strip_prefix(&dir) else { continue };
+        let inside = inside.with_extension("");
+        let segments: Vec<_> =
+            inside.iter().map(|part| part.to_str().unwrap()).filter(|part| *part != "mod").collect();
+        if segments.is_empty() || is_for_tests(&inside) {
+            continue;
+        }
+        let text = std::fs::read_to_string(&path).unwrap();
+        let source: String = code(&text).flat_map(|(_, line)| [line, "\n"]).collect();
+        let items = cli_items_named(&source, segments.len());
+        graph.entry(segments[0].to_owned()).or_default().extend(items.into_iter().map(str::to_owned));
+    }
+    let modules: BTreeSet<String> = graph.keys().cloned().collect();
+    for (module, imports) in &mut graph {
+        imports.retain(|import| import != module && modules.contains(import));
+    }
+    graph
+}
+
+/// One cycle of the graph, written as `a -> b -> a`.
+fn find_cycle(mut graph: ImportGraph) -> Option<String> {
+    // A module that imports nothing is in no cycle. After all of those are removed, every walk runs into a cycle.
+    while let Some(leaf) = graph.keys().find(|module| graph[*module].is_empty()).cloned() {
+        graph.remove(&leaf);
+        for imports in graph.values_mut() {
+            imports.remove(&leaf);
+        }
+    }
+    let mut module = graph.keys().next()?.as_str();
+    let mut walk: Vec<&str> = Vec::new();
+    while !walk.contains(&module) {
+        walk.push(module);
+        module = graph[module].first().unwrap().as_str();
+    }
+    let start = walk.iter().position(|visited| *visited == module).unwrap();
+    Some(format!("{} -> {module}", walk[start..].join(" -> ")))
+}
+
+#[test]
+fn cli_modules_have_no_import_cycles() {
+    let graph = cli_import_graph();
+    assert!(graph["device"].contains("device_text"), "a `super::` import was not found");
+    assert!(graph["source"].contains("time_text"), "a `crate::cli::` import of a submodule was not found");
+    if let Some(cycle) = find_cycle(graph) {
+        panic!("import cycle in ops/src/cli: {cycle}. Move the shared code into a module of its own");
+    }
+}
+
+#[test]
+fn the_cli_check_reads_relative_paths_and_groups() {
+    let source = "use super::a;\nuse super::super::b::x;\nuse crate::cli::{\n    c::{y, z},\n    d,\n};";
+    assert_eq!(cli_items_named(source, 2), BTreeSet::from(["b", "c", "d"]));
+    assert_eq!(cli_items_named("use super::{a, b::x};", 1), BTreeSet::from(["a", "b"]));
+}
+
+#[test]
+fn the_cli_check_names_only_the_modules_of_a_cycle() {
+    let mut graph = ImportGraph::from([("d".to_owned(), BTreeSet::new())]);
+    for (module, import) in [("a", "b"), ("b", "c"), ("c", "d")] {
+        graph.entry(module.to_owned()).or_default().insert(import.to_owned());
+    }
+    assert_eq!(find_cycle(graph.clone()), None);
+    graph.get_mut("c").unwrap().insert("b".to_owned());
+    assert_eq!(find_cycle(graph).as_deref(), Some("b -> c -> b"));
 }
 
 /// The code of one layer of the projector.
