@@ -10,7 +10,7 @@
 //!   state     what is stored, and its index
 //!   rules     what people write: scenarios, policies and settings, as text and as values
 //!
-//!   vocabulary, text, parallel: small things that all of them use
+//!   features, vocabulary, text, parallel: small things that all of them use
 //! ```
 //!
 //! [`Projector`] is the interface: `apply` entries in order, carry out the effects, and read the state.
@@ -19,6 +19,7 @@
 //! in hash order.
 
 mod apply;
+pub mod features;
 mod history;
 mod parallel;
 mod rules;

@@ -5,6 +5,7 @@ use super::holder::HolderPlace;
 use super::judgement::epoch_after;
 use super::outcome::Outcome;
 use super::step::Step;
+use crate::features;
 use crate::rules::signal::{Signal, SignalKind, minutes_between};
 use crate::state::index::Index;
 use crate::state::license::{CodeStatus, License, license_id};
@@ -72,7 +73,7 @@ impl Step<'_> {
             grant.legitimacy = row.legitimacy;
         }
         // An owner who has just won needs a new license token, and learns that from the first verdict.
-        if self.state.has_level(12)
+        if self.state.has_level(features::OWNER_RECOVERY)
             && let Some(Outcome::Activated(now)) = self.activated_before(slot, &transcript)
         {
             grant.interval_millis = now.interval_millis;
@@ -216,7 +217,7 @@ impl Step<'_> {
         };
         self.withdraw_recall(slot);
         self.forget_lost_activation(slot);
-        let source = self.state.has_level(11).then_some(source);
+        let source = self.state.has_level(features::LICENSED_SOURCES).then_some(source);
         let license = self.state.licenses.push(License {
             code: at,
             slot,
@@ -233,7 +234,7 @@ impl Step<'_> {
         self.state.timers.set(expires, Timer::LicenseExpires, slot);
         self.state.codes.get_mut(at)?.status = CodeStatus::Used(license);
         self.state.records.get_mut(slot)?.license = Some(license);
-        if self.state.has_level(12) {
+        if self.state.has_level(features::LEASE_FLOORS) {
             // A restricted device gets no token with this grant.
             self.refresh_token(license);
         }

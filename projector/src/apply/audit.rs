@@ -3,6 +3,7 @@
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::audit::AuditRecord;
 use events::case_number::CaseNumber;
 use events::ids::DeviceId;
@@ -39,7 +40,7 @@ impl AttributedWrite {
             })
         };
         state
-            .has_level(11)
+            .has_level(features::AUDIT_LOG)
             .then(|| Self { caller: caller.clone(), events: events.iter().map(summary).collect() })
     }
 }
@@ -80,7 +81,9 @@ impl Step<'_> {
     }
 
     pub(super) fn account_named(&mut self, AccountNamed { account, name }: &AccountNamed) -> Outcome {
-        match self.state.has_level(12) && self.state.additions.accounts.add(account, name) {
+        match self.state.has_level(features::ACCOUNT_NAMES)
+            && self.state.additions.accounts.add(account, name)
+        {
             true => Outcome::Accepted,
             false => Outcome::Duplicate,
         }
@@ -88,7 +91,7 @@ impl Step<'_> {
 
     fn set_revoked(&mut self, name: &str, is_revoked: bool) -> Outcome {
         let was_revoked = self.state.additions.audit.login(name).is_some_and(|login| login.is_revoked);
-        if was_revoked == is_revoked || !self.state.has_level(11) {
+        if was_revoked == is_revoked || !self.state.has_level(features::AUDIT_LOG) {
             return Outcome::Duplicate;
         }
         let login = self.state.additions.audit.login_mut(name);

@@ -2,6 +2,7 @@
 
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use events::limits::ACCESS_TOKEN_SECONDS_MAX;
 use events::vocabulary::AuthorizerKeysRotated;
 
@@ -10,7 +11,7 @@ const PREVIOUS_MAX: usize = 8;
 
 impl Step<'_> {
     pub(crate) fn authorizer_keys_rotated(&mut self, event: &AuthorizerKeysRotated) -> Outcome {
-        if !self.state.has_level(12) {
+        if !self.state.has_level(features::AUTHORIZERS) {
             return Outcome::Declined(Decline::Malformed);
         }
         let (now, keys) = (self.now, &mut self.state.additions.authorizer_keys);

@@ -5,6 +5,7 @@ use super::decide::POLICY;
 use super::decide::ban::admit_ban;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::state::bans::Ban;
 use crate::state::story::HistoryEvent;
 use events::ids::{FlagId, SourceId};
@@ -76,7 +77,7 @@ impl Step<'_> {
 
     /// Adds a line to the history of each device that spoke last on this source.
     fn tell_devices_on(&mut self, source: &SourceId, what: HistoryEvent) {
-        if self.state.has_level(11) {
+        if self.state.has_level(features::BAN_HISTORY) {
             let slots = self.state.on_sources(std::iter::once(source)).into_values().flatten();
             slots.for_each(|slot| self.add_history(slot, what));
         }

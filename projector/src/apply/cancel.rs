@@ -8,6 +8,7 @@ use super::outcome::{Decline, Outcome};
 use super::pause::shifted;
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::license::{CodeStatus, LicenseChange};
 use crate::state::story::HistoryEvent;
 use crate::state::subscription::{ChangeDetail, ends_before};
@@ -149,7 +150,7 @@ impl Step<'_> {
     }
 
     fn refund(&mut self, edit: &LicenseEdit<'_>) -> Result<(), Outcome> {
-        if !self.state.has_level(12) {
+        if !self.state.has_level(features::SUBSCRIPTIONS) {
             return self.cancel(edit, self.now, ChangeDetail::None);
         }
         match ends_before(self.now, self.state.paid_until(edit.at)) {
@@ -250,7 +251,10 @@ impl Step<'_> {
                 let lease_millis = u64::from(self.state.batch_of(license)?.plan.lease_seconds) * 1_000;
                 let suspension =
                     self.state.changes_of(at).next_back().filter(|last| last.index == self.index);
-                (self.now.plus_millis(lease_millis), suspension.filter(|_| self.state.has_level(12))?)
+                (
+                    self.now.plus_millis(lease_millis),
+                    suspension.filter(|_| self.state.has_level(features::SUBSCRIPTIONS))?,
+                )
             }
             LicenseState::Expired => {
                 (self.state.token_before_cancellation_ends(at)?, self.state.last_new_end(at)?)

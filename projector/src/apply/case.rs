@@ -3,6 +3,7 @@
 use super::changes::Change;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::state::case::{Approval, Ask, Case, CaseDecision};
 use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
@@ -33,7 +34,7 @@ impl Step<'_> {
                 case.taken_at = taken_at;
             }
             (case.step, case.until, case.ended_at) = (Some(step), until, Timestamp::ZERO);
-            if had_ended && self.state.has_level(11) {
+            if had_ended && self.state.has_level(features::CASE_TIMES) {
                 self.report_opened(at);
             }
             return;
@@ -75,7 +76,7 @@ impl Step<'_> {
     }
 
     fn time_since_level_11(&self) -> Timestamp {
-        if self.state.has_level(11) { self.now } else { Timestamp::ZERO }
+        if self.state.has_level(features::CASE_TIMES) { self.now } else { Timestamp::ZERO }
     }
 
     /// The owner of a copied device proved himself. If a step hit him too, its case keeps when that ended.

@@ -5,6 +5,7 @@ use super::operation::clipped;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::device::Record;
 use crate::state::holder::{Challenge, ChallengeResult, HEARD_ENOUGH, Proof};
 use crate::state::session::Session;
@@ -45,7 +46,7 @@ impl WorkingState {
     /// The clone flag that caused this order, if the last one was closed a short time ago because only one terminal answered. A
     /// copy that takes turns with its original passes every other challenge, so only the code can decide.
     fn repeated_clone(&self, slot: Slot, order: u32) -> Option<u32> {
-        let at = self.open_clone(slot).filter(|_| self.has_level(12))?;
+        let at = self.open_clone(slot).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
         let flag = self.flags.get(at).filter(|flag| {
             self.operations.get(order).is_some_and(|order| order.cause == Cause::Flag(flag.id))
         })?;
@@ -77,7 +78,10 @@ impl WorkingState {
 
     /// Where a challenge cannot decide between several terminals, each is asked for the code besides.
     pub(crate) fn with_code(&self, slot: Slot, proof: &Proof) -> Proof {
-        match self.has_level(11) && self.is_left_to_people(slot) && self.is_contested(slot) {
+        match self.has_level(features::CODE_CHALLENGES)
+            && self.is_left_to_people(slot)
+            && self.is_contested(slot)
+        {
             true => Proof {
                 asked: proof.asked.and(Factors::CODE),
                 proven: proof.proven.without(Factors::CODE),
@@ -199,7 +203,9 @@ impl Step<'_> {
     /// A terminal whose time for an answer ended while the cluster was down has not failed. It is asked again.
     pub(crate) fn ask_again_after_outage(&mut self, slot: Slot) {
         let before = self.state.round.last_entry;
-        if !self.state.has_level(11) || self.now.millis_since(before) < OUTAGE_MILLIS {
+        if !self.state.has_level(features::CHALLENGE_AFTER_OUTAGE)
+            || self.now.millis_since(before) < OUTAGE_MILLIS
+        {
             return;
         }
         let Some(asked) =

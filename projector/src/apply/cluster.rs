@@ -4,6 +4,7 @@ use super::effects::Effect;
 use super::notes::Note;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::rules::settings::QUIET_AFTER_RESTORE_MILLIS;
 use crate::state::State;
 use crate::state::checkpoints::CheckpointView;
@@ -52,7 +53,7 @@ impl Step<'_> {
     /// A verdict tells a terminal that a new license token is due, so the interval must leave room for that within every lease.
     pub(crate) fn heartbeat_interval_set(&mut self, event: &HeartbeatIntervalSet) -> Outcome {
         let (old, new) = (self.state.heartbeat_millis, event.heartbeat_millis);
-        if !self.state.has_level(12) {
+        if !self.state.has_level(features::HEARTBEAT_INTERVAL) {
             return Outcome::Declined(Decline::Unsupported);
         }
         if new == 0 {
@@ -75,7 +76,7 @@ impl Step<'_> {
         if self.state.has_level(event.level) {
             return Outcome::Duplicate;
         }
-        let had_change_times = self.state.has_level(11);
+        let had_change_times = self.state.has_level(features::CHANGE_TIMES);
         if !had_change_times {
             self.state.fill_in_level_11();
         }

@@ -4,6 +4,7 @@ use super::changes::Change;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::license::{Code, CodeBatch, CodeStatus, license_id};
 use crate::state::subscription::VoidedCode;
 use crate::text::clip;
@@ -158,7 +159,7 @@ impl Step<'_> {
 
     fn record_void(&mut self, voided: VoidedCode, reason: &str) {
         self.set_code_status(voided.code, CodeStatus::Void);
-        if self.state.has_level(12) {
+        if self.state.has_level(features::SUBSCRIPTIONS) {
             let record = self.state.additions.code_history.voided.push(voided);
             self.state.index.voided.insert(voided.code, record);
             self.report_code(voided.code, voided.replaced_by, reason);

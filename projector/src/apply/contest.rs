@@ -15,6 +15,7 @@ use super::decide::POLICY;
 use super::holder::HolderPlace;
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::holder::{Challenge, ChallengeResult, Holder, Proof};
 use crate::state::row::Row;
@@ -164,7 +165,9 @@ impl Step<'_> {
                 self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
             }
             // Old software can bring the code, too.
-            (1, _, _) if asked.factors.has(Factor::Code) && self.state.has_level(11) => {
+            (1, _, _)
+                if asked.factors.has(Factor::Code) && self.state.has_level(features::CODE_CHALLENGES) =>
+            {
                 self.settle_for(slot, first.unwrap_or(HolderPlace::Device), asked.factors, has_rival);
             }
             (0, _, 0) => self.leave_undecided(slot),
@@ -264,7 +267,7 @@ impl Step<'_> {
     /// The activation that was just granted brought the code. From now on only the code opens a session without an earlier one,
     /// since a copy has everything else.
     pub(super) fn require_code_from_now(&mut self, slot: Slot) {
-        let drops_others = self.state.has_level(12);
+        let drops_others = self.state.has_level(features::OWNER_RECOVERY);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let coded = record.session.pending.last().map_or(0, |link| link.branch);
         record.incidents.contest.coded = coded;

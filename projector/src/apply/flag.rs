@@ -5,6 +5,7 @@ use super::effects::Notice;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::flag::{Flag, Review, ScenarioMatch};
 use crate::state::story::HistoryEvent;
@@ -25,7 +26,7 @@ impl WorkingState {
     /// The device that automation restricts for this flag, if its owner could end that by the code or another answer. Once the flag
     /// is closed nothing is asked any more, so the restriction must end with it.
     fn restricted_until_answer(&self, at: u32) -> Option<Slot> {
-        let flag = self.flags.get(at).filter(|_| self.has_level(12))?;
+        let flag = self.flags.get(at).filter(|_| self.has_level(features::OWNER_RECOVERY))?;
         let slot = self.slot_of_subject(&flag.subject)?;
         let order = self.operations.get(self.records.get(slot)?.incidents.bound_by?)?;
         let is_answerable = flag.kind == FlagKind::Clone || self.answerable_usage_flags(slot).contains(&at);
@@ -125,7 +126,7 @@ impl Step<'_> {
         }
         let restricted = self.state.restricted_until_answer(at);
         self.close_finding(at, &event.by, &event.reason);
-        if self.state.has_level(12)
+        if self.state.has_level(features::OWNER_RECOVERY)
             && self.state.case_of_flag(at).is_some_and(|(_, case)| case.step.is_none())
         {
             self.end_case(at);

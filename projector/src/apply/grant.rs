@@ -2,6 +2,7 @@
 
 use super::outcome::{Grant, LicenseGrant};
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::license::license_id;
 use crate::state::row::Row;
 use crate::state::session::{Link, Origin};
@@ -37,7 +38,7 @@ impl WorkingState {
         let lacks_token = self.license_at(slot).is_some_and(|license| license.leases < license.floor.to_open);
         let usual = self.interval_in(slot, row);
         let is_returning = matches!(link.origin, Origin::Activation(_))
-            && self.has_level(12)
+            && self.has_level(features::RESTORE_RECOVERY)
             && self.spoke_before_restore(slot);
         if must_prove || lacks_token || is_returning { usual.min(URGENT_INTERVAL_MILLIS) } else { usual }
     }

@@ -7,6 +7,7 @@
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::hardware_key::KeyRecord;
 use crate::state::row::marks;
 use crate::state::session::{Link, Origin};
@@ -179,7 +180,7 @@ impl Step<'_> {
 
     fn with_device(&mut self, device: &DeviceId, apply: impl FnOnce(&mut Self, Slot) -> Outcome) -> Outcome {
         match self.state.slot_of(device) {
-            _ if !self.state.has_level(12) => Outcome::Declined(Decline::Unsupported),
+            _ if !self.state.has_level(features::HARDWARE_KEYS) => Outcome::Declined(Decline::Unsupported),
             Some(slot) => apply(self, slot),
             None => Outcome::Declined(Decline::UnknownDevice),
         }

@@ -12,6 +12,7 @@
 use super::contest::is_bound;
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::holder::{ChallengeResult, HOLDERS_KEPT, Holder, Proof};
 use crate::state::index::Index;
 use crate::state::row::{Row, marks};
@@ -199,20 +200,20 @@ impl Step<'_> {
             return;
         }
         let (now, generation) = (self.index, self.state.generation);
-        let is_level_12 = self.state.has_level(12);
+        let recovers_owner = self.state.has_level(features::OWNER_RECOVERY);
         let Some(record) = self.state.records.get_mut(slot) else { return };
         let contest = &mut *record.incidents.contest;
         let settled = contest.challenge.take().is_some_and(|asked| asked.judged == ChallengeResult::ForOne);
         contest.proof = Proof::NONE;
         let others = std::mem::take(&mut contest.holders);
         let coded = contest.coded;
-        let is_decided_by_code = is_level_12 && record.session.has_branch(coded);
+        let is_decided_by_code = recovers_owner && record.session.has_branch(coded);
         let has_lost = |holder: &Holder| {
             (settled && is_bound(holder)) || (is_decided_by_code && !holder.session.has_branch(coded))
         };
         for holder in others.iter().filter(|holder| !has_lost(holder)) {
             if let Some(link) = holder.session.current.clone()
-                && has_room(&mut record.session, is_level_12)
+                && has_room(&mut record.session, recovers_owner)
             {
                 let window = holder.row.window;
                 record.session.superseded.push(SupersededEpoch {

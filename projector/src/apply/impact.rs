@@ -3,6 +3,7 @@
 
 use super::license_undo::Reversal;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy::takes;
 use crate::state::breaker::Breaker;
 use crate::state::large_change::{Harm, Hits, NAMED_MAX};
@@ -146,7 +147,9 @@ impl WorkingState {
                     .terminals
                     .extend(self.slot_of(&event.device).filter(is_unbound).zip(Some(Harm::KeyBound)));
             }
-            _ if self.has_level(12) => targets.terminals.extend(self.hit_in_subscription(event)),
+            _ if self.has_level(features::SUBSCRIPTIONS) => {
+                targets.terminals.extend(self.hit_in_subscription(event))
+            }
             _ => {}
         }
     }

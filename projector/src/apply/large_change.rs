@@ -14,6 +14,7 @@ use super::outcome::{Decline, Outcome};
 use super::request::RequestStatus;
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::large_change::{
     HELD_BYTES_MAX, HELD_EVENTS_MAX, Harm, Hits, LargeChange, PARTS_WITHIN_MILLIS, Signature, WAITING_MAX,
     WAITING_OF_AUTHOR_MAX,
@@ -168,7 +169,7 @@ impl WorkingState {
 
 impl Step<'_> {
     pub(crate) fn write_guarded(&mut self, write: &WriteGuarded) -> Outcome {
-        if !self.state.has_level(11) {
+        if !self.state.has_level(features::BULK_CHANGES) {
             return self.decline_rest(Decline::Unsupported);
         }
         let hits = self.state.hits_of(&self.guarded.events, write.hit_by_rules);
@@ -192,7 +193,13 @@ impl Step<'_> {
 
     /// Compares the write with what its author has asked for already. Before level 12, [`Step::hold`] goes by the counts.
     fn overlap_with_waiting(&self, write: &WriteGuarded) -> Overlap {
-        let all = self.state.additions.large_changes.all.iter().filter(|_| self.state.has_level(12));
+        let all = self
+            .state
+            .additions
+            .large_changes
+            .all
+            .iter()
+            .filter(|_| self.state.has_level(features::BULK_LISTS));
         let compare = |change: &LargeChange| {
             let is_same_request = change.asked.reason == clip(&write.reason);
             match overlap((&change.held_events(), change.asked.at), (&self.guarded.events, self.now)) {
@@ -222,7 +229,7 @@ impl Step<'_> {
             let before = self.state.hits_of(&events, write.hit_by_rules).count();
             events.extend(self.guarded.events.iter().cloned());
             let together = self.state.hits_of(&events, write.hit_by_rules);
-            if together.count() == before && !self.state.has_level(12) {
+            if together.count() == before && !self.state.has_level(features::BULK_LISTS) {
                 // A repetition.
                 return Some(());
             }
@@ -296,7 +303,7 @@ impl Step<'_> {
     /// What was undone still counts toward its author's limit.
     pub(crate) fn large_change_undone(&mut self, event: &LargeChangeUndone) -> Outcome {
         let signature = self.signature(&event.by, &event.reason);
-        let entry = self.state.has_level(12).then_some(self.index);
+        let entry = self.state.has_level(features::SUBSCRIPTIONS).then_some(self.index);
         match self.state.additions.large_changes.get_mut(event.large_change) {
             Some(change) if change.standing == Done => {
                 change.undo_entries.extend(entry);

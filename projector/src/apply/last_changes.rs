@@ -2,6 +2,7 @@
 
 use super::changes::Change;
 use super::step::Step;
+use crate::features;
 use crate::state::last_changes::LastChanges;
 use events::ids::{Slot, SourceId};
 
@@ -39,7 +40,7 @@ impl Step<'_> {
     }
 
     fn note_time(&mut self, note: impl FnOnce(&mut LastChanges, events::time::Timestamp)) {
-        if self.state.has_level(11) {
+        if self.state.has_level(features::CHANGE_TIMES) {
             note(&mut self.state.additions.last_changes, self.now);
         }
     }

@@ -2,6 +2,7 @@
 //! apart at an authorizer is to give the original a higher lease counter, and to refuse lower ones.
 
 use super::step::Step;
+use crate::features;
 use crate::state::usage::LeaseFloor;
 use events::ids::Slot;
 use events::time::Timestamp;
@@ -47,7 +48,8 @@ impl Step<'_> {
     /// The lowest lease that only the terminal in the device's row gets: the one that this entry granted to it, or else
     /// the next one, which becomes due.
     fn exclusive_lease(&mut self, slot: Slot) -> Option<u32> {
-        let leases = self.state.license_at(slot).filter(|_| self.state.has_level(12))?.leases;
+        let leases =
+            self.state.license_at(slot).filter(|_| self.state.has_level(features::LEASE_FLOORS))?.leases;
         let index = self.index;
         let (row, record) = self.state.device_mut(slot)?;
         if record.session.pending.last().is_some_and(|link| link.granted == index && link.lease == leases) {

@@ -6,6 +6,7 @@ use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::Record;
 use crate::state::license::{Code, CodeStatus};
@@ -123,7 +124,7 @@ impl Step<'_> {
         let former = self
             .state
             .license_at(slot)
-            .filter(|_| self.state.has_level(12))
+            .filter(|_| self.state.has_level(features::LEASE_FLOORS))
             .map_or(0, |license| license.leases);
         if let Some(license) = self.state.licenses.get_mut(at) {
             license.leases = license.leases.max(former);
@@ -251,7 +252,7 @@ impl Step<'_> {
     pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
         // Before the first adoption the fold judges as earlier levels did.
-        if (self.state.has_policies() || self.state.has_level(12))
+        if (self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS))
             && let Some(row) = self.state.rows.get_mut(slot)
         {
             row.lease_due = Timestamp::ZERO;

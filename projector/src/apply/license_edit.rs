@@ -4,6 +4,7 @@ use super::changes::Change;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::license::{License, LicenseChange};
 use crate::state::story::HistoryEvent;
 use crate::state::subscription::{ChangeDetail, Subscription, Terms};
@@ -56,7 +57,7 @@ impl WorkingState {
 
     pub(crate) fn edit<'a>(&self, at: u32, by: &'a str, reason: &'a str) -> Option<LicenseEdit<'a>> {
         let (id, license) = (self.id_of_license(at)?, *self.licenses.get(at)?);
-        let before = self.has_level(12).then(|| self.terms(at)).flatten();
+        let before = self.has_level(features::SUBSCRIPTIONS).then(|| self.terms(at)).flatten();
         Some(LicenseEdit { at, id, license, by, reason, before, undoes: None })
     }
 

@@ -71,6 +71,7 @@ pub(crate) mod usage;
 mod usage_challenge;
 pub(crate) mod working_state;
 
+use crate::features;
 use crate::state::level::VERSION;
 use crate::vocabulary::CodeKind;
 use audit::AttributedWrite;
@@ -113,8 +114,8 @@ pub(crate) fn entry(
     }
 
     let mut step = Step::begin(state, index, stamp);
-    let has_level_11 = step.state.has_level(11);
-    let duplicate = step.state.batches.is_repetition(batch.batch_id(), has_level_11);
+    let remembers_long = step.state.has_level(features::LONG_BATCH_MEMORY);
+    let duplicate = step.state.batches.is_repetition(batch.batch_id(), remembers_long);
     step.guarded = GuardedWrite::among(&events);
     let mut heartbeats = HeartbeatOutcomes::new(step.state.heartbeat_millis);
     if duplicate {
@@ -135,7 +136,7 @@ pub(crate) fn entry(
     }
     step.recall_tokens();
     step.judge_signals();
-    if step.state.has_level(11) {
+    if step.state.has_level(features::LOG_TIMES) {
         step.state.additions.log_times.note(index, step.now);
     }
     let outcomes = Outcomes { index, stamp: step.now, duplicate, events, heartbeats };

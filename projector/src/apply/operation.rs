@@ -5,6 +5,7 @@ use super::decide;
 use super::effects::{Effect, Notice};
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::state::device::{DIRECTIVES_KEPT, OpenDirective};
 use crate::state::license::License;
 use crate::state::order::{Order, OrderResult};
@@ -242,7 +243,7 @@ impl Step<'_> {
     fn reinstate(&mut self, slot: Slot, cause: &Cause) {
         let is_withheld = |step: &Self| step.state.license_at(slot).is_some_and(License::is_withheld);
         // The token of a license that was moved, paused or cancelled must still be deleted.
-        self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(12));
+        self.readmit(slot, cause, is_withheld(self) || !self.state.has_level(features::SUBSCRIPTIONS));
         let license = self.state.records.get(slot).and_then(|record| record.license);
         if let Some(at) = license.filter(|_| is_withheld(self)) {
             self.set_license_state(at, LicenseState::Active);

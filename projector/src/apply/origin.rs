@@ -1,6 +1,7 @@
 //! When and where a finding began. A flag keeps this, since devices move and get other licenses.
 
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::flag::{Flag, Origin};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::Slot;
@@ -9,7 +10,8 @@ use std::collections::BTreeMap;
 impl WorkingState {
     /// What a new flag keeps. A back-test does not know all devices.
     pub(crate) fn origin_to_keep(&self, flag: &Flag) -> Option<Box<Origin>> {
-        (self.has_level(11) && self.trial.is_none()).then(|| Box::new(self.origin_now(flag)))
+        (self.has_level(features::FLAG_CONTEXT) && self.trial.is_none())
+            .then(|| Box::new(self.origin_now(flag)))
     }
 
     /// The origin of a finding by today's facts: those of its subject, or else those of most of its devices.

@@ -2,6 +2,7 @@
 
 use super::outcome::{Decline, Outcome};
 use super::step::{RENEWALS_PER_LEASE, Step};
+use crate::features;
 use crate::state::license::License;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
 use events::ids::{DeviceId, LicenseId, Slot};
@@ -52,7 +53,7 @@ impl Step<'_> {
         let last = self.state.moves.get(*self.state.index.moves_of.get(license)?.last()?)?;
         let owner = self.state.records.get(self.state.licenses.get(at)?.slot)?.factory.device;
         let is_suspended = last.index == self.index && last.what == LicenseMove::Suspended;
-        (is_suspended && self.state.has_level(11)).then_some(owner)
+        (is_suspended && self.state.has_level(features::SUSPENSION_RECALL)).then_some(owner)
     }
 
     /// Whether it was recalled since the last change of the license.

@@ -3,6 +3,7 @@
 use super::detect::{code_bruteforce, replay, tamper};
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::rules::signal::{CodeTrouble, Detail, Signal, SignalKind};
 use crate::state::incidents::RefusalCount;
 use crate::state::index::Index;
@@ -88,7 +89,7 @@ impl Step<'_> {
             if code.status == CodeStatus::Unused {
                 self.remember_typed_code(slot, &entry.code);
             }
-            if self.state.has_level(11) {
+            if self.state.has_level(features::REFUSED_CODES) {
                 let (source, device, count) = (entry.source.clone(), Some(entry.device), entry.count);
                 self.refused(
                     &RejectionCount { source, reason: RejectionReason::CodeRefused, device, count },

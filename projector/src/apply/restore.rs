@@ -4,6 +4,7 @@ use super::outcome::{Decline, Outcome};
 use super::projector::Projector;
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::vocabulary::LostPeriod;
 use events::ids::{Epoch, Slot};
 use events::time::Timestamp;
@@ -22,7 +23,9 @@ const RENEWALS_APART_MILLIS: u64 = 2;
 impl Step<'_> {
     /// `last_entry` is the time of the entry before this one.
     pub(crate) fn note_pause(&mut self, last_entry: Timestamp) {
-        if self.now.millis_since(last_entry) >= PAUSE_MILLIS && self.state.has_level(12) {
+        if self.now.millis_since(last_entry) >= PAUSE_MILLIS
+            && self.state.has_level(features::RESTORE_RECOVERY)
+        {
             self.state.additions.restores.last_pause =
                 LostPeriod { recovery_point: last_entry, until: self.now };
         }
@@ -30,7 +33,7 @@ impl Step<'_> {
 
     /// The leader writes a few entries before it logs the restore, so the restored log ended where the last pause began.
     pub(crate) fn note_lost_period(&mut self) {
-        if !self.state.has_level(12) {
+        if !self.state.has_level(features::RESTORE_RECOVERY) {
             return;
         }
         let (now, restores) = (self.now, &mut self.state.additions.restores);
@@ -61,7 +64,9 @@ impl Step<'_> {
     }
 
     pub(crate) fn activation_lost(&mut self, event: &ActivationLost) -> Outcome {
-        let Some(slot) = self.state.slot_of(&event.device).filter(|_| self.state.has_level(12)) else {
+        let Some(slot) =
+            self.state.slot_of(&event.device).filter(|_| self.state.has_level(features::RESTORE_RECOVERY))
+        else {
             return Outcome::Declined(Decline::Malformed);
         };
         if !self.state.may_have_lost_activation(slot)
@@ -90,7 +95,7 @@ impl Projector {
     #[must_use]
     pub fn is_new_lost_activation(&self, slot: Slot, epoch_claimed: Epoch) -> bool {
         let state = &self.state;
-        state.has_level(12)
+        state.has_level(features::RESTORE_RECOVERY)
             && state.may_have_lost_activation(slot)
             && state.rows.get(slot).is_some_and(|row| epoch_claimed >= row.next_epoch)
             && !state.has_lost_activation(slot)

@@ -3,6 +3,7 @@
 use super::notes::Note;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::rules::scenario::{ScenarioSet, limits};
 use crate::state::detection::{Adoption, Allowance};
 use crate::text::clip;
@@ -42,11 +43,11 @@ impl Step<'_> {
             return Outcome::Duplicate;
         }
         let known = self.state.index.scenarios.take().unwrap_or_default();
-        let has_level_11 = self.state.has_level(11);
+        let keeps_progress = self.state.has_level(features::RULE_REPLACEMENT);
         let successor = |name: &str| {
             let old = known.get(name)?;
             let renamed = || set.iter().find(|new| known.get(&new.name).is_none() && new.counts_as(old));
-            let new = match has_level_11 {
+            let new = match keeps_progress {
                 true => set.get(name).or_else(renamed).filter(|new| new.counts_as(old)),
                 false => set.get(name).filter(|new| *new == old),
             };

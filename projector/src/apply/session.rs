@@ -3,6 +3,7 @@
 use super::detect::rollback;
 use super::outcome::{Grant, Outcome};
 use super::step::Step;
+use crate::features;
 use crate::rules::signal::{Signal, SignalKind};
 use crate::state::device::HeldLease;
 use crate::state::row::marks;
@@ -98,7 +99,7 @@ impl Step<'_> {
         let standing = record.session.find(event.from_epoch).ok_or(RejectionReason::EpochStale)?;
         let Link { branch, root, abilities, .. } = *standing.link();
         let coded = record.incidents.contest.coded;
-        let awaits_owner = self.state.has_level(12)
+        let awaits_owner = self.state.has_level(features::OWNER_RECOVERY)
             && event.from_epoch < coded
             && record.session.pending.iter().any(|link| link.branch == coded);
         match standing {
@@ -179,7 +180,7 @@ impl Step<'_> {
         let Some(answer) = self.state.grant(slot, &link) else {
             return Outcome::Refused(RejectionReason::NotAuthentic);
         };
-        if link.lease > 0 && self.state.has_level(12) {
+        if link.lease > 0 && self.state.has_level(features::SUBSCRIPTIONS) {
             // This token replaces a recalled one, and the recall would delete it instead.
             self.withdraw(slot, |kind| kind == OperationKind::SuspendLicense);
         }
@@ -268,7 +269,7 @@ impl Step<'_> {
         let epoch = current.epoch;
         let first = record.session.alternates(&resumed.link, &fork);
         let until = self.now.plus_millis(self.state.settings.suspicion_ms);
-        let counts = self.state.has_level(12);
+        let counts = self.state.has_level(features::OWNER_RECOVERY);
         if let Some((row, record)) = self.state.device_mut(slot) {
             let before = if row.has(marks::FORKED) { record.incidents.forks } else { 0 };
             record.incidents.forks = before.saturating_add(counts.into());

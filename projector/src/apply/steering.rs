@@ -5,6 +5,7 @@
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::steering::{Report, Steering};
 use crate::state::update::{ActiveRollout, Rollout, UpdateAttempt, UpdateResult};
 use crate::text::clip;
@@ -187,7 +188,7 @@ impl Step<'_> {
             return Outcome::Declined(Decline::NotApplicable);
         }
         let (topic, words) = (self.state.topic_of(&event), clip_words(event.words));
-        let count = u8::from(self.state.has_level(11));
+        let count = u8::from(self.state.has_level(features::UPDATE_REPORT_TOPICS));
         let report =
             Report { attempt: event.attempt, result: event.result, words, at: self.now, topic, count };
         if let Some(steering) =

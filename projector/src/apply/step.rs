@@ -7,6 +7,7 @@ use super::notes::Note;
 use super::outcome::{HeartbeatOutcome, HeartbeatStatus, LicenseGrant};
 use super::request::RequestStatus;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::rules::signal::Signal;
 use crate::state::device::HeldLease;
 use crate::state::index::Index;
@@ -176,7 +177,8 @@ impl<'a> Step<'a> {
             Legitimacy::Restricted | Legitimacy::Revoked | Legitimacy::Retired => return None,
         }
         // A new token would let a copy pass the lease floor of the terminal that owns the identity.
-        if self.beside && self.state.has_level(12) && self.state.is_decided_for_one(slot) {
+        if self.beside && self.state.has_level(features::LEASE_FLOORS) && self.state.is_decided_for_one(slot)
+        {
             return None;
         }
         let at = self.state.records.get(slot)?.license?;

@@ -4,6 +4,7 @@ use super::license_edit::LicenseEdit;
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::state::license::{Code, CodeStatus};
 use crate::state::subscription::{ChangeDetail, TYPED_CODE_KEPT_MILLIS};
 use crate::vocabulary::{CodeKind, LicenseMove};
@@ -115,7 +116,7 @@ impl Step<'_> {
     /// Remembers a valid code that a licensed terminal refused, so that support can apply it.
     pub(crate) fn remember_typed_code(&mut self, slot: Slot, code: &CodeDigest) {
         let Some(code) = self.state.code_at(code) else { return };
-        if self.state.has_level(12) && self.state.has_customer(slot) {
+        if self.state.has_level(features::SUBSCRIPTIONS) && self.state.has_customer(slot) {
             let (now, typed) = (self.now, &mut self.state.additions.code_history.typed);
             if typed.insert(slot, (code, now)).is_none() {
                 typed.retain(|_, (_, at)| now.millis_since(*at) < TYPED_CODE_KEPT_MILLIS);

@@ -4,6 +4,7 @@
 use super::outcome::{Decline, Outcome};
 use super::step::Step;
 use super::working_state::WorkingState;
+use crate::features;
 use crate::rules::signal::{Detail, SharingReason, Signal, SignalKind};
 use crate::state::places::Network;
 use crate::state::usage::UsageRecord;
@@ -49,7 +50,7 @@ impl Step<'_> {
     pub(crate) fn usage_reported(&mut self, event: &UsageReported) -> Outcome {
         let is_bounded = event.entries.len() <= USAGE_ENTRIES_MAX
             && (1..=USAGE_WINDOW_SECONDS_MAX).contains(&event.window_seconds);
-        if !is_bounded || !self.state.has_level(12) {
+        if !is_bounded || !self.state.has_level(features::AUTHORIZERS) {
             return Outcome::Declined(Decline::Malformed);
         }
         for entry in &event.entries {

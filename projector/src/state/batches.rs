@@ -23,14 +23,14 @@ pub(crate) struct Batches {
 
 impl Batches {
     /// Whether this batch is a repetition; records it.
-    pub(crate) fn is_repetition(&mut self, id: BatchId, has_level_11: bool) -> bool {
+    pub(crate) fn is_repetition(&mut self, id: BatchId, remembers_long: bool) -> bool {
         let boots = self.nodes.entry(id.node).or_default();
         if let Some((_, highest)) = boots.iter_mut().find(|(boot, _)| *boot == id.boot) {
             let before = id.counter <= *highest;
             *highest = id.counter.max(*highest);
             return before;
         }
-        if boots.len() == if has_level_11 { BOOTS_KEPT } else { BOOTS_KEPT_AT_10 } {
+        if boots.len() == if remembers_long { BOOTS_KEPT } else { BOOTS_KEPT_AT_10 } {
             boots.remove(0);
         }
         boots.push((id.boot, id.counter));
@@ -67,9 +67,9 @@ mod tests {
 
     #[test]
     fn a_node_that_restarts_for_ever_takes_bounded_space() {
-        for (has_level_11, kept) in [(false, 16), (true, BOOTS_KEPT)] {
+        for (remembers_long, kept) in [(false, 16), (true, BOOTS_KEPT)] {
             let mut batches = Batches::default();
-            (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1), has_level_11)));
+            (0..1000).for_each(|boot| assert!(!batches.is_repetition(id(boot, 1), remembers_long)));
             assert_eq!(batches.nodes[&1].len(), kept);
         }
     }

@@ -6,6 +6,7 @@
 
 use super::State;
 use super::level::Since;
+use crate::features;
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
 use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
@@ -62,7 +63,7 @@ pub(crate) enum Topic {
 impl State {
     pub(crate) fn topic_of(&self, report: &UpdateReported) -> Topic {
         match report.words.as_str() {
-            _ if report.result != 0 || !self.has_level(11) => Topic::Result,
+            _ if report.result != 0 || !self.has_level(features::UPDATE_REPORT_TOPICS) => Topic::Result,
             DOWNLOAD_WORKS => Topic::DownloadWorks,
             words if words.starts_with(CANNOT_DOWNLOAD) => Topic::CannotDownload,
             _ => Topic::Result,

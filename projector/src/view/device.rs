@@ -13,6 +13,7 @@ use super::shapes::DeviceSummary;
 use crate::apply::judgement::epoch_after;
 use crate::apply::outcome::Grant;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::device::Record;
 use crate::state::flag::Flag;
 use crate::state::license::CodeStatus;
@@ -306,7 +307,7 @@ impl<'a> DeviceView<'a> {
         let bans = &self.state.bans;
         let has_got_past =
             is_elsewhere && bans.iter().next().is_some() && bans.has_at_gate(&self.id().to_string());
-        self.state.has_level(11).then_some(if has_got_past {
+        self.state.has_level(features::CHANGE_TIMES).then_some(if has_got_past {
             changed.max(self.last_heard())
         } else {
             changed

@@ -2,6 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy::{answering, takes};
 use crate::state::case::Reach;
 use crate::state::flag::Flag;
@@ -111,8 +112,11 @@ impl Projector {
             let noun = if terminals == 1 { "terminal" } else { "terminals" };
             let is_licensed =
                 matches!(&flag.subject, FlagSubject::Source(source) if state.is_licensed(source));
-            let guard =
-                if !taken && is_licensed && state.has_level(11) { ", so it needs a person" } else { "" };
+            let guard = if !taken && is_licensed && state.has_level(features::LICENSED_SOURCES) {
+                ", so it needs a person"
+            } else {
+                ""
+            };
             let says = format!("{verb} {terminals} {noun}{whose}, {licensed} with a license{guard}");
             StepHits { step, taken, terminals, licensed, devices: devices.clone(), says }
         };

@@ -2,6 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::large_change::{Harm, Hits};
 use events::ids::DeviceId;
 use events::vocabulary::{Event, WriteGuarded};
@@ -194,7 +195,7 @@ impl WorkingState {
     pub(crate) fn impact(&self, hits: &Hits, is_past: bool) -> Impact {
         let effect = |words: &Words| {
             let irreversible = match words.harm {
-                Harm::CodeVoided if self.has_level(12) => {
+                Harm::CodeVoided if self.has_level(features::SUBSCRIPTIONS) => {
                     Some("after an undo, customers whose code was refused meanwhile must type it again")
                 }
                 _ => words.irreversible,

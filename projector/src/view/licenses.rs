@@ -3,6 +3,7 @@
 use super::shapes::{Cancellation, LicenseView};
 use crate::apply::changes::{Change, LicenseMoveView, LicenseOperation, PlanChange};
 use crate::apply::projector::Projector;
+use crate::features;
 use crate::state::license::{CodeStatus, LicenseChange};
 use crate::vocabulary::LicenseMove;
 use events::ids::{CodeDigest, LicenseId, Slot};
@@ -84,7 +85,7 @@ impl Projector {
     #[must_use]
     pub fn license_changed_at(&self, at: u32) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
-        self.state.has_level(11).then(|| changes.all.max(changes.licenses.get(at)))
+        self.state.has_level(features::CHANGE_TIMES).then(|| changes.all.max(changes.licenses.get(at)))
     }
 
     /// Of the license with this number; zero is without end.

@@ -1,6 +1,7 @@
 //! Steps that people must allow.
 
 use crate::apply::step::Step;
+use crate::features;
 use crate::rules::policy::Policy;
 use crate::state::climb::{Climb, ClimbKey, Phase};
 use events::time::Timestamp;
@@ -22,7 +23,7 @@ impl Step<'_> {
             before.is_some_and(|rung| {
                 rung.takes()
                     && rung.approvals == 0
-                    && match self.state.has_level(11) {
+                    && match self.state.has_level(features::LICENSED_SOURCES) {
                         true => self.may_enter(&key.0, rung),
                         false => self.state.fits(&key.0, rung),
                     }

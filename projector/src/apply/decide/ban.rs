@@ -6,6 +6,7 @@ use crate::apply::outcome::Decline;
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy::Rung;
 use crate::state::climb::{Climb, ClimbKey, Phase};
 use crate::state::row::Row;
@@ -151,7 +152,7 @@ impl Step<'_> {
         let (FlagSubject::Source(source), OperationKind::BanSource) = (subject, rung.kind) else {
             return false;
         };
-        if !self.state.has_level(11) {
+        if !self.state.has_level(features::LICENSED_SOURCES) {
             return self.is_shared(source);
         }
         rung.approvals == 0 && (self.state.is_licensed(source) || self.is_shared(source))

@@ -5,6 +5,7 @@ use crate::apply::changes::Change;
 use crate::apply::outcome::Decline;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::breaker::{Limits, PartBreaker, PeriodCount};
 use crate::state::climb::ClimbKey;
 use crate::state::row::NO_SOURCE;
@@ -72,7 +73,11 @@ impl WorkingState {
         let settings = &self.settings.breaker;
         let hourly = settings.limit(devices);
         Limits {
-            periods: if self.has_level(11) { &[Hour, Day, Week] } else { &[Hour] },
+            periods: if self.has_level(features::LONG_BREAKER_WINDOWS) {
+                &[Hour, Day, Week]
+            } else {
+                &[Hour]
+            },
             windows: [0, DAY_MILLIS, 7 * DAY_MILLIS].map(|millis| settings.window_ms.max(millis)),
             most: [1, settings.day_factor, settings.week_factor].map(|factor| hourly.saturating_mul(factor)),
         }
@@ -90,7 +95,9 @@ impl Step<'_> {
         for part in parts {
             let has_rested = |PartBreaker { breaker, .. }: &PartBreaker| {
                 let count = breaker.deciding_count(self.now, &self.state.limits());
-                self.state.has_level(11) && !breaker.is_open() && count.restricted == 0
+                self.state.has_level(features::LONG_BREAKER_WINDOWS)
+                    && !breaker.is_open()
+                    && count.restricted == 0
             };
             if self.state.reactions.parts.get(part).is_none_or(has_rested) {
                 let devices = self.state.devices_of(part);

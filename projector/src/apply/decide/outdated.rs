@@ -4,6 +4,7 @@
 use super::ladder::is_only_told;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::climb::{Climb, ClimbKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
@@ -17,7 +18,7 @@ const BAN_LATE_MILLIS_MAX: u64 = 3 * 3_600_000;
 impl WorkingState {
     /// Whether the finding was last seen too long ago for this step. The time that the policy itself waits does not count.
     pub(crate) fn is_outdated(&self, key: &ClimbKey, climb: &Climb) -> bool {
-        if !self.has_level(11) || climb.approved {
+        if !self.has_level(features::STALE_FLAGS) || climb.approved {
             return false;
         }
         let steps = self.policy(&key.1).and_then(|policy| policy.ladder.get(..=usize::from(climb.rung)));
@@ -45,7 +46,7 @@ impl Step<'_> {
     /// There is new evidence of this time for a finding. Steps for which it was too old are wanted again.
     pub(crate) fn see_again(&mut self, at: u32, when: Timestamp) {
         let flag = self.state.flags.get(at).filter(|flag| flag.last_seen() < when);
-        let Some(flag) = flag.filter(|_| self.state.has_level(11)) else { return };
+        let Some(flag) = flag.filter(|_| self.state.has_level(features::STALE_FLAGS)) else { return };
         let was_outdated = |(key, climb): &(&ClimbKey, &Climb)| {
             climb.flag == at && climb.phase == Phase::Wanted && self.state.is_outdated(key, climb)
         };
@@ -59,7 +60,7 @@ impl Step<'_> {
 
     /// A person lets automation go on with the steps against devices that the breaker holds, however old they are.
     pub(crate) fn resume_held(&mut self) {
-        if !self.state.has_level(11) {
+        if !self.state.has_level(features::STALE_FLAGS) {
             return;
         }
         let of_device = |(key, _): &(&ClimbKey, &Climb)| matches!(key.0, FlagSubject::Device(_));

@@ -1,6 +1,7 @@
 //! Whom a step for a finding hits.
 
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::case::Reach;
 use crate::state::flag::Flag;
 use crate::state::row::NO_SOURCE;
@@ -75,7 +76,10 @@ impl WorkingState {
 
     /// Whom a step for this finding hits now. Its case keeps that from level 11 on; a back-test does not know all devices.
     pub(crate) fn reach(&self, flag: u32, kind: OperationKind) -> Option<Reach> {
-        let flag = self.flags.get(flag).filter(|_| self.has_level(11) && self.trial.is_none())?;
+        let flag = self
+            .flags
+            .get(flag)
+            .filter(|_| self.has_level(features::FLAG_CONTEXT) && self.trial.is_none())?;
         Some(self.reach_among(flag, kind, &self.concerned(flag)))
     }
 }

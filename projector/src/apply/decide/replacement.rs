@@ -2,6 +2,7 @@
 
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy::{Policy, Rung, answering};
 use crate::state::climb::{Climb, ClimbKey, Phase};
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl Step<'_> {
     /// Puts policies in force: positions on removed ladders are dropped, and open findings without a reaction begin their
     /// ladders.
     pub(crate) fn replace_policies(&mut self, policies: Vec<Policy>) {
-        let (policies, has_level) = (Arc::new(policies), self.state.has_level(11));
+        let (policies, has_level) = (Arc::new(policies), self.state.has_level(features::RULE_REPLACEMENT));
         let before = self.state.index.reactions.policies.replace(policies.clone()).unwrap_or_default();
         // The policy that had this name, and the one that takes its place. What a simulated one would have done was not done.
         let change = |name: &str| {

@@ -16,6 +16,7 @@ use crate::apply::claimants::Claimant;
 use crate::apply::holder::HolderPlace;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::rules::policy::Rung;
 use crate::state::climb::{Climb, ClimbKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
@@ -76,7 +77,7 @@ impl Step<'_> {
             return;
         };
         let is_clone = state.flags.get(climb.flag).is_some_and(|flag| flag.kind == FlagKind::Clone);
-        if !state.has_level(11) || !is_clone || climb.asks.is_some() {
+        if !state.has_level(features::CODE_CHALLENGES) || !is_clone || climb.asks.is_some() {
             return;
         }
         let mut later = policy.ladder.iter().enumerate().skip(climb.next(policy).0);
@@ -92,7 +93,10 @@ impl Step<'_> {
     pub(crate) fn review_challenge(&mut self, slot: Slot, flag: u32) {
         let Some(subject) = self.state.subject_of(flag) else { return };
         let is_suspect = self.state.legitimacy_at(slot) == Some(Legitimacy::Suspect);
-        if !self.state.has_level(11) || !is_suspect || self.state.is_let_alone(&subject) {
+        if !self.state.has_level(features::CODE_CHALLENGES)
+            || !is_suspect
+            || self.state.is_let_alone(&subject)
+        {
             return;
         }
         let mut climbs = self.on_step(&subject, OperationKind::Challenge).into_iter();

@@ -6,6 +6,7 @@ use crate::apply::changes::Change;
 use crate::apply::effects::Notice;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
+use crate::features;
 use crate::state::device::Record;
 use crate::state::row::Row;
 use crate::state::update::{ActiveRollout, RolloutEnd, UpdateResult};
@@ -44,13 +45,14 @@ impl WorkingState {
 
     /// Whether rollouts leave this device out.
     fn is_written_off(&self, row: &Row) -> bool {
-        row.legitimacy == Legitimacy::Retired || row.legitimacy == Legitimacy::Revoked && self.has_level(11)
+        row.legitimacy == Legitimacy::Retired
+            || row.legitimacy == Legitimacy::Revoked && self.has_level(features::ROLLOUT_EXCLUSIONS)
     }
 
     /// Whether a phase waits for this device to speak. One whose license went to another device may never speak again.
     fn is_expected(&self, slot: Slot) -> bool {
         let is_replaced = |row: &Row| {
-            self.has_level(11)
+            self.has_level(features::ROLLOUT_EXCLUSIONS)
                 && row.epoch != 0
                 && self.records.get(slot).is_some_and(|record| record.license.is_none())
         };
@@ -101,7 +103,7 @@ impl Step<'_> {
             .records
             .get(slot)
             .map(|record| record.factory.lot)
-            .filter(|_| self.state.has_level(11));
+            .filter(|_| self.state.has_level(features::ROLLOUT_EXCLUSIONS));
         if let Some(at) = lot.and_then(|lot| self.state.active_rollout_of(&lot)) {
             self.leave_out(at, [slot]);
         }
@@ -109,7 +111,12 @@ impl Step<'_> {
 
     /// As [`Step::leave_rollout`], for all devices that left while a rollout was aborted, or before level 11.
     pub(crate) fn review_rollouts(&mut self) {
-        let active = self.state.index.active_rollouts.keys().filter(|_| self.state.has_level(11));
+        let active = self
+            .state
+            .index
+            .active_rollouts
+            .keys()
+            .filter(|_| self.state.has_level(features::ROLLOUT_EXCLUSIONS));
         for at in active.copied().collect::<Vec<_>>() {
             let has_left = |slot: &Slot| {
                 let lot = self.state.records.get(*slot).map(|record| record.factory.lot);

@@ -1,6 +1,7 @@
 //! Detects exchanged hardware components. Each activation and re-key says which ones differ from what was burned.
 
 use crate::apply::step::Step;
+use crate::features;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use events::ids::Slot;
 use events::vocabulary::DeviceActivated;
@@ -11,7 +12,7 @@ impl Step<'_> {
     /// a running terminal.
     pub(crate) fn compare_parts(&mut self, slot: Slot, event: &DeviceActivated, first: bool) {
         // The parts of a copy say nothing about the device.
-        if self.beside || !self.state.has_level(11) {
+        if self.beside || !self.state.has_level(features::PART_EXCHANGES) {
             return;
         }
         let bit = |part: &ComponentKind| 1u16.checked_shl(*part as u32).unwrap_or(0);

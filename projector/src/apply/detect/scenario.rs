@@ -2,6 +2,7 @@
 
 use crate::apply::step::Step;
 use crate::apply::trial::DeviceFacts;
+use crate::features;
 use crate::rules::scenario::limits::DISTINCT_MAX;
 use crate::rules::scenario::{Scenario, Status};
 use crate::rules::signal::{Field, Signal};
@@ -105,7 +106,7 @@ impl Step<'_> {
             }
             Some(_) => (overflow.new, Vec::new()),
         };
-        let keeps_signal = self.state.has_level(11) || self.state.trial.is_some();
+        let keeps_signal = self.state.has_level(features::FLAG_CONTEXT) || self.state.trial.is_some();
         let says = match scenario.share.is_some() && active > 0 && !scenario.says.is_empty() {
             true => {
                 format!("{} (active devices of that {} then: {active})", scenario.says, scenario.group_by)

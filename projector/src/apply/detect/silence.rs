@@ -2,6 +2,7 @@
 //! timers.
 
 use crate::apply::step::Step;
+use crate::features;
 use crate::rules::signal::{Signal, SignalKind, minutes_between};
 use crate::state::row::{Row, marks};
 use events::ids::Slot;
@@ -41,7 +42,7 @@ impl Step<'_> {
         for _ in 0..due {
             let slot = self.state.round.next;
             self.state.round.next = if u64::from(slot) + 1 < devices { slot + 1 } else { 0 };
-            if self.state.has_level(11) {
+            if self.state.has_level(features::ACTIVE_DEVICE_COUNTS) {
                 self.state.count_if_active(slot);
                 if self.state.round.next == 0 {
                     self.state.close_census();
@@ -68,7 +69,8 @@ impl Step<'_> {
     /// told, so this is the longest that a node can tell.
     fn longest_wait(&self, slot: Slot) -> u64 {
         let link = self.state.records.get(slot).and_then(|record| record.session.current.as_ref());
-        let waits = self.state.has_level(11) && link.is_some_and(|link| link.abilities & SPREADS_LOGINS != 0);
+        let waits = self.state.has_level(features::LOGIN_SPREAD)
+            && link.is_some_and(|link| link.abilities & SPREADS_LOGINS != 0);
         if waits { spread_millis(self.state.rows.len() as u64, 1).into() } else { 0 }
     }
 

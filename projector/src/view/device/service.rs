@@ -2,6 +2,7 @@
 
 use super::DeviceView;
 use crate::apply::projector::Projector;
+use crate::features;
 use crate::state::row::marks;
 use crate::vocabulary::LicenseState;
 use events::case_number::CaseNumber;
@@ -96,7 +97,7 @@ impl Projector {
     /// that of the device, so it gets none.
     #[must_use]
     pub fn service_notice(&self, slot: Slot, epoch: Epoch) -> Option<ServiceNotice> {
-        let device = self.device(slot).filter(|_| self.state.has_level(12))?;
+        let device = self.device(slot).filter(|_| self.state.has_level(features::SUBSCRIPTIONS))?;
         let abilities = device.record.session.find(epoch)?.link().abilities;
         extensions::is_logged(abilities, extensions::READS_SERVICE_NOTICES)
             .then(|| device.service().notice())?

@@ -1,0 +1,71 @@
+//! The feature level at which each behavior starts, for [`Projector::has_level`](crate::Projector::has_level).
+//!
+//! The value of a released feature never changes, because old log entries must replay to the same result.
+
+// Level 11
+
+/// The audit log and revocable logins.
+pub const AUDIT_LOG: u16 = 11;
+/// Bulk changes are counted, and may need a second approver.
+pub const BULK_CHANGES: u16 = 11;
+/// Devices and licenses have the time of their last change.
+pub const CHANGE_TIMES: u16 = 11;
+/// The state maps log indices to times.
+pub const LOG_TIMES: u16 = 11;
+/// Repeated batches are recognized across more restarts of a node.
+pub const LONG_BATCH_MEMORY: u16 = 11;
+/// Refused activation codes that exist are logged separately, and appear in the device history.
+pub const REFUSED_CODES: u16 = 11;
+/// A ban appears in the history of each device that it cuts off.
+pub const BAN_HISTORY: u16 = 11;
+/// The state knows which NATS users carry licensed terminals, and automation does not ban those.
+pub const LICENSED_SOURCES: u16 = 11;
+/// Active devices are counted, as the base of rules with a share.
+pub const ACTIVE_DEVICE_COUNTS: u16 = 11;
+/// A flag keeps its signal and origin, and a case keeps how many devices its step affects.
+pub const FLAG_CONTEXT: u16 = 11;
+/// Cases have more timestamps, and a reopened case is reported.
+pub const CASE_TIMES: u16 = 11;
+/// A policy does not escalate a flag that was last seen long ago.
+pub const STALE_FLAGS: u16 = 11;
+/// Newly adopted scenarios and policies take over the progress of those that they replace.
+pub const RULE_REPLACEMENT: u16 = 11;
+/// The circuit breaker has daily and weekly limits.
+pub const LONG_BREAKER_WINDOWS: u16 = 11;
+/// The activation code decides between clones that a challenge cannot tell apart.
+pub const CODE_CHALLENGES: u16 = 11;
+/// An open challenge is repeated after a cluster outage.
+pub const CHALLENGE_AFTER_OUTAGE: u16 = 11;
+/// Exchanged hardware components are detected.
+pub const PART_EXCHANGES: u16 = 11;
+/// Silence detection allows for terminals that wait their turn to reconnect.
+pub const LOGIN_SPREAD: u16 = 11;
+/// Suspending a license recalls its token.
+pub const SUSPENSION_RECALL: u16 = 11;
+/// Rollouts do not wait for revoked and replaced devices.
+pub const ROLLOUT_EXCLUSIONS: u16 = 11;
+/// Update reports about downloads are told apart from results, and counted.
+pub const UPDATE_REPORT_TOPICS: u16 = 11;
+
+// Level 12
+
+/// Authorizers, their keys and their usage reports.
+pub const AUTHORIZERS: u16 = 12;
+/// Lease counters tell the owner's license token from that of a copy.
+pub const LEASE_FLOORS: u16 = 12;
+/// The owner of a cloned identity gets it back with the activation code, and the copies lose their sessions.
+pub const OWNER_RECOVERY: u16 = 12;
+/// Devices can be bound to a key in a TPM or secure element.
+pub const HARDWARE_KEYS: u16 = 12;
+/// Nodes announce protocol extensions, and log those that an agent supports.
+pub const AGENT_EXTENSIONS: u16 = 12;
+/// The period that a restore lost is recorded, and terminals that activated in it can return.
+pub const RESTORE_RECOVERY: u16 = 12;
+/// Plan changes, pauses, top-up codes, undo of license changes, and their notices on the terminal.
+pub const SUBSCRIPTIONS: u16 = 12;
+/// The parts of one list count as one bulk change.
+pub const BULK_LISTS: u16 = 12;
+/// A console account keeps its name when its e-mail address changes.
+pub const ACCOUNT_NAMES: u16 = 12;
+/// The heartbeat interval can be changed.
+pub const HEARTBEAT_INTERVAL: u16 = 12;
