@@ -5,7 +5,7 @@
 //! batch   = rkyv(Batch)                     little endian, unaligned: validated once at entry, read in place after
 //! ```
 //!
-//! A batch is identified by (node, boot, counter); the fold drops a repetition.
+//! A batch is identified by (node, boot, counter); the projector drops a repetition.
 
 use crate::ids::{NodeId, Sequence, Slot};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_HEARTBEATS_MAX};
@@ -48,7 +48,7 @@ impl EncodedEvent {
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatColumns {
     pub slot: Vec<u32>,
-    /// Low 16 bits of the epoch. Routine means current epoch; the fold refuses a row whose low bits differ.
+    /// Low 16 bits of the epoch. Routine means current epoch; the projector refuses a row whose low bits differ.
     pub epoch_low: Vec<u16>,
     pub sequence: Vec<u32>,
     /// First 4 bytes of SHA-384 of the sealed message.
@@ -250,7 +250,7 @@ pub fn access(bytes: &[u8]) -> Result<&ArchivedBatch, BatchError> {
 }
 
 /// Reads a batch and decodes each of its events. A leader calls this before it proposes, so that nothing is committed
-/// that the fold would refuse.
+/// that the projector would refuse.
 ///
 /// Returns the level that must be in force before the batch is committed.
 pub fn validate(bytes: &[u8]) -> Result<u16, BatchError> {

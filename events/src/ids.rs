@@ -16,7 +16,7 @@ pub type NodeId = u64;
 pub type Epoch = u32;
 /// Count of heartbeats within an epoch, from 1.
 pub type Sequence = u32;
-/// Dense index of a device, assigned by the fold at import and never reused.
+/// Dense index of a device, assigned by the projector at import and never reused.
 pub type Slot = u32;
 /// Raised when a cluster is restored from a backup (protocol.md rule 7).
 pub type Generation = u32;
@@ -280,13 +280,13 @@ fn split_at_gate(text: &str) -> Option<(Option<&str>, &str)> {
 }
 
 impl SourceId {
-    /// The source id of a terminal that connected through the gate, in any region.
+    /// The source id of a terminal that connected through the auth callout, in any region.
     #[must_use]
     pub fn of_terminal(device: DeviceId) -> SourceId {
         SourceId(format!("{GATE}.{device}"))
     }
 
-    /// The id of the terminal (or of its lot, if it has no key) if it connected through the gate.
+    /// The id of the terminal (or of its lot, if it has no key) if it connected through the auth callout.
     #[must_use]
     pub fn at_gate(&self) -> Option<&str> {
         split_at_gate(&self.0).map(|(_, who)| who)
@@ -330,7 +330,7 @@ name!(
 name!(
     /// A source among those of all regions: `<region>.<source>`. Two regions may use the same name for two shops,
     /// which must not be confused. People may leave out the region to mean all of them. For a terminal that connected
-    /// through the gate it is `<region>.gate.<device>`, so that its offences count against no other terminal.
+    /// through the auth callout it is `<region>.gate.<device>`, so that its offences count against no other terminal.
     SourceId, SOURCE_ID_BYTES_MAX, is_source,
     format!(
         "^([a-z0-9-]{{1,{REGION_NAME_BYTES_MAX}}}[.])?([a-z0-9-]{{1,{SOURCE_NAME_BYTES_MAX}}}|gate[.](dev|lot)_[0-9a-z]+)$"

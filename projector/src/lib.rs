@@ -1,4 +1,4 @@
-//! The fold of the log: pure and deterministic. The same log gives the same bytes of state on every node.
+//! The projector of the log: pure and deterministic. The same log gives the same bytes of state on every node.
 //!
 //! Each layer knows only those below it:
 //!
@@ -63,7 +63,7 @@ pub use view::whole_story::WholeStory;
 pub use view::{find, reasons};
 pub use vocabulary::{DirectiveView, FleetPart};
 
-/// The limits of large changes.
+/// The limits of bulk changes.
 pub mod large_change {
     pub use crate::state::large_change::{FEW, HELD_EVENTS_MAX, KEPT, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
 }

@@ -1,5 +1,5 @@
 //! Two nodes, one log, and a leader that may fail. The log is a list, since raft has tests of its own. Each node has the
-//! real ingress and its own fold, which applies the log with its own delay.
+//! real ingress and its own projector, which applies the log with its own delay.
 
 use crate::chance::{Chance, SeededEntropy};
 use crate::clock::WorldClock;
@@ -47,7 +47,7 @@ pub(crate) struct Cluster {
     /// Entries before those of `log`.
     forgotten: LogIndex,
     stamp: Timestamp,
-    /// The boot number of operators' batches. It is random, so that the fold does not take them for repetitions.
+    /// The boot number of operators' batches. It is random, so that the projector does not take them for repetitions.
     boot: u64,
     batches: u64,
     changes: broadcast::Receiver<Arc<FeedEntry>>,
@@ -155,7 +155,7 @@ impl Cluster {
         self.leader = Some(node);
     }
 
-    /// A node restarts: it keeps its fold, as from its disk, and loses everything else.
+    /// A node restarts: it keeps its projector, as from its disk, and loses everything else.
     pub fn restart(&mut self, node: usize) {
         let Node { fold, networks, number, .. } = &self.nodes[node];
         let parts = parts(&self.keyring, fold, networks, &self.clock, &self.entropy, *number, self.gate);

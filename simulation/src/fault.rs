@@ -1,4 +1,4 @@
-//! The kinds of faults that honest terminals and nodes have, and how often each happened.
+//! The kinds of faults that legitimate terminals and nodes have, and how often each happened.
 
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Simulates an honest fleet with many faults: the agent's machine, the real ingress and the fold, in virtual time and
+//! Simulates a legitimate fleet with many faults: the agent's machine, the real ingress and the projector, in virtual time and
 //! without a network. Nobody in it attacks, so every terminal that is restricted, flagged or without service shows a
 //! defect of muster.
 //!

@@ -10,7 +10,7 @@ use events::vocabulary::shared::OperationKind;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
-/// What must not happen to an honest terminal.
+/// What must not happen to a legitimate terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Harm {
@@ -47,7 +47,7 @@ pub struct Report {
     pub hit: u64,
     /// The rules that found somebody, experimental ones too: a scenario by its name, a proof by the kind of its flag.
     pub rules: BTreeMap<String, RuleHits>,
-    /// Rules that name a lot, a device or another subject that the honest fleet does not have.
+    /// Rules that name a lot, a device or another subject that the legitimate fleet does not have.
     pub not_judged: Vec<String>,
 }
 
@@ -84,7 +84,7 @@ impl RuleHits {
     }
 }
 
-/// One harmed terminal or wrong finding, with its history.
+/// One harmed terminal or false positive, with its history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Story {
     /// `muster simulate --faults 1 --seed SEED` repeats exactly this world.

@@ -1,4 +1,4 @@
-//! The rules by which the honest fleet is judged.
+//! The rules by which the legitimate fleet is judged.
 
 use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
 use projector::scenario::{ScenarioSet, shipped};

@@ -26,7 +26,7 @@ const PATIENCE: u32 = 4;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub region: usize,
-    /// The source that the NATS server allows: the gate, or a shop.
+    /// The source that the NATS server allows: the auth callout, or a shop.
     pub source: Arc<str>,
     /// The digest of its network; terminals that share an address have the same.
     pub network: [u8; 8],

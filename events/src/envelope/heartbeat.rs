@@ -55,7 +55,7 @@ impl RequestDigest {
         &self.0
     }
 
-    /// The 4 bytes that the fold keeps per heartbeat.
+    /// The 4 bytes that the projector keeps per heartbeat.
     #[must_use]
     pub const fn content(&self) -> u32 {
         u32::from_le_bytes([self.0[0], self.0[1], self.0[2], self.0[3]])

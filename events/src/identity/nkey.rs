@@ -1,4 +1,4 @@
-//! Keys in the format of NATS (nkeys), and a terminal's proof to the gate.
+//! Keys in the format of NATS (nkeys), and a terminal's proof to the auth callout.
 //!
 //! ```text
 //! public key   base32( prefix ‖ 32 bytes ‖ CRC-16/XMODEM, little endian )              RFC 4648, upper case, no padding

@@ -1,11 +1,11 @@
-//! Secrets of the gate at NATS. They are derived from the ticket key, which every keyring has and which never
+//! Secrets of the auth callout at NATS. They are derived from the ticket key, which every keyring has and which never
 //! rotates.
 
 use super::Keyring;
 use crate::secret::derive;
 use zeroize::Zeroizing;
 
-/// The secrets of the gate.
+/// The secrets of the auth callout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateSecret {
     /// Ed25519 seed: signs grants.

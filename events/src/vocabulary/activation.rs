@@ -23,7 +23,7 @@ pub struct DeviceActivated {
     pub boot_count: u32,
     pub firmware: u32,
     pub suite: Suite,
-    /// The epoch that the proposing node expects the fold to assign; the fold refuses another (`Raced`).
+    /// The epoch that the proposing node expects the projector to assign; the projector refuses another (`Raced`).
     pub epoch: Epoch,
     /// The highest epoch that the device claims to know of.
     pub epoch_claimed: Epoch,

@@ -5,7 +5,7 @@ use crate::ids::SourceId;
 use crate::time::Timestamp;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A source is refused from now on, and its connections are closed. For a terminal behind the gate the source is
+/// A source is refused from now on, and its connections are closed. For a terminal behind the auth callout the source is
 /// `<region>.gate.<device>`, and the ban applies in every region.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct SourceBanned {

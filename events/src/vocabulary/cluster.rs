@@ -13,7 +13,7 @@ pub struct ClusterCreated {
     pub heartbeat_millis: u32,
 }
 
-/// Every member knows this level of the state. From this event on the fold follows the rules of that level. Entries
+/// Every member knows this level of the state. From this event on the projector follows the rules of that level. Entries
 /// before it keep their meaning.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LevelRaised {

@@ -1,4 +1,4 @@
-//! The fold derives flags; only closing one by a person is an event.
+//! The projector derives flags; only closing one by a person is an event.
 
 use crate::ids::FlagId;
 use rkyv::{Archive, Deserialize, Serialize};

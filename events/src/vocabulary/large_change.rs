@@ -1,11 +1,11 @@
-//! Writes that hit many terminals: who may make them alone, and what a second person decided. A large change is named by
+//! Writes that hit many terminals: who may make them alone, and what a second approver decided. A bulk change is named by
 //! the log index of its first entry.
 
 use crate::ids::LogIndex;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Stands before the events of a write that may take something away. The fold counts whom they hit. It applies them, or
-/// declines them and keeps them for a second person.
+/// Stands before the events of a write that may take something away. The projector counts whom they hit. It applies them, or
+/// declines them and keeps them for a second approver.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct WriteGuarded {
     /// How many of the following events belong to the write.
@@ -20,13 +20,13 @@ pub struct WriteGuarded {
     pub what: String,
     /// If the write adopts rules: from how many devices and sources automation takes something at once.
     pub hit_by_rules: u32,
-    /// The most that the author may hit within an hour without a second person; none is no limit.
+    /// The most that the author may hit within an hour without a second approver; none is no limit.
     pub alone_max: Option<u32>,
     pub by: String,
     pub reason: String,
 }
 
-/// A second person confirms a change that waits. The events that were kept for it follow.
+/// A second approver confirms a change that waits. The events that were kept for it follow.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LargeChangeConfirmed {
     pub large_change: LogIndex,

@@ -5,7 +5,7 @@ use super::Event;
 use super::shared::ComponentKind;
 
 impl Event {
-    /// The lowest state level with which a member can read this event.
+    /// The lowest feature level with which a member can read this event.
     #[must_use]
     pub fn level(&self) -> u16 {
         self.level_with(ComponentKind::level)
@@ -26,7 +26,7 @@ impl Event {
 }
 
 impl ComponentKind {
-    /// The state level from which members know this component. A new one has the level that is not released yet.
+    /// The feature level from which members know this component. A new one has the level that is not released yet.
     #[must_use]
     pub const fn level(self) -> u16 {
         match self {

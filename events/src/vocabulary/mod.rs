@@ -4,7 +4,7 @@
 //! number and its old shape an upcast, so that a reader knows from two bytes whether it understands what follows. Kinds are
 //! never reused. Golden bytes in `tests/golden/` hold every kind that ever shipped.
 //!
-//! The node that proposes an event *attests* what needs keys (tags, signatures, HPKE, code derivation); the fold
+//! The node that proposes an event *attests* what needs keys (tags, signatures, HPKE, code derivation); the projector
 //! judges again whatever depends on state.
 
 pub mod access;
@@ -86,7 +86,7 @@ pub enum EventError {
     TooLarge { got: usize, max: usize },
 }
 
-/// `number => Event since level` for each kind that is written, with the state level from which members know it. After
+/// `number => Event since level` for each kind that is written, with the feature level from which members know it. After
 /// `old:`, `number => shape it had => Event that it is read as` for each that was: the event implements `From` its old
 /// shape, which only [`Event::decode`] uses.
 macro_rules! vocabulary {
@@ -111,7 +111,7 @@ macro_rules! vocabulary {
             /// The names of all events.
             pub const NAMES: &'static [&'static str] = &[$(stringify!($name)),+];
 
-            /// For each of [`Event::KINDS`], the state level from which members know it.
+            /// For each of [`Event::KINDS`], the feature level from which members know it.
             pub const LEVELS: &'static [u16] = &[$($level),+];
 
             const fn level_of_kind(&self) -> u16 {

@@ -1,4 +1,4 @@
-//! Operations: decided in the fold, proposed by the leader, dispatched once committed, settled.
+//! Operations: decided in the projector, proposed by the leader, dispatched once committed, settled.
 
 use super::shared::{OperationKind, plain_enum};
 use crate::ids::{DeviceId, FlagId, LogIndex};

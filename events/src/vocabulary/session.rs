@@ -9,7 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 pub struct SessionResumed {
     pub device: DeviceId,
     pub from_epoch: Epoch,
-    /// The epoch that the proposing node expects the fold to assign; the fold refuses another (`Raced`).
+    /// The epoch that the proposing node expects the projector to assign; the projector refuses another (`Raced`).
     pub epoch: Epoch,
     /// First commit wins per (device, from_epoch, client_nonce) (protocol.md rule 5).
     pub client_nonce: [u8; 16],

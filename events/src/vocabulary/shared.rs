@@ -4,7 +4,7 @@ use crate::ids::{Generation, LogIndex};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// A secret that only a holder of the keyring can read: AES-256-GCM under HKDF(key-encryption key, salt), with
-/// cluster, device, epoch and purpose as associated data (protocol.md rule 19). The fold stores it without opening
+/// cluster, device, epoch and purpose as associated data (protocol.md rule 19). The projector stores it without opening
 /// it.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[derive(serde::Serialize, serde::Deserialize)]

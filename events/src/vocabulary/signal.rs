@@ -23,7 +23,7 @@ pub struct RefusedCode {
     pub count: u32,
 }
 
-/// The network from which a device connected, as the gate saw it. It precedes the resume or activation that it
+/// The network from which a device connected, as the auth callout saw it. It precedes the resume or activation that it
 /// belongs to, in the same batch.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionSeen {

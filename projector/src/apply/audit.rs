@@ -46,7 +46,7 @@ impl AttributedWrite {
 }
 
 impl Step<'_> {
-    /// Refused and repeated events changed nothing, and are left out. A write that waits for a second person is recorded as that.
+    /// Refused and repeated events changed nothing, and are left out. A write that waits for a second approver is recorded as that.
     pub(super) fn record_write(&mut self, write: AttributedWrite, outcomes: &[Outcome]) {
         let changed = |summary: &Summary, outcome: &Outcome| match summary.is_guard {
             true => *outcome == Outcome::Declined(Decline::NeedsSecondPerson),

@@ -76,7 +76,7 @@ impl Step<'_> {
         })
     }
 
-    /// The fold looks at each code, so one that was redeemed a moment ago does not escape.
+    /// The projector looks at each code, so one that was redeemed a moment ago does not escape.
     pub(crate) fn sale_voided(&mut self, event: &SaleVoided) -> Outcome {
         if event.codes.len() > CODES_PER_EVENT_MAX {
             return Outcome::Declined(Decline::Malformed);

@@ -90,7 +90,7 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// The fold has neither the tree nor the key, so the node compares the root with its own. It does so for every
+    /// The projector has neither the tree nor the key, so the node compares the root with its own. It does so for every
     /// checkpoint, also for a second one of the same size.
     pub(crate) fn checkpoint_signed(&mut self, event: CheckpointSigned) -> Outcome {
         let CheckpointSigned { generation, size, root, signature } = event;

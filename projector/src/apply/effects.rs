@@ -1,4 +1,4 @@
-//! What the caller must do after an entry. The fold only returns it and does nothing itself, so that a replay has no
+//! What the caller must do after an entry. The projector only returns it and does nothing itself, so that a replay has no
 //! side effects.
 
 use super::changes::Change;
@@ -22,7 +22,7 @@ pub struct AppliedEntry {
     /// Changes for live watchers.
     pub changes: Vec<Change>,
     pub changed_devices: DeviceChanges,
-    /// The input of scenarios; empty unless the fold keeps signals.
+    /// The input of scenarios; empty unless the projector keeps signals.
     pub noted: Vec<Note>,
 }
 
@@ -51,7 +51,7 @@ pub enum Effect {
     Compare(CheckpointView),
 }
 
-/// An operation that policy asks for. The fold drops the second order of one cause, kind and device.
+/// An operation that policy asks for. The projector drops the second order of one cause, kind and device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct WantOperation {

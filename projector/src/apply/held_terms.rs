@@ -1,4 +1,4 @@
-//! Compares a write with the events that wait for a second person: a repetition adds nothing, and a correction must not hide
+//! Compares a write with the events that wait for a second approver: a repetition adds nothing, and a correction must not hide
 //! behind the request that it corrects.
 
 use crate::state::large_change::HOUR_MILLIS;

@@ -117,7 +117,7 @@ impl WorkingState {
                     }
                 }
             }
-            // Where the policy asks several people, the step has its second person already.
+            // Where the policy asks several people, the step has its second approver already.
             Event::StepApproved(event) => {
                 if let Some(case) = self.cases.get(event.case)
                     && let Some(ask) = case.ask.as_ref().filter(|ask| !ask.settled && ask.needed == 1)

@@ -1,4 +1,4 @@
-//! Large changes: counts what each author hits, and holds a write for a second person when that is too much. The fold
+//! Bulk changes: counts what each author hits, and holds a write for a second approver when that is too much. The projector
 //! decides it, so that requests to different nodes at the same time are counted together.
 //!
 //! ```text

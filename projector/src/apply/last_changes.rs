@@ -26,7 +26,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn ban_changed(&mut self, source: &SourceId) {
-        // A terminal at the gate is banned in all regions, under several names.
+        // A terminal at the auth callout is banned in all regions, under several names.
         if let Some(slot) = source.at_gate().and_then(|who| self.state.slot_of(&who.parse().ok()?)) {
             self.device_changed(slot);
         } else if let Some(&at) = self.state.index.sources.get(source) {

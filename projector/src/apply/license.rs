@@ -251,7 +251,7 @@ impl Step<'_> {
     /// Whoever ended the suspension of a license, its case is over, and the next verdict brings a new token.
     pub(crate) fn end_suspension(&mut self, slot: Slot) {
         self.let_license_go(slot);
-        // Before the first adoption the fold judges as earlier levels did.
+        // Before the first adoption the projector judges as earlier levels did.
         if (self.state.has_policies() || self.state.has_level(features::SUBSCRIPTIONS))
             && let Some(row) = self.state.rows.get_mut(slot)
         {

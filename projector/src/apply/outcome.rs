@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcomes {
     pub index: LogIndex,
-    /// The fold's time at this entry: the leader's stamp, or the last one if that was later.
+    /// The projector's time at this entry: the leader's stamp, or the last one if that was later.
     pub stamp: Timestamp,
     /// The batch is a repetition. Nothing was applied, and the outcomes are derived from the kept state.
     pub duplicate: bool,
@@ -44,7 +44,7 @@ pub enum Outcome {
     Duplicate,
     /// The epoch proposed is not the next one any more: propose again with this one.
     Raced { expected: Epoch },
-    /// A device's message is refused; the node that took it counts it in its summary, the fold does not.
+    /// A device's message is refused; the node that took it counts it in its summary, the projector does not.
     Refused(RejectionReason),
     /// An event of the factory or of an operator is refused; nothing was changed.
     Declined(Decline),
@@ -227,7 +227,7 @@ pub struct LicenseGrant {
     pub lease_expires: Timestamp,
 }
 
-/// How the fold judged a heartbeat.
+/// How the projector judged a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeartbeatStatus {
     /// New, and now in the log.

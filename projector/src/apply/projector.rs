@@ -1,4 +1,4 @@
-//! The fold: one committed entry after the other, the same on every node.
+//! The projector: one committed entry after the other, the same on every node.
 
 use super::decide::wanted;
 use super::effects::{AppliedEntry, WantOperation};
@@ -41,7 +41,7 @@ impl Projector {
         Self::default()
     }
 
-    /// A fold with other settings than live nodes, for what-if replays.
+    /// A projector with other settings than live nodes, for what-if replays.
     #[must_use]
     pub fn with_settings(settings: Settings) -> Self {
         Projector { state: WorkingState { settings, ..WorkingState::default() } }

@@ -1,4 +1,4 @@
-//! The state with what a fold needs beside it.
+//! The state with what a projector needs beside it.
 
 use super::trial::Trial;
 use crate::rules::settings::Settings;
@@ -16,7 +16,7 @@ pub(crate) struct WorkingState {
     pub settings: Settings,
     /// Whether entries return notes for back-tests.
     pub keeps_signals: bool,
-    /// Set if this fold is a back-test that gets notes instead of a log.
+    /// Set if this projector is a back-test that gets notes instead of a log.
     pub trial: Option<Box<Trial>>,
 }
 

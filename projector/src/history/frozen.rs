@@ -1,6 +1,6 @@
 //! A read-only copy of the state, from which a snapshot is made while apply continues.
 //!
-//! It is cheap: it shares every page of devices, codes and flags with the fold (copy on write), and omits the index,
+//! It is cheap: it shares every page of devices, codes and flags with the projector (copy on write), and omits the index,
 //! which is rebuilt when the snapshot is read.
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Invariants that must hold after every entry. A violation is a bug of the fold, or a forged snapshot.
+//! Invariants that must hold after every entry. A violation is a bug of the projector, or a forged snapshot.
 
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;

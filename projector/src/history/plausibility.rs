@@ -1,4 +1,4 @@
-//! Whether a scenario makes sense. One that can find nothing is refused, and so is one that finds every honest terminal:
+//! Whether a scenario makes sense. One that can find nothing is refused, and so is one that finds every legitimate terminal:
 //! an honest one is played to it, by the code that nodes judge by. Only what people hand in is checked, so that nodes
 //! read each set that was adopted.
 
@@ -34,7 +34,7 @@ impl ScenarioSet {
     }
 }
 
-/// What an honest terminal causes, by the hours since somebody switched it on.
+/// What a legitimate terminal causes, by the hours since somebody switched it on.
 const EVERYDAY: [(u64, SignalKind); 3] =
     [(0, SignalKind::Resumed), (0, SignalKind::HeardAgain), (4, SignalKind::Silent)];
 
@@ -46,7 +46,7 @@ const OFF_MINUTES: u32 = 8 * 60;
 
 const BEGINNING: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
-/// Honest terminals of one region, lot, station, reseller and batch: how many, for how many days.
+/// Legitimate terminals of one region, lot, station, reseller and batch: how many, for how many days.
 const HONEST: [(u8, u64); 2] = [(1, 366), (10, 7)];
 
 /// Firmware and number of boots of terminals that are new, and of others: a condition that holds for both selects nobody.
@@ -168,7 +168,7 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
     Some((if is_slow { "leak_every" } else { "capacity" }, what))
 }
 
-/// On which day honest terminals are flagged; none if they are not.
+/// On which day legitimate terminals are flagged; none if they are not.
 fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
     let mut fold = Projector::judging_by(set);
     let sizes = GroupSizes::from_fn(|field| {
@@ -193,7 +193,7 @@ fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> 
     None
 }
 
-/// A signal of an honest terminal, whom no scenario names.
+/// A signal of a legitimate terminal, whom no scenario names.
 fn honest(on: SignalKind, terminal: u8) -> Signal {
     let device = DeviceId::from_bytes([terminal; DeviceId::BYTES]);
     Signal {

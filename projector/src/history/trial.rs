@@ -1,4 +1,4 @@
-//! A fold that gets notes instead of a log, so that tests and back-tests use the same code as nodes.
+//! A projector that gets notes instead of a log, so that tests and back-tests use the same code as nodes.
 //!
 //! Scenarios, ladders, guards and the breaker are the live code. This file simulates the rest: each wanted step is
 //! ordered at once, devices obey, and a challenge is answered only if it was answered in the log.
@@ -36,14 +36,14 @@ const STEPS_AT_ONCE_MAX: usize = 100_000;
 pub(crate) type TimedNotes = Vec<(LogIndex, Timestamp, Note)>;
 
 impl Projector {
-    /// A fold that gets notes. At first it uses the rules that the log adopted.
+    /// A projector that gets notes. At first it uses the rules that the log adopted.
     pub(crate) fn without_log() -> Projector {
         let mut projector = Projector::new();
         projector.state.trial = Some(Box::default());
         projector
     }
 
-    /// A fold that gets the notes of the entries after this state, and begins with all that the state knows.
+    /// A projector that gets the notes of the entries after this state, and begins with all that the state knows.
     #[must_use]
     pub(crate) fn continued_without_log(&self) -> Projector {
         let mut projector = self.clone();

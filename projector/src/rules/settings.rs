@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::state::level::VERSION;
 
-    /// These numbers are part of the level: a fold with others gives another state.
+    /// These numbers are part of the level: a projector with others gives another state.
     #[test]
     fn the_default_settings_are_those_of_this_level() {
         let minute = 60_000;

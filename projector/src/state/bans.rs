@@ -38,13 +38,13 @@ pub(crate) struct Bans {
     pub cool_downs: CoolDowns,
 }
 
-/// The gate authenticated a terminal, so its ban applies in all regions; a shop's name belongs to one region.
+/// The auth callout authenticated a terminal, so its ban applies in all regions; a shop's name belongs to one region.
 pub(crate) fn refused_name(source: &SourceId) -> &str {
     source.at_gate().unwrap_or(source.as_str())
 }
 
 impl State {
-    /// The names under which this connection is on a ladder, and its own: a terminal at the gate has one in each region.
+    /// The names under which this connection is on a ladder, and its own: a terminal at the auth callout has one in each region.
     pub(crate) fn names_on_ladders(&self, source: &SourceId) -> BTreeSet<FlagSubject> {
         let own = FlagSubject::Source(source.clone());
         let is_same = |subject: &&FlagSubject| match subject {
@@ -68,7 +68,7 @@ impl Bans {
         self.get(source).filter(|ban| matches!(ban.cause, Cause::Operator { .. }))
     }
 
-    /// Whether the terminal that connected through the gate with this name is refused.
+    /// Whether the terminal that connected through the auth callout with this name is refused.
     pub(crate) fn has_at_gate(&self, name: &str) -> bool {
         self.bans.contains_key(name)
     }

@@ -1,4 +1,4 @@
-//! Counters for charts: each hour of two days, each day of a year. The fold keeps them, so that they are equal on
+//! Counters for charts: each hour of two days, each day of a year. The projector keeps them, so that they are equal on
 //! every node and in every replay.
 //!
 //! Heartbeats cost nothing here: sources count them anyway, and the difference since the beginning of an hour is the

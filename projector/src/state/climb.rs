@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The subject of a finding, and the policy that applies.
 pub(crate) type ClimbKey = (FlagSubject, String);
 
-/// The adopted policies and their present positions. Empty before the first adoption; until then the fold behaves as
+/// The adopted policies and their present positions. Empty before the first adoption; until then the projector behaves as
 /// in older levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reactions {

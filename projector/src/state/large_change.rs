@@ -1,4 +1,4 @@
-//! Writes that hit many terminals: those that wait for a second person, and the latest ones that were made.
+//! Writes that hit many terminals: those that wait for a second approver, and the latest ones that were made.
 //!
 //! Invariants:
 //! - Only a change that waits holds events.
@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 
 /// A write is large if it hits more terminals, codes or units than this.
 pub const FEW: u32 = 5;
-/// A change waits this long for a second person, and counts this long toward its author's limit.
+/// A change waits this long for a second approver, and counts this long toward its author's limit.
 pub(crate) const HOUR_MILLIS: u64 = 3_600_000;
 /// A write without a list id is a further part of a change that was made this long before. A list may pause this long.
 pub(crate) const PARTS_WITHIN_MILLIS: u64 = 600_000;
-/// Large changes that are kept when they neither wait nor count.
+/// Bulk changes that are kept when they neither wait nor count.
 pub const KEPT: usize = 256;
 /// Changes that wait at one time, and those of one author.
 pub const WAITING_MAX: usize = 32;
@@ -197,7 +197,7 @@ impl LargeChanges {
         self.all.iter().filter(|change| change.standing == LargeChangeStanding::Undone)
     }
 
-    /// How many this author hit without a second person within the last hour.
+    /// How many this author hit without a second approver within the last hour.
     pub(crate) fn hit_alone(&self, author: &str) -> u32 {
         let own = self.all.iter().filter(|change| change.is_counted && change.author == author);
         own.fold(0, |sum, change| sum.saturating_add(change.hits.count()))

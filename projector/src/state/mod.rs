@@ -169,7 +169,7 @@ pub(crate) struct Additions {
     pub audit: AuditTrail,
     #[serde(with = "Since::<11>")]
     pub last_changes: LastChanges,
-    /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the fold asks [`State::has_level`].
+    /// The level of the last `LevelRaised`; 0 before the first. New behaviour of the projector asks [`State::has_level`].
     #[serde(with = "Since::<11>")]
     pub raised_level: u16,
     #[serde(with = "Since::<11>")]

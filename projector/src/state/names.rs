@@ -44,7 +44,7 @@ impl Names {
     }
 }
 
-/// Finds items by their whole name, however it is spelled. Only views ask it, since the fold must not depend on tables of Unicode.
+/// Finds items by their whole name, however it is spelled. Only views ask it, since the projector must not depend on tables of Unicode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameIndex(BTreeSet<(u64, u32)>);
 

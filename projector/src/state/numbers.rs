@@ -14,7 +14,7 @@ use std::num::NonZero;
 
 /// Boots whose numbers are kept: the running one and three that were offline, or older.
 pub(crate) const BOOTS_KEPT: usize = 4;
-/// Gaps in the numbers of a boot are outages whose bodies are still missing; an honest device has few.
+/// Gaps in the numbers of a boot are outages whose bodies are still missing; a legitimate device has few.
 pub(crate) const RANGES_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -213,7 +213,7 @@ impl Session {
         self.pending.push(link);
     }
 
-    /// Pending epochs that were granted to other agent starts. An honest terminal does not use them any more.
+    /// Pending epochs that were granted to other agent starts. A legitimate terminal does not use them any more.
     pub(crate) fn other_starts(&self, epoch: Epoch) -> Vec<Link> {
         let Some(own) = self.pending.iter().find(|link| link.epoch == epoch) else { return Vec::new() };
         let is_other = |link: &&Link| link.parent == own.parent && link.boot != own.boot;

@@ -1,6 +1,6 @@
 //! Compares names that people typed: labels, references, resellers, groups.
 //!
-//! The fold does not use this to decide. Its tables of letters change with the version of Unicode.
+//! The projector does not use this to decide. Its tables of letters change with the version of Unicode.
 
 use super::near::near;
 use events::text::{is_blank, is_dash, is_quote};

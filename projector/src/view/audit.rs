@@ -54,7 +54,7 @@ pub struct AuditFilter {
     pub before_index: Option<LogIndex>,
 }
 
-/// A cheap copy of the audit trail, which can be searched while the fold goes on.
+/// A cheap copy of the audit trail, which can be searched while the projector goes on.
 pub struct AuditCopy(AuditTrail);
 
 impl AuditCopy {

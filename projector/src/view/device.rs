@@ -301,7 +301,7 @@ impl<'a> DeviceView<'a> {
     pub fn changed_at(&self) -> Option<Timestamp> {
         let changes = &self.state.additions.last_changes;
         let changed = changes.all.max(changes.devices.get(self.slot)).max(changes.bans.get(self.row.source));
-        // A ban at the gate stops counting when the device is heard through another connection.
+        // A ban at the auth callout stops counting when the device is heard through another connection.
         let is_elsewhere =
             self.source().is_some_and(|source| !source.is_gate() && source.at_gate().is_none());
         let bans = &self.state.bans;

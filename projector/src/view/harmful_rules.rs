@@ -1,4 +1,4 @@
-//! Finds rules in force that harm honest customers. Earlier versions shipped them, and an upgrade changes no rule.
+//! Finds rules in force that harm legitimate customers. Earlier versions shipped them, and an upgrade changes no rule.
 
 use crate::apply::projector::Projector;
 use crate::rules::policy::{Policy, Rung};

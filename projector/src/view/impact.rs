@@ -21,7 +21,7 @@ pub struct Impact {
     pub effects: Vec<ImpactEffect>,
     /// The first of the devices.
     pub devices: Vec<DeviceId>,
-    /// It waits for a second person.
+    /// It waits for a second approver.
     pub needs_second_person: bool,
     /// Such as `297 of 304 terminals lose their service now`.
     pub says: String,

@@ -1,4 +1,4 @@
-//! Large changes, as people see them.
+//! Bulk changes, as people see them.
 
 use super::impact::Impact;
 use crate::apply::held_terms::{Overlap, overlap};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// Of a change that hit more, nobody checks for a list whether anything is left to undo.
 const CHECKED_MAX: u32 = 2_000;
 
-/// A write that hits more than a few terminals, or one that had to wait for a second person.
+/// A write that hits more than a few terminals, or one that had to wait for a second approver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LargeChangeView {
@@ -52,7 +52,7 @@ pub struct LargeChangeView {
     pub actions: Option<Vec<String>>,
 }
 
-/// Who did something with a large change, why and when.
+/// Who did something with a bulk change, why and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LargeChangeStep {
@@ -68,7 +68,7 @@ impl From<&Signature> for LargeChangeStep {
 }
 
 impl Projector {
-    /// Ids and standings of the large changes that are kept, the latest first, with the time of their last part.
+    /// Ids and standings of the bulk changes that are kept, the latest first, with the time of their last part.
     pub fn large_changes(&self) -> impl Iterator<Item = (LogIndex, LargeChangeStanding, Timestamp)> + '_ {
         let all = self.state.additions.large_changes.all.iter().rev().filter(|change| change.is_large());
         all.map(|change| (change.id, change.standing, change.changed_at))
@@ -108,7 +108,7 @@ impl Projector {
         })
     }
 
-    /// As [`Projector::large_change`], with what a second person must know. For a ban or a rollout it reads every device.
+    /// As [`Projector::large_change`], with what a second approver must know. For a ban or a rollout it reads every device.
     #[must_use]
     pub fn large_change_in_detail(&self, id: LogIndex) -> Option<LargeChangeView> {
         let view = self.large_change(id)?;
@@ -169,7 +169,7 @@ impl Projector {
         Some((events, impact))
     }
 
-    /// Whether this caller counts as a second person for the change.
+    /// Whether this caller counts as a second approver for the change.
     #[must_use]
     pub fn is_second_person(&self, id: LogIndex, name: &str, is_person: bool) -> bool {
         self.state
@@ -179,7 +179,7 @@ impl Projector {
             .is_some_and(|change| self.state.may_confirm(change, name, is_person))
     }
 
-    /// The large change that this entry applied.
+    /// The bulk change that this entry applied.
     pub(crate) fn large_change_at(&self, index: LogIndex) -> Option<&LargeChange> {
         let earlier = self.state.additions.large_changes.all.iter().take_while(|change| change.id <= index);
         earlier.filter(|change| change.entries.binary_search(&index).is_ok()).find(|change| change.is_large())

@@ -67,7 +67,7 @@ pub enum StepStart {
     LeftToPeople,
 }
 
-/// A copy of the state to adopt rules in, or to make a report from. It shares nearly all memory with the fold.
+/// A copy of the state to adopt rules in, or to make a report from. It shares nearly all memory with the projector.
 pub struct TrialCopy {
     pub(super) state: WorkingState,
 }

@@ -150,7 +150,7 @@ impl Projector {
         self.state.bans.get(source).is_some()
     }
 
-    /// Whether the terminal of this id, or one of this lot without a key, is refused at the gate.
+    /// Whether the terminal of this id, or one of this lot without a key, is refused at the auth callout.
     #[must_use]
     pub fn is_banned_at_gate(&self, who: &str) -> bool {
         self.state.bans.has_at_gate(who)

@@ -1,4 +1,4 @@
-//! Runs the test cases of scenarios, on the same fold as nodes.
+//! Runs the test cases of scenarios, on the same projector as nodes.
 
 use super::shapes::FlagView;
 use crate::apply::notes::Note;

@@ -57,7 +57,7 @@ pub struct DeviceSummary {
     /// Missing from nodes of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<Service>,
-    /// When its legitimacy, license, service, flags, label, source or firmware changed last; missing before state level 11.
+    /// When its legitimacy, license, service, flags, label, source or firmware changed last; missing before feature level 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Timestamp>,
 }
@@ -144,7 +144,7 @@ pub struct LicenseView {
     /// It was cancelled, and not renewed since. It ends, or ended, at `expires`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancellation: Option<Cancellation>,
-    /// When anything but `leases` changed last; missing before state level 11.
+    /// When anything but `leases` changed last; missing before feature level 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Timestamp>,
     /// It is `suspended` by a pause, and resumes by itself then. `expires` includes the whole pause.

@@ -21,7 +21,7 @@ pub struct StoryLine {
     /// It belongs to the life of every device, such as a renewed session key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub routine: bool,
-    /// The large change that caused it.
+    /// The bulk change that caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub large_change: Option<LogIndex>,
     /// Where its reason stands. `what` gets the reason when the line is read, since a flag's evidence grows.
@@ -37,7 +37,7 @@ pub(crate) enum ReasonIn {
     Order(OperationKind),
     /// What the line's entry did to this license.
     License(LicenseId),
-    /// The large change that the line's entry applied.
+    /// The bulk change that the line's entry applied.
     LargeChange,
 }
 

@@ -1,4 +1,4 @@
-//! The events that take back a large change. What has ended since, or what somebody changed again, stays as it is.
+//! The events that take back a bulk change. What has ended since, or what somebody changed again, stays as it is.
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;

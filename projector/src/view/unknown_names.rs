@@ -124,7 +124,7 @@ impl Projector {
                 self.state.code_batches.iter().map(|batch| batch.reseller.as_str()).collect()
             }
             FlagSubject::Region(_) => sources().filter_map(|source| source.region()).collect(),
-            // Refused messages of a terminal at the gate have its id in their source.
+            // Refused messages of a terminal at the auth callout have its id in their source.
             FlagSubject::Source(_) => {
                 sources().filter(|source| source.at_gate().is_none()).map(|source| source.as_str()).collect()
             }

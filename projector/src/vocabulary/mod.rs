@@ -166,12 +166,12 @@ pub struct DirectiveView {
     pub expires: Timestamp,
 }
 
-/// What became of a large change.
+/// What became of a bulk change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LargeChangeStanding {
-    /// For a second person.
+    /// For a second approver.
     Waiting,
     Done,
     Undone,

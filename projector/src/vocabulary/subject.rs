@@ -27,7 +27,7 @@ pub enum FlagSubject {
 }
 
 impl FlagSubject {
-    /// Reads what a person typed, in any case. The fold and rules take only the exact spelling.
+    /// Reads what a person typed, in any case. The projector and rules take only the exact spelling.
     pub fn typed(text: &str) -> Result<Self, String> {
         text.parse().or_else(|wrong| key(text).parse().map_err(|_| wrong))
     }
@@ -66,7 +66,7 @@ impl FlagSubject {
         }
     }
 
-    /// The device itself, or the one whose own connection at the gate it is.
+    /// The device itself, or the one whose own connection at the auth callout it is.
     #[must_use]
     pub fn device(&self) -> Option<DeviceId> {
         match self {

@@ -1,4 +1,4 @@
-//! Signed heads of the log: the fold keeps the last ones and has each compared, whatever it says.
+//! Signed heads of the log: the projector keeps the last ones and has each compared, whatever it says.
 
 use crate::world::{CLUSTER, INTERVAL, World};
 use events::vocabulary::{CheckpointSigned, ClusterCreated};

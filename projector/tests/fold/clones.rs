@@ -1,4 +1,4 @@
-//! Copies: how two holders of one secret are told from one honest terminal (protocol.md rules 2 and 4).
+//! Copies: how two holders of one secret are told from one legitimate terminal (protocol.md rules 2 and 4).
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};
 use crate::world::{CLUSTER, DAY, HOUR, INTERVAL, World, source};

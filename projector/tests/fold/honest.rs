@@ -1,4 +1,4 @@
-//! Honest terminals under every kind of trouble are never flagged and never locked out; two holders of one secret are
+//! Legitimate terminals under every kind of trouble are never flagged and never locked out; two holders of one secret are
 //! always found (protocol.md, "Honest cases that must stay honest").
 
 use crate::terminal::{COMMITTED, Heartbeat, Terminal};

@@ -1,5 +1,5 @@
 //! What people do to licenses: transfer, renewal, suspension and its end, reissue. Each counts once, however often it
-//! comes, and honest terminals stay honest.
+//! comes, and legitimate terminals stay honest.
 
 use crate::terminal::{COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, World, code};

@@ -1,4 +1,4 @@
-//! Large changes from level 12 on: lists, corrections, what the second person sees, and that an undo is exact.
+//! Bulk changes from level 12 on: lists, corrections, what the second approver sees, and that an undo is exact.
 
 use crate::large_changes::{WAITS, ask, confirm, guard, latest, license, make, orders, suspension, undo};
 use crate::terminal::Terminal;

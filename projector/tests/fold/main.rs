@@ -1,4 +1,4 @@
-//! The fold, told as stories about a small fleet. After every committed entry the invariants are checked, and at the
+//! The projector, told as stories about a small fleet. After every committed entry the invariants are checked, and at the
 //! end of every story its log is folded again, through a snapshot, to the same digest.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]

@@ -8,7 +8,7 @@ use events::vocabulary::{BreakerReset, BreakerTripped};
 use projector::view::{FlagSubject, LicenseState};
 use projector::{Decline, Effect, HeartbeatStatus, Notice, Order, Outcome};
 
-/// Makes the fold raise `clone` for this terminal.
+/// Makes the projector raise `clone` for this terminal.
 fn convict(world: &mut World, terminal: &mut Terminal) {
     let mut copy = terminal.clone();
     assert_eq!(terminal.beat(world), COMMITTED);

@@ -21,7 +21,7 @@ fn adopt(world: &mut World, ladder: &str) {
     world.accept(PoliciesAdopted { text, by: "ada".into(), reason: "a test".into() });
 }
 
-/// Makes the fold raise `clone` for this terminal; lets the leader order what follows.
+/// Makes the projector raise `clone` for this terminal; lets the leader order what follows.
 fn convict(world: &mut World, terminal: &mut Terminal) -> Vec<Outcome> {
     let mut copy = terminal.clone();
     let _ = terminal.beat(world);

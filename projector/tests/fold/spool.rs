@@ -156,7 +156,7 @@ fn what_a_dead_epoch_brings_does_not_count_and_comes_again() {
     assert_eq!(counted(&world, &terminal), (11, 8));
 }
 
-/// What happens to an honest terminal with a spool.
+/// What happens to a legitimate terminal with a spool.
 #[derive(Clone, Debug)]
 enum Day {
     Beat,

@@ -1,4 +1,4 @@
-//! A terminal and the node that serves it, as far as the fold can tell them from real ones: what the node admits is
+//! A terminal and the node that serves it, as far as the projector can tell them from real ones: what the node admits is
 //! judged from applied state, what the terminal keeps is what an agent keeps. Cloning a terminal copies it whole.
 
 use crate::world::{World, device_id, source, wrapped};

@@ -1,4 +1,4 @@
-//! A log, the fold over it, and what a factory and a node do around it.
+//! A log, the projector over it, and what a factory and a node do around it.
 
 use events::batch::{Batch, BatchId, HeartbeatRow, stamped};
 use events::ids::{
@@ -71,7 +71,7 @@ impl World {
         Timestamp::from_millis(self.now)
     }
 
-    /// Lets log time pass, told to the fold by a tick.
+    /// Lets log time pass, told to the projector by a tick.
     pub(crate) fn wait(&mut self, millis: u64) {
         self.now += millis;
         self.accept(Tick {});
@@ -162,7 +162,7 @@ impl World {
         self.accept(RejectionSummary { node: 1, from: now, until: now, entries, overflow: 0 });
     }
 
-    /// What a leader does with what the fold wants now.
+    /// What a leader does with what the projector wants now.
     pub(crate) fn obey_wants(&mut self) -> Vec<Outcome> {
         let wants = self.fold.wanted_operations();
         wants.into_iter().map(|want| self.tell(order_of(want))).collect()

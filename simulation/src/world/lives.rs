@@ -1,4 +1,4 @@
-//! What happens in each [`Life`]. People and networks act here; the signals come from the agents and the fold.
+//! What happens in each [`Life`]. People and networks act here; the signals come from the agents and the projector.
 
 use super::days::{EVENING, Incident, SPREAD};
 use super::{Event, World};

@@ -14,7 +14,7 @@ const RETRY_MILLIS: u64 = 250;
 const GIVE_UP_MILLIS: u64 = 5 * SECOND;
 /// The window over which nodes count refusals.
 const WINDOW: u64 = 2 * SECOND;
-/// How often the leader commits the time. After five minutes without an entry the fold would take the cluster for down.
+/// How often the leader commits the time. After five minutes without an entry the projector would take the cluster for down.
 const TICK: u64 = 4 * MINUTE;
 
 impl World<'_> {

@@ -44,7 +44,7 @@ impl WorkingState {
             && self.stamp.millis_since(row.last_heard) < IN_USE_MILLIS
     }
 
-    /// Whether a terminal with a license was heard on this connection lately, or has this name at the gate.
+    /// Whether a terminal with a license was heard on this connection lately, or has this name at the auth callout.
     pub(crate) fn is_licensed(&self, source: &SourceId) -> bool {
         if let Some(trial) = &self.trial {
             return trial.licensed_sources.contains(source);
@@ -93,7 +93,7 @@ impl WorkingState {
         matches!(self.ban_guard(source), Some(BanGuard::Breaker | BanGuard::PartBreaker))
     }
 
-    /// The end of the cool-down of a source or, at the gate, of the terminal that has this name.
+    /// The end of the cool-down of a source or, at the auth callout, of the terminal that has this name.
     fn left_alone_until(&self, source: &SourceId) -> Option<Timestamp> {
         let device = FlagSubject::Source(source.clone()).device();
         let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));
@@ -164,7 +164,7 @@ impl Step<'_> {
         if let Some(trial) = &self.state.trial {
             return trial.fleet.shares(source);
         }
-        // At the gate each terminal has a name of its own.
+        // At the auth callout each terminal has a name of its own.
         if FlagSubject::Source(source.clone()).device().is_some() {
             return false;
         }

@@ -22,7 +22,7 @@ impl WorkingState {
         lot.into_iter().chain(region).collect()
     }
 
-    /// The region of a source and, if it is a single terminal at the gate, the lot of that one.
+    /// The region of a source and, if it is a single terminal at the auth callout, the lot of that one.
     pub(crate) fn parts_of_source(&self, source: &SourceId) -> Vec<FleetPart> {
         let device = FlagSubject::Source(source.clone()).device();
         let record = device.and_then(|device| self.records.get(self.slot_of(&device)?));

@@ -1,6 +1,6 @@
 //! Reactions: which flag leads to which operation, and its guards.
 //!
-//! The fold computes wanted operations, the leader orders them, and [`admit`] checks the guards again, since the
+//! The projector computes wanted operations, the leader orders them, and [`admit`] checks the guards again, since the
 //! state may have changed. Wanted operations follow from the adopted policies (`ladder`). Before the first adoption
 //! there is only one reaction: a proven clone is restricted until a person reinstates it.
 

@@ -44,9 +44,9 @@ impl WorkingState {
         self.climbs_of(subject).find_map(|(key, climb)| self.undecided_until(key, climb))
     }
 
-    /// The terminal that keeps its service if no code decides. Anybody can claim to run old software, and an honest terminal
+    /// The terminal that keeps its service if no code decides. Anybody can claim to run old software, and a legitimate terminal
     /// can fall back to it, so the software says nothing. It is the one on the source where the license was activated. If none
-    /// is there, it is the one that proved itself; but not at the gate, where each one shows the device key.
+    /// is there, it is the one that proved itself; but not at the auth callout, where each one shows the device key.
     pub(crate) fn likely_owner(&self, slot: Slot) -> Option<HolderPlace> {
         let all = self.claimants(slot);
         let license = self.records.get(slot)?.license.and_then(|at| self.licenses.get(at));

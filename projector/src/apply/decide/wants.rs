@@ -136,7 +136,7 @@ impl WorkingState {
             OperationKind::SuspendLicense => {
                 slot.is_some_and(|slot| self.license_of(slot, LicenseState::Active) && !self.is_spared(slot))
             }
-            // Behind the gate's own name stands every terminal of the region.
+            // Behind the auth callout's own name stands every terminal of the region.
             OperationKind::BanSource => {
                 matches!(subject, FlagSubject::Source(source) if !source.is_gate())
             }
@@ -196,7 +196,7 @@ impl WorkingState {
         self.index.reactions.policies.as_ref()?.iter().find(|policy| policy.name == name)
     }
 
-    /// Whether policies were adopted. Before that the fold restricts proven clones.
+    /// Whether policies were adopted. Before that the projector restricts proven clones.
     pub(crate) fn has_policies(&self) -> bool {
         self.index.reactions.policies.is_some()
     }

@@ -45,7 +45,7 @@ pub fn read(text: &str) -> Read<Vec<Policy>> {
     read_checked(text, false)
 }
 
-/// Reads a text that was adopted. Limits that came later do not count for it; the fold applies them.
+/// Reads a text that was adopted. Limits that came later do not count for it; the projector applies them.
 pub fn read_adopted(text: &str) -> Read<Vec<Policy>> {
     read_checked(text, true)
 }

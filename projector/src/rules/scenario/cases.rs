@@ -1,4 +1,4 @@
-//! Test cases of scenarios: described signals, and the expected result. They run on the same fold as nodes.
+//! Test cases of scenarios: described signals, and the expected result. They run on the same projector as nodes.
 //!
 //! ```toml
 //! [[case]]

@@ -1,5 +1,5 @@
 //! What a scenario compares a signal with: the size of its group, another signal before or after it, and local time.
-//! All of it needs state level 11.
+//! All of it needs feature level 11.
 
 use super::limits::{LEAK_MILLIS_MAX, LEAK_MILLIS_MIN, PER_DEVICE_MAX};
 use super::{Conditions, Scenario};

@@ -1,4 +1,4 @@
-//! Scenarios for readers of state level 10: members and command lines of release `8917827`. They refuse a whole text for
+//! Scenarios for readers of feature level 10: members and command lines of release `8917827`. They refuse a whole text for
 //! one field that they do not know.
 
 use super::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN};

@@ -35,7 +35,7 @@ const FIELDS: [(&str, &str); 18] = [
     ("honest", "[\"a batch of misprinted cards\"]"),
 ];
 
-/// Signals that every honest terminal causes, so a single one is no finding.
+/// Signals that every legitimate terminal causes, so a single one is no finding.
 const EVERYDAY: [SignalKind; 7] = [
     SignalKind::Activated,
     SignalKind::Resumed,
@@ -127,7 +127,7 @@ impl Reader<'_> {
             wrong.keep(self.share(item, key, by, distinct.is_some()))
         };
         let share = [share("share"), share("per_device")].into_iter().flatten().next();
-        // What honest terminals do not cause follows none of their signals.
+        // What legitimate terminals do not cause follows none of their signals.
         let selects_by_order = fields.get("after").is_some()
             || without.iter().flatten().any(|without| EVERYDAY.contains(&without.signal));
         if let (Some(on), Some(0), Some([]), Some(item)) = (on, holds, wanted.as_deref(), capacity)

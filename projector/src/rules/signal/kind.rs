@@ -249,7 +249,7 @@ impl SignalKind {
         )
     }
 
-    /// Whether an honest terminal causes it each time somebody switches it off and on.
+    /// Whether a legitimate terminal causes it each time somebody switches it off and on.
     pub(crate) const fn comes_with_each_start(self) -> bool {
         matches!(self, SignalKind::Resumed | SignalKind::Silent | SignalKind::HeardAgain)
     }

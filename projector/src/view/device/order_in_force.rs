@@ -70,14 +70,14 @@ impl<'a> DeviceView<'a> {
     #[must_use]
     pub fn ban(&self) -> Option<&'a Ban> {
         let bans = &self.state.bans;
-        // Before its first message at the gate the device has no source, or that of an earlier connection.
+        // Before its first message at the auth callout the device has no source, or that of an earlier connection.
         let at_gate = || bans.get(&SourceId::of_terminal(self.id()));
-        // A heartbeat that was under way at the gate may be logged after the ban.
+        // A heartbeat that was under way at the auth callout may be logged after the ban.
         let counts = |ban: &&Ban| self.source().is_some_and(SourceId::is_gate) || ban.at >= self.last_heard();
         self.source().and_then(|source| bans.get(source)).or_else(|| at_gate().filter(counts))
     }
 
-    /// The cases of the device's connection: all of its own one at the gate; of one that others use too only the case
+    /// The cases of the device's connection: all of its own one at the auth callout; of one that others use too only the case
     /// of the ban.
     pub(crate) fn cases_of_connection(&self) -> Vec<u32> {
         let own = self.source().filter(|source| source.at_gate().is_some());
