@@ -1,0 +1,58 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  package:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # Debian 12 sets the oldest glibc that the packages need.
+    container: rust:1.95-bookworm
+    strategy:
+      matrix:
+        target: [host, armv7, aarch64]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the workspace version
+        run: grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-pip
+      - if: matrix.target == 'host'
+        run: ./ops/package
+      - if: matrix.target != 'host'
+        run: ./ops/package --for "$BOARD"
+        env:
+          BOARD: ${{ matrix.target }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.target }}
+          path: |
+            target/packages/**/*.deb
+            target/packages/**/*.tar.gz
+          if-no-files-found: error
+
+  publish:
+    needs: package
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: artifacts
+      - name: Create a draft release with checksums
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          mkdir files
+          find artifacts -type f -exec mv --target-directory files {} +
+          cd files
+          sha256sum muster* >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./*
