@@ -68,7 +68,7 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         },
         "automation" => automation(&console, &form).await.map(Notice::from),
         "source" => source(&console, &form).await.map(Notice::from),
-        _ => Err(anyhow::anyhow!("there is no such action")),
+        _ => Err(anyhow::anyhow!("unknown action")),
     };
     let page = back(&what, &form, done.is_ok());
     console.answer(done, Some(form));
@@ -114,9 +114,9 @@ async fn order(console: &Console, form: &Form) -> Result<String> {
     }
     let done: OrderAnswer = console.api.post(&format!("/v1/devices/{device}/operations"), &body).await?;
     Ok(match done.directive {
-        Some(_) => format!("The command is stored: {kind}. The device obeys with its next heartbeat."),
-        None if kind == "challenge" => "The device is asked for proof with its next heartbeat.".to_owned(),
-        None => format!("Done: {kind}."),
+        Some(_) => format!("The {kind} command was recorded. The device applies it at its next heartbeat."),
+        None if kind == "challenge" => "The device will be challenged at its next heartbeat.".to_owned(),
+        None => format!("The {kind} command was applied."),
     })
 }
 
@@ -125,7 +125,7 @@ async fn label(console: &Console, form: &Form) -> Result<String> {
     let labels = vec![DeviceLabel { device: device(form)?, label }];
     let _: Done =
         console.api.post("/v1/labels", &LabelUnits { labels, by: Some(console.by.clone()) }).await?;
-    Ok("The label is saved.".to_owned())
+    Ok("The label was saved.".to_owned())
 }
 
 async fn decide(console: &Console, form: &Form) -> Result<String> {
@@ -138,7 +138,7 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
         let selected = cases.len() + flags.len();
         ensure!(
             selected == 0 || selected == SHOWN,
-            "nothing was decided: “All” is selected, but only {selected} of the {SHOWN} cases on the page; select these too, or not “All”"
+            "nothing was decided: “All” is selected, but only {selected} of the {SHOWN} cases on this page are checked; check the rest, or clear “All”"
         );
         (cases, flags) = every(console, form).await?;
     }
@@ -175,18 +175,18 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
 
 /// All cases or findings of a list that were there when the page was made, and never more than it counted.
 async fn every(console: &Console, form: &Form) -> Result<(Vec<String>, Vec<FlagId>)> {
-    let newest: LogIndex = form.get("newest").parse().context("the form names no log index")?;
-    let counted: usize = form.get("count").parse().context("the form does not say how many there are")?;
+    let newest: LogIndex = form.get("newest").parse().context("the form has no log index")?;
+    let counted: usize = form.get("count").parse().context("the form has no item count")?;
     let kind = Some(form.get("kind")).filter(|kind| !kind.is_empty());
     let (mut cases, mut findings) = undecided_items(&console.api, kind).await?;
     let list = form.get("every");
-    ensure!(["asking", "taken", "findings"].contains(&list), "there is no such list");
+    ensure!(["asking", "taken", "findings"].contains(&list), "unknown list");
     let list_of = |case: &CaseView| if case.standing == CaseStanding::Asks { "asking" } else { "taken" };
     cases.retain(|case| case.opened <= newest && list_of(case) == list);
     findings.retain(|flag| flag.raised <= newest && list == "findings");
     ensure!(
         cases.len() + findings.len() <= counted,
-        "nothing was decided: there are more cases now than the page counted; look at them first"
+        "nothing was decided: new cases were opened after this page was loaded; review them first"
     );
     let cases = cases.iter().map(|case| case.case.to_string()).collect();
     Ok((cases, findings.iter().map(|flag| flag.id).collect()))
@@ -221,7 +221,7 @@ fn refused_cases(done: &Value) -> Result<()> {
     let refused =
         cases.iter().filter_map(|case| Some(format!("{}: {}", case["case"], case["refused"].as_str()?)));
     let refused: Vec<_> = refused.collect();
-    ensure!(refused.is_empty(), "not all were decided: {}", refused.join("; "));
+    ensure!(refused.is_empty(), "some cases were not decided: {}", refused.join("; "));
     Ok(())
 }
 
@@ -250,10 +250,10 @@ async fn held(console: &Console, form: &Form) -> Result<String> {
 async fn update(console: &Console, form: &Form) -> Result<String> {
     let (rollout, what) = (form.get("rollout").parse::<RolloutId>()?, form.get("do"));
     let done = match what {
-        "pause" => "It is paused: no further devices get the offer.",
-        "resume" => "It goes on; its phase begins again.",
-        "abort" => "It is aborted: no device gets the offer any more.",
-        "retry" => "The devices that failed get the offer again.",
+        "pause" => "The rollout is paused. No more devices receive the offer.",
+        "resume" => "The rollout was resumed, and its current phase starts over.",
+        "abort" => "The rollout was aborted. Devices no longer receive the offer.",
+        "retry" => "Devices that failed will receive the offer again.",
         "push" => "The next phase has started.",
         _ => bail!("choose one of the buttons"),
     };
@@ -261,7 +261,7 @@ async fn update(console: &Console, form: &Form) -> Result<String> {
         let now: RolloutView = console.api.get(&format!("/v1/updates/{rollout}")).await?;
         ensure!(
             form.get("phase") == now.phase.to_string(),
-            "nothing was changed: phase {} has begun since the page was made",
+            "nothing was changed: phase {} started after this page was loaded",
             now.phase
         );
     }
@@ -273,8 +273,8 @@ async fn update(console: &Console, form: &Form) -> Result<String> {
 /// Stops automation, or lets it go on.
 async fn automation(console: &Console, form: &Form) -> Result<String> {
     let (what, said) = match form.get("do") {
-        "trip" => ("trip", "Automation is stopped. It still raises flags, but restricts no device."),
-        "reset" => ("reset", "Automation goes on."),
+        "trip" => ("trip", "Automation is stopped. It still raises flags, but does not restrict devices."),
+        "reset" => ("reset", "Automation was resumed."),
         _ => bail!("choose one of the buttons"),
     };
     let body = signature(console, form);
@@ -283,33 +283,33 @@ async fn automation(console: &Console, form: &Form) -> Result<String> {
 }
 
 async fn source(console: &Console, form: &Form) -> Result<String> {
-    let source: SourceId = form.get("source").parse().context("the form names no source")?;
+    let source: SourceId = form.get("source").parse().context("the form has no valid source")?;
     let mut body = signature(console, form);
     let (what, said) = match form.get("do") {
-        "ban" => ("ban", format!("The source {source} is banned. Its devices cannot connect any more.")),
-        "unban" => ("unban", format!("The source {source} may connect again.")),
+        "ban" => ("ban", format!("The source {source} is banned. Its devices can no longer connect.")),
+        "unban" => ("unban", format!("The ban was lifted. The source {source} can connect again.")),
         _ => bail!("choose one of the buttons"),
     };
     // Nothing is a ban without end.
     if !form.get("lasts").is_empty() {
-        body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("how long the ban lasts")?);
+        body["for_seconds"] = json!(form.get("lasts").parse::<u64>().context("invalid ban duration")?);
     }
     let done: Done = console.api.post(&format!("/v1/sources/{source}/{what}"), &body).await?;
-    Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" Note that {warning}.")))
+    Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}.")))
 }
 
 /// Returns none if somebody adopted other scenarios after the page was made.
 async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
     let body = json!({ "text": form.get("text"), "by": console.by, "reason": form.get("reason") });
-    let since: LogIndex = form.get("since").parse().context("the form names no log index")?;
+    let since: LogIndex = form.get("since").parse().context("the form has no log index")?;
     let is_changed = || async { Ok(adopted_at(&in_force(&console.api).await?) > since) };
     let done: Option<Done> =
         console.api.post_unless_changed("/v1/scenarios", &body, since, is_changed).await?;
-    Ok(done.map(|done| format!("The scenarios are active from log index {}.", done.index)))
+    Ok(done.map(|done| format!("The rules are active from log index {}.", done.index)))
 }
 
 pub(super) fn device(form: &Form) -> Result<DeviceId> {
-    form.get("device").parse().context("the form names no device")
+    form.get("device").parse().context("the form has no valid device ID")
 }
 
 /// Who does it, and why: the body of a request, or its beginning.

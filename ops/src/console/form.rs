@@ -12,7 +12,7 @@ pub(super) async fn refuse_too_large(request: Request) -> Result<Request, (Statu
         return Ok(request);
     }
     let why = format!(
-        "A form with its files has at most {} KiB. Go back, and check what you chose.",
+        "A form and its files must not exceed {} KiB. Go back and check the files that you selected.",
         FORM_BYTES_MAX >> 10
     );
     Err((StatusCode::PAYLOAD_TOO_LARGE, why))

@@ -65,7 +65,7 @@ impl Guard {
     fn is_foreign(&self, method: &Method, headers: &HeaderMap) -> Option<&'static str> {
         if loopback_port(headers).is_none() {
             return Some(
-                "this console answers only under 127.0.0.1 and localhost; from another machine, forward a port with `ssh -L`",
+                "this console accepts requests only for 127.0.0.1 and localhost; to use it from another machine, forward a port with `ssh -L`",
             );
         }
         // A page from another port of the loopback is foreign, too.
@@ -97,9 +97,9 @@ impl Guard {
 /// Why a request is refused, unless it comes from a page of the origin `own`.
 pub(super) fn foreign_origin(method: &Method, headers: &HeaderMap, own: &str) -> Option<&'static str> {
     match headers.get(ORIGIN) {
-        Some(origin) if origin != own => Some("this request came from a page of another site"),
+        Some(origin) if origin != own => Some("cross-site requests are not allowed"),
         // Browsers send the origin with every form.
-        None if method != Method::GET && method != Method::HEAD => Some("a form must have an origin"),
+        None if method != Method::GET && method != Method::HEAD => Some("a form submission must have an Origin header"),
         Some(_) | None => None,
     }
 }
@@ -166,7 +166,7 @@ async fn answer(console: &Console, guard: &Guard, request: Request, next: Next) 
         let knows = guard.knows(request.headers());
         if !knows && !guard.take(request.uri().query().unwrap_or_default()) {
             let why =
-                "this address was used before, or belongs to an earlier run; start `muster console` again";
+                "this link was already used, or is from an earlier run; start `muster console` again";
             return refused(StatusCode::UNAUTHORIZED, why);
         }
         *console.identity.lock() = console.api.identity().await.ok();
@@ -178,7 +178,7 @@ async fn answer(console: &Console, guard: &Guard, request: Request, next: Next) 
         return (StatusCode::SEE_OTHER, [(LOCATION, "/".to_owned()), (SET_COOKIE, cookie)]).into_response();
     }
     if !guard.knows(request.headers()) {
-        let why = "open the address that `muster console` printed";
+        let why = "open the URL that `muster console` printed";
         return refused(StatusCode::UNAUTHORIZED, why);
     }
     next.run(request).await

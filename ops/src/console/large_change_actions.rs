@@ -30,7 +30,7 @@ pub(super) async fn ask_first(State(console): Shared, request: Request, next: Ne
     }
     let (mut parts, body) = request.into_parts();
     let Ok(mut body) = axum::body::to_bytes(body, FORM_BYTES_MAX).await else {
-        return (StatusCode::PAYLOAD_TOO_LARGE, "The form is too large, or it was cut off.").into_response();
+        return (StatusCode::PAYLOAD_TOO_LARGE, "The form is too large or was truncated.").into_response();
     };
     let (mut covered, mut is_mistyped) = (0, false);
     if let Some((answer, kind, asked)) = unpack(&body) {
@@ -45,15 +45,15 @@ pub(super) async fn ask_first(State(console): Shared, request: Request, next: Ne
         (_, Some(Stop::NeedsNumber(impact))) => {
             console.said.lock().take();
             if is_mistyped {
-                console.say(Err(anyhow::anyhow!("that was not the number; nothing was changed")));
+                console.say(Err(anyhow::anyhow!("the number that you typed does not match; nothing was changed")));
             } else if covered > 0 {
-                console.say(Err(anyhow::anyhow!("it hits more now than you confirmed; nothing was changed")));
+                console.say(Err(anyhow::anyhow!("the change now affects more than the number that you confirmed; nothing was changed")));
             }
             question(&console, &impact, &path, &BASE64URL_NOPAD.encode(&packed)).into_response()
         }
         (_, Some(Stop::Waits(change))) => {
             console
-                .say(Ok("Nothing was changed yet. Ask a colleague to confirm it on this page.".to_owned()));
+                .say(Ok("Nothing has been changed yet. Ask a second approver to confirm the change on this page.".to_owned()));
             Redirect::to(&format!("/large-change/{}", change.id)).into_response()
         }
         (response, Some(Stop::DryRun(_)) | None) => response,
@@ -72,9 +72,9 @@ pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, bod
     let form = Form::read(&body);
     let decided: Result<String> = async {
         let (verb, said) = match form.get("do") {
-            "confirm" => ("confirm", "It is confirmed."),
-            "reject" => ("reject", "It is rejected. Nothing was changed."),
-            "undo" => ("undo", "It is undone."),
+            "confirm" => ("confirm", "The change was confirmed."),
+            "reject" => ("reject", "The change was rejected and was not applied."),
+            "undo" => ("undo", "The change was undone."),
             _ => bail!("choose one of the buttons"),
         };
         let decision =
@@ -82,9 +82,9 @@ pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, bod
         let done: LargeChangeDone =
             console.api.post(&format!("/v1/large-changes/{id}/{verb}"), &decision).await?;
         let left_alone: String =
-            done.left_alone.iter().take(20).map(|what| format!(" Left alone: {what}.")).collect();
+            done.left_alone.iter().take(20).map(|what| format!(" Skipped: {what}.")).collect();
         let more = done.left_alone.len().checked_sub(21).map(|more| format!(" And {} more.", more + 1));
-        let warning = done.warning.map(|warning| format!(" But {warning}."));
+        let warning = done.warning.map(|warning| format!(" Warning: {warning}."));
         Ok(format!("{said}{}{left_alone}{}", warning.unwrap_or_default(), more.unwrap_or_default()))
     }
     .await;

@@ -13,7 +13,7 @@ use nodes::api::shapes::{DeviceDetail, Done, LicenseDone, ReferToLicense, Search
 use projector::view::LicenseView;
 use serde_json::{Value, json};
 
-pub(super) const NEW_CODE: &str = "Read this one to the customer, or send it. It is shown only once";
+pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
 
 /// `what` is the end of the route in the API.
 pub(super) async fn change(console: &Console, form: &Form, what: &str) -> Result<Notice> {
@@ -42,7 +42,7 @@ pub(super) async fn change(console: &Console, form: &Form, what: &str) -> Result
         }
         "top-up" => (body["code"], body["code_id"]) = (json!(given("code")), json!(given("code_id"))),
         "undo" => {
-            body["change"] = json!(form.get("change").parse::<u64>().context("the form names no change")?)
+            body["change"] = json!(form.get("change").parse::<u64>().context("the form does not identify a change")?)
         }
         _ => {}
     }
@@ -70,14 +70,14 @@ pub(super) async fn mark_stolen(console: &Console, form: &Form) -> Result<Notice
         body["to"] = json!(meant(console, form.get("to")).await?);
     }
     let done: StolenDone = console.api.post(&format!("/v1/devices/{}/stolen", device(form)?), &body).await?;
-    let moved = done.transfer.map(|moved| format!(" Its license belongs to {} now.", moved.license.device));
+    let moved = done.transfer.map(|moved| format!(" Its license was moved to {}.", moved.license.device));
     Ok(format!("The device is marked as stolen.{}", moved.unwrap_or_default()).into())
 }
 
 pub(super) async fn mark_found(console: &Console, form: &Form) -> Result<Notice> {
     let _: Done =
         console.api.post(&format!("/v1/devices/{}/found", device(form)?), &signature(console, form)).await?;
-    Ok("The stolen mark is lifted.".to_owned().into())
+    Ok("The device is no longer marked as stolen.".to_owned().into())
 }
 
 pub(super) async fn change_binding(console: &Console, form: &Form, is_bound: bool) -> Result<Notice> {
@@ -88,7 +88,7 @@ pub(super) async fn change_binding(console: &Console, form: &Form, is_bound: boo
             body["key"] = json!(form.get("key"));
             ("bind", "The device is bound to its hardware key.")
         }
-        false => ("unbind", "The device is unbound. A waiting terminal plays again within a minute."),
+        false => ("unbind", "The device was unbound. A terminal that is waiting regains service within a minute."),
     };
     let _: Done = console.api.post(&format!("/v1/devices/{}/{verb}", device(form)?), &body).await?;
     Ok(text.to_owned().into())
@@ -111,19 +111,19 @@ async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -
     let done: LicenseDone = console.api.post(&format!("/v1/licenses/{license}/{what}"), body).await?;
     let still = done.token.map_or_else(String::new, |token| {
         format!(
-            " The device that had it can play until {} if it does not hear from the cluster before.",
+            " The device that held the license can play until {} unless it reaches the cluster sooner.",
             token.until
         )
     });
     let LicenseView { plan, expires, device, .. } = &done.license;
     let end =
-        if *expires == Timestamp::ZERO { "It has no end.".to_owned() } else { format!("It ends {expires}.") };
+        if *expires == Timestamp::ZERO { "It does not expire.".to_owned() } else { format!("It expires at {expires}.") };
     let text = match (what, &done.license.next_plan, done.license.paused_until) {
-        ("reissue", ..) => format!("The old code has ended. {NEW_CODE}"),
+        ("reissue", ..) => format!("The old code is no longer valid. {NEW_CODE}"),
         ("convert-to-code", ..) => {
-            format!("The license has ended, and a new code has its remaining time. {NEW_CODE}")
+            format!("The license has ended, and its remaining time was converted to a new code. {NEW_CODE}")
         }
-        ("transfer", ..) => format!("The license belongs to {device} now.{still}"),
+        ("transfer", ..) => format!("The license was moved to {device}.{still}"),
         ("suspend", ..) => format!("The license is suspended.{still}"),
         ("renew" | "top-up", ..) if *expires != Timestamp::ZERO => {
             format!("The license is valid until {expires}.")
@@ -131,13 +131,13 @@ async fn post(console: &Console, license: LicenseId, what: &str, body: &Value) -
         ("cancel", ..) => format!("The license is cancelled. {end}{still}"),
         ("plan", Some(next), _) => format!("The plan changes to {} at {}.", next.name, next.starts),
         ("plan", None, _) => format!(
-            "The plan is {} now, with the entitlements: {}.",
+            "The plan is now {}, with these entitlements: {}.",
             plan.name,
             entitlements_text(&plan.entitlements)
         ),
         ("pause", _, Some(until)) => format!("The license is paused until {until}. {end}"),
         ("undo", ..) => format!(
-            "The change is undone. The license is {}, with the plan {}. {end}",
+            "The change was undone. The license is {}, on plan {}. {end}",
             license_status(&done.license),
             plan.name
         ),
@@ -157,8 +157,8 @@ async fn meant(console: &Console, words: &str) -> Result<DeviceId> {
     found.retain(|found| found.whole);
     let count = found.len();
     only_device(&SearchAnswer { found, ..SearchAnswer::default() }).with_context(|| match count {
-        0 => "no device has this name; enter the whole label or the id".to_owned(),
-        _ => format!("this name finds {count} results; enter the id"),
+        0 => "no device matches this name; enter the full label or the device ID".to_owned(),
+        _ => format!("this name matches {count} results; enter the device ID"),
     })
 }
 
@@ -167,5 +167,5 @@ pub(super) async fn reference(console: &Console, form: &Form) -> Result<Notice> 
     let reference = Some(form.get("reference")).filter(|text| !text.is_empty()).map(ToOwned::to_owned);
     let body = ReferToLicense { reference, by: Some(console.by.clone()) };
     let _: Done = console.api.post(&format!("/v1/licenses/{license}/reference"), &body).await?;
-    Ok("The reference is saved.".to_owned().into())
+    Ok("The reference was saved.".to_owned().into())
 }

@@ -27,7 +27,7 @@ pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notic
     let mut body = signature(console, form);
     body["license"] = json!(form.get("code_id"));
     let done: CodeReplacement = console.api.post("/v1/codes/replace", &body).await?;
-    Ok(Notice { code: done.code, ..format!("The old code has ended. {NEW_CODE}").into() })
+    Ok(Notice { code: done.code, ..format!("The old code is no longer valid. {NEW_CODE}").into() })
 }
 
 pub(super) async fn void_code(console: &Console, form: &Form) -> Result<Notice> {
@@ -55,7 +55,7 @@ pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice>
     body["reference"] = json!(form.get("reference"));
     let done: SaleDone = console.api.post("/v1/sales/void", &body).await?;
     let (codes, licenses) = (counted(done.codes, "code"), counted(done.licenses, "license"));
-    let text = format!("The order is void: {codes} and {licenses} have ended.");
+    let text = format!("The order was voided, which ended {codes} and {licenses}.");
     Ok(Notice { warnings: Vec::from_iter(done.warning), ..text.into() })
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<N
         _ => {
             ensure!(
                 date.is_empty(),
-                "nothing was changed: this action takes effect now, so leave the date empty"
+                "nothing was changed: this action takes effect immediately, so leave the date empty"
             );
             None
         }
@@ -93,15 +93,15 @@ pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<N
     let before = done.iter().filter(|row| row.duplicate).count();
     let mut text = format!("{} changed.", done.len() - before - refused.values().sum::<usize>());
     if before > 0 {
-        text += &format!(" {before} were so before.");
+        text += &format!(" {before} already in that state.");
     }
     if others > 0 {
-        text += &format!(" {others} left out: {}.", left_out(action));
+        text += &format!(" {others} skipped: {}.", left_out(action));
     }
     text.extend(refused.iter().map(|(why, count)| format!(" {count} refused: {why}.")));
     let mut warnings: Vec<_> = done.iter().filter_map(|row| row.warning.clone()).collect();
     if let Some(more @ 1..) = warnings.len().checked_sub(WARNINGS_SHOWN) {
-        warnings.splice(WARNINGS_SHOWN.., [format!("the same goes for {more} more")]);
+        warnings.splice(WARNINGS_SHOWN.., [format!("the same applies to {more} more")]);
     }
     warnings.extend(ends.and_then(|ends| times::far_off_warning(ends, now)));
     Ok(Notice { is_error: !refused.is_empty(), warnings, ..text.into() })
@@ -111,7 +111,7 @@ pub(super) async fn change_selection(console: &Console, form: &Form) -> Result<N
 async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Result<(Vec<LicenseId>, usize)> {
     let ticked = form.all("license").map(str::parse).collect::<Result<Vec<LicenseId>, _>>()?;
     if form.get("every").is_empty() {
-        ensure!(!ticked.is_empty(), "select at least one line, or “All”");
+        ensure!(!ticked.is_empty(), "select at least one row, or “All”");
         return Ok((ticked, 0));
     }
     let sale = match form.get("batch") {
@@ -121,7 +121,7 @@ async fn selected(console: &Console, form: &Form, action: LicenseAction) -> Resu
     let codes = sale.codes(&console.api).await?;
     ensure!(
         ticked.is_empty() || ticked.len() == codes.len().min(SHOWN),
-        "nothing was changed: select either “All” or single lines"
+        "nothing was changed: select either “All” or individual rows"
     );
     let licenses: Vec<_> =
         codes.iter().filter(|code| is_included(action, code)).map(|code| code.license).collect();
@@ -142,7 +142,7 @@ async fn post_in_parts(console: &Console, form: &Form, rows: &[LicenseRow]) -> R
     if impact.count > FEW && !matches!(confirmation, Confirmation::Covers(covered) if covered >= impact.count)
     {
         note(Stop::NeedsNumber(impact));
-        bail!("the number is not confirmed");
+        bail!("the number of affected items was not confirmed");
     }
     let (mut done, mut waiting) = (Vec::new(), None);
     let send = async {

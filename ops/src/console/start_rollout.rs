@@ -38,11 +38,11 @@ async fn start_as_asked(console: &Console, fields: &Fields) -> Result<(RolloutId
     let key = armor::public_key(Kind::UpdatePublicKey, Path::new("the public update key"), key)?;
     let files = SignedFiles::read(Path::new("the signed offer"), offer, key)?;
     let rollout = files.rollout;
-    let rules = usual_rules(fields.text("phases")?).map_err(|why| anyhow!("the phases: {why}"))?;
+    let rules = usual_rules(fields.text("phases")?).map_err(|why| anyhow!("invalid phases: {why}"))?;
     let body = files.with_rules(rules, console.by.clone(), fields.text("reason")?.to_owned());
     let done = start(&console.api, rollout, &CreateUpdate { plan: plan(fields)?, ..body }).await?;
-    let said = if done.duplicate { "It was started before." } else { "The rollout has started." };
-    let warning = done.warning.map_or_else(String::new, |warning| format!(" But {warning}."));
+    let said = if done.duplicate { "This rollout was already started." } else { "The rollout has started." };
+    let warning = done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}."));
     Ok((rollout, format!("{said}{warning}")))
 }
 
@@ -54,8 +54,8 @@ fn plan(fields: &Fields) -> Result<Option<PlanUpdate>> {
     let plan = PlanUpdate {
         first_seconds: if first_group.is_some() { FIRST_SECONDS } else { 0 },
         first_group,
-        not_before: not_before.map_err(|why| anyhow!("the start: {why}"))?,
-        windows: window.map_err(|why| anyhow!("the hours of installation: {why}"))?.unwrap_or_default(),
+        not_before: not_before.map_err(|why| anyhow!("invalid start time: {why}"))?,
+        windows: window.map_err(|why| anyhow!("invalid installation window: {why}"))?.unwrap_or_default(),
         ..PlanUpdate::default()
     };
     Ok((plan != PlanUpdate::default()).then_some(plan))
@@ -80,7 +80,7 @@ impl Fields {
     /// The contents of a chosen file.
     fn file(&self, name: &str) -> Result<&[u8]> {
         let bytes = self.0.get(name).map_or(&[][..], |bytes| &bytes[..]);
-        ensure!(!bytes.is_empty(), "choose both files");
+        ensure!(!bytes.is_empty(), "select both files: the signed offer and the public update key");
         Ok(bytes)
     }
 

@@ -25,7 +25,7 @@ impl Act {
         html! {
             div.step id=(self.id) {
                 @if forms.may(self.right) { (self.form(is_first && !self.is_risky)) }
-                @else { p.quiet { "Your role may not use “" (self.name) "”. Pass this on to an operator." } }
+                @else { p.quiet { "Your role is not allowed to use “" (self.name) "”. Escalate this to an operator." } }
             }
         }
     }

@@ -171,11 +171,11 @@ impl Attack {
                 p {
                     @if !taken.is_empty() { "Muster " strong { (taken.join(", ")) } "." }
                     (waits(self.asks, "asking", "step needs your approval", "steps need your approval"))
-                    (waits(self.held, "held", "step is held by the breaker", "steps are held by the breaker"))
+                    (waits(self.held, "held", "step is held by the circuit breaker", "steps are held by the circuit breaker"))
                 }
             }
             @else if let Some(ladder) = &self.ladder { (standing_on(ladder)) }
-            @else { p.quiet { "Nothing follows by itself: people decide." } }
+            @else { p.quiet { "No automated action follows. An operator must decide." } }
         }
     }
 }
@@ -187,10 +187,10 @@ fn did(step: OperationKind, of_copy: bool, count: usize) -> String {
     match step {
         OperationKind::Restrict => format!("restricted {}", devices()),
         OperationKind::Revoke => format!("revoked {}", devices()),
-        OperationKind::Throttle => format!("slowed down {}", devices()),
+        OperationKind::Throttle => format!("throttled {}", devices()),
         OperationKind::BanSource => format!("banned {}", counted(count, "source")),
         OperationKind::SuspendLicense => format!("suspended {}", counted(count, "license")),
-        other => format!("ordered {} for {}", words(other.as_str()), devices()),
+        other => format!("issued {} for {}", words(other.as_str()), devices()),
     }
 }
 
@@ -211,7 +211,7 @@ pub(super) fn list(attacks: &[Attack], now: Timestamp) -> Markup {
         }
         @if !others.is_empty() {
             section.panel.others {
-                h2 { "Older flags and trials" }
+                h2 { "Older and experimental flags" }
                 ul.facts { @for attack in others { li { a href={ "/cases?kind=" (attack.kind) } { (super::finding::attack(attack.kind)) } " " (thousands(attack.count)) } } }
             }
         }
@@ -271,10 +271,10 @@ mod tests {
             "Copied devices",
             "and 497 more",
             "latest <time",
-            "Of the latest 200: <strong>190</strong> last spoke",
+            "Of the latest 200: <strong>190</strong> last connected",
             "eu.&lt;b&gt;",
             "Muster <strong>restricted 1 device</strong>.",
-            "30 steps are held by the breaker",
+            "30 steps are held by the circuit breaker",
         ] {
             assert!(said.contains(part), "{part}: {said}");
         }

@@ -39,7 +39,7 @@ fn shared(kind: FlagKind, looked_at: usize, common: &[SharedProperty]) -> Markup
     html! {
         section.panel.common {
             h2 { (attack(kind)) ": what " (thousands(looked_at)) " devices have in common" }
-            @if common.is_empty() { p { "Nothing: they have different sources, lots and firmware." } } @else {
+            @if common.is_empty() { p { "Nothing. Their sources, lots and firmware versions differ." } } @else {
                 ul {
                     @for shared in common { li { (in_words(shared)) } }
                 }
@@ -53,8 +53,8 @@ pub(super) fn in_words(SharedProperty { property, value, devices }: &SharedPrope
     html! {
         strong { (thousands(*devices)) } " "
         @match *property {
-            "source" => { "last spoke through the source " a href={ "/device?source=" (value) } { (value) } }
-            "lot" => { "are of the lot " a href={ "/device?lot=" (value) } { (value) } }
+            "source" => { "last connected through source " a href={ "/device?source=" (value) } { (value) } }
+            "lot" => { "belong to lot " a href={ "/device?lot=" (value) } { (value) } }
             _ => { "run " (property) " " (value) }
         }
     }
@@ -72,6 +72,6 @@ pub(super) fn every((list, is_chosen): (&str, bool), items: usize, kind: &str, n
         input type="hidden" name="kind" value=(kind);
         input type="hidden" name="newest" value=(newest);
         input type="hidden" name="count" value=(items);
-        label.check { input type="checkbox" name="every" value=(list) checked[is_chosen]; "All " (count(items)) ", also those not shown" }
+        label.check { input type="checkbox" name="every" value=(list) checked[is_chosen]; "All " (count(items)) ", including those not shown" }
     }
 }

@@ -31,7 +31,7 @@ pub(in crate::console) const SHOWN: usize = 50;
 const EVIDENCE_SHOWN: usize = 6;
 /// What the button does.
 pub(super) const CONFIRM: &str =
-    "“Confirm” only records that the rule was right. The restriction still ends at its time.";
+    "“Confirm” only records that the detection was correct. The restriction still expires as scheduled.";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -151,7 +151,7 @@ fn open(
     let has_copies = taken.iter().any(|item| item.what.kind == FlagKind::Clone);
     html! {
         @if waiting.cases.is_empty() && waiting.findings.is_empty() && held.steps.is_empty() {
-            div.nothing { h2 { "No open cases" } p.quiet { "Here you see devices that automation restricted, and steps that need your approval." } }
+            div.nothing { h2 { "No open cases" } p.quiet { "Devices that automation has restricted, and steps that need your approval, appear here." } }
         }
         @if !asking.is_empty() {
             form.decide #asking method="post" action="/act/decide" {
@@ -169,7 +169,7 @@ fn open(
             form.decide #taken method="post" action="/act/decide" {
                 (list_head("Restrictions to review", taken.len(), &choose("taken", restrictions.may, taken.len())))
                 (ways_back(&taken))
-                @if restrictions.may { p.ways { (CONFIRM) @if forms.may(Right::Operate) { " To keep a device restricted, open its page and use “Restrict without end”." } } }
+                @if restrictions.may { p.ways { (CONFIRM) @if forms.may(Right::Operate) { " To keep a device restricted, open its page and use “Restrict indefinitely”." } } }
                 @for item in taken.iter().take(SHOWN) { (one(item, &restrictions, now)) }
                 (restrictions.bar(&every("taken", taken.len(), newest_of(&taken)), &html! {
                     button.plain[has_copies].danger[has_copies] name="decision" value="reversed" { "Restore service" }
@@ -180,11 +180,11 @@ fn open(
         @if !waiting.findings.is_empty() {
             form.decide #findings method="post" action="/act/decide" {
                 (list_head("Other open flags", waiting.findings.len(), &choose("findings", flags.may, waiting.findings.len())))
-                @if flags.may { p.ways { "Confirm what is right and close what is over: automation stops then. “Close as wrong” counts against the rule." } }
+                @if flags.may { p.ways { "Closing a flag stops automation for it. “Close as false positive” also lowers the precision of its rule." } }
                 @for item in waiting.findings.iter().take(SHOWN) { (finding(item, labels, &flags, now)) }
                 (flags.bar(&every("findings", waiting.findings.len(), waiting.findings.iter().map(|item| item.what.raised).max()), &html! {
                     button name="decision" value="settle" { "Confirm and close" }
-                    button.plain name="decision" value="clear" { "Close as wrong" }
+                    button.plain name="decision" value="clear" { "Close as false positive" }
                 }))
             }
         }
@@ -238,14 +238,14 @@ fn one(item: &WithHistory<CaseView>, choice: &Choice, now: Timestamp) -> Markup 
 
 /// When a restriction ends by itself.
 pub(super) fn ends(until: Timestamp) -> Markup {
-    html! { @if until > Timestamp::ZERO { "This ends " strong { (time(until)) } "." } @else { strong { "This has no end." } } }
+    html! { @if until > Timestamp::ZERO { "This expires at " strong { (time(until)) } "." } @else { strong { "This does not expire." } } }
 }
 
 fn asked(ask: &AskView) -> Markup {
     html! {
         p {
-            "Requested action: " strong { (words(ask.kind.as_str())) } ". The request ends " (time(ask.until)) "."
-            @if ask.needed > 1 { " Approved by " (ask.given.len()) " of " (ask.needed) " people" @for given in &ask.given { ", " bdi { (given.by) } " (" bdi { (given.reason) } ")" } "." }
+            "Requested action: " strong { (words(ask.kind.as_str())) } ". The request expires at " (time(ask.until)) "."
+            @if ask.needed > 1 { " Approved by " (ask.given.len()) " of " (ask.needed) " approvers" @for given in &ask.given { ", " bdi { (given.by) } " (" bdi { (given.reason) } ")" } "." }
         }
     }
 }
@@ -295,14 +295,14 @@ fn finding(item: &WithHistory<FlagView>, labels: &Labels, choice: &Choice, now: 
                     span { (words(flag.kind.as_str())) }
                     span { (times(flag.count)) }
                     span { (since(flag.raised_at, now)) }
-                    @if let Some(found) = found { span { "scenario " a href="/scenarios" { (found.scenario) } } }
+                    @if let Some(found) = found { span { "rule " a href="/scenarios" { (found.scenario) } } }
                     a href={ "/flag/" (flag.id) } { "Details" }
                 }
                 @if let Some(found) = found.filter(|found| !found.members.is_empty()) {
                     p.quiet { "Counted: " @for (at, member) in found.members.iter().take(EVIDENCE_SHOWN).enumerate() { @if at > 0 { ", " } (participant(&member.who)) } @if found.members.len() > EVIDENCE_SHOWN { " and " (found.members.len() - EVIDENCE_SHOWN) " more" } "." }
                 }
                 @if let Some(found) = found.filter(|found| !found.honest.is_empty()) {
-                    p.quiet { "Possible innocent causes: " (found.honest.join("; ")) "." }
+                    p.quiet { "Possible benign causes: " (found.honest.join("; ")) "." }
                 }
                 (evidence(item, &flag.evidence))
             }
@@ -321,7 +321,7 @@ fn history(cases: &[CaseView], now: Timestamp) -> Markup {
                         td { (subject(&case.subject, case.label.as_deref())) }
                         td { (words(case.kind.as_str())) }
                         td { @if let Some(step) = case.step { (words(step.as_str())) } }
-                        td { @match (case.standing, case.until) { (CaseStanding::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no end", (_, until) => (time(until)) } }
+                        td { @match (case.standing, case.until) { (CaseStanding::Ended, _) => (time(case.ended_at)), (_, Timestamp::ZERO) => "no expiry", (_, until) => (time(until)) } }
                         @match &case.decision {
                             Some(decision) => {
                                 td { (verdict(decision.decision)) " " span.quiet { "by " (decision.by) } }

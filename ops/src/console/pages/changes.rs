@@ -39,18 +39,18 @@ pub(in crate::console) async fn show(State(console): Shared, Query(filter): Quer
         Err(error) => html! { p.said.bad role="alert" { (sentence(&format!("{error:#}"))) } },
     };
     let main = html! {
-        div.title { h1 { "Changes" } (tabs("/changes")) }
+        div.title { h1 { "Audit log" } (tabs("/changes")) }
         form.filter method="get" action="/changes" {
-            label { "Person or program" input name="name" value=(filter.name) list="names" maxlength="200"; }
+            label { "User or client" input name="name" value=(filter.name) list="names" maxlength="200"; }
             datalist #names { @for login in &known.logins { option value=(login.name) {} } }
             label { "Day" input type="date" name="day" value=(filter.day); }
-            label { "Device" input name="device" value=(filter.device) maxlength="200" placeholder="label or id"; }
+            label { "Device" input name="device" value=(filter.device) maxlength="200" placeholder="label or ID"; }
             button { "Filter" }
             @if [&filter.name, &filter.day, &filter.device].iter().any(|typed| !typed.is_empty()) { a href="/changes" { "Clear" } }
         }
         (list)
     };
-    Ok(page(&console, "/changes", "Changes", &main))
+    Ok(page(&console, "/changes", "Audit log", &main))
 }
 
 async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
@@ -68,7 +68,7 @@ async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
         let device: DeviceId = match words.parse() {
             Ok(device) => device,
             Err(_) => only_device(&search(&console.api, words).await?).with_context(|| {
-                format!("“{words}” does not name one device; enter the whole label or the id")
+                format!("“{words}” does not match exactly one device; enter the full label or the device ID")
             })?,
         };
         query.push(("device", device.to_string()));
@@ -89,7 +89,7 @@ fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Markup {
         @if found.changes.is_empty() {
             div.nothing {
                 h2 { "No changes found" }
-                p.quiet { (sentence(found.warning.as_deref().unwrap_or("here you see what people and programs changed"))) }
+                p.quiet { (sentence(found.warning.as_deref().unwrap_or("changes made by users and API clients appear here"))) }
             }
         } @else {
             section.panel { (table(&["When", "Who", "What", "Device", "Reason"], found.changes.iter().map(|change| row(change, labels)))) }
@@ -119,8 +119,8 @@ fn row(change: &AuditEntry, labels: &Labels) -> Markup {
 
 pub(super) fn tabs(present: &str) -> Markup {
     html! {
-        nav.tabs aria-label="Changes" {
-            @for (path, name) in [("/changes", "Who did what"), ("/logins", "Logins")] {
+        nav.tabs aria-label="Audit log" {
+            @for (path, name) in [("/changes", "Changes"), ("/logins", "Logins")] {
                 a href=(path) aria-current=[(path == present).then_some("true")] { (name) }
             }
         }

@@ -33,7 +33,7 @@ pub(super) fn chart(series: &Series) -> Markup {
 /// A chart of exactly the days of a series, with their sum and a remark in its caption.
 pub(super) fn whole_chart(series: &Series, remark: &str) -> Markup {
     let sum = thousands(series.values.iter().sum::<u64>());
-    draw(series, series.values.len(), false, (&sum, &format!("in all, {remark}")))
+    draw(series, series.values.len(), false, (&sum, &format!("in total, {remark}")))
 }
 
 fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) -> Markup {
@@ -43,7 +43,7 @@ fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) 
     let (top, width) = (ceiling(highest), bars as u64 * BAR);
     let began = series.began.as_millis().saturating_sub(before as u64 * series.step);
     let when = |bar: usize| moment(Timestamp::from_millis(began + bar as u64 * series.step), series.step);
-    let summary = format!("{}: {last} {now}, {} at most", series.title, thousands(highest));
+    let summary = format!("{}: {last} {now}, peak {}", series.title, thousands(highest));
     html! {
         figure.chart {
             figcaption { span { (series.title) } output { strong { (last) } " " (now) } }
@@ -60,7 +60,7 @@ fn draw(series: &Series, bars: usize, goes_on: bool, (last, now): (&str, &str)) 
                         }
                     }
                 }
-                @if highest == 0 { p.none { "None in this time" } } @else {
+                @if highest == 0 { p.none { "None in this period" } } @else {
                     span.top { (short_number(top)) }
                     span.half { (short_number(top / 2)) }
                 }
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn a_chart_has_words_for_who_cannot_see_it_and_names_its_parts() {
         let drawn = chart(&series([0, 4, 2])).into_string();
-        assert!(drawn.contains("Flags a day: 4 today, 8 at most"), "{drawn}");
+        assert!(drawn.contains("Flags a day: 4 today, peak 8"), "{drawn}");
         assert!(drawn.contains("11 Feb: 8 flags (clone 4, replay 4)"), "{drawn}");
         assert_eq!(drawn.matches("class=\"slot\"").count(), 3);
         assert_eq!(drawn.matches("<li class=\"part-").count(), 2);

@@ -23,7 +23,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<Stri
     let answer = search(&console.api, &id.to_string()).await?;
     let found = answer.found.iter().find(|found| found.by == FoundBy::LicenseId);
     let (found, sold) =
-        found.and_then(|found| Some((found, found.license.as_ref()?))).context("no code has this id")?;
+        found.and_then(|found| Some((found, found.license.as_ref()?))).context("no activation code has this ID")?;
     Ok(page(&console, "/sales", "Code", &screen(&Forms::of(&console), found, sold, None)))
 }
 
@@ -49,27 +49,27 @@ pub(super) fn screen(
         section.why.bad[sold.is_void || owner.is_some() || !found.whole] #next {
             @if let Some(error) = typing_error { p.lead { (sentence(error)) } }
             p.lead[typing_error.is_none()] {
-                @if found.whole { "This code " } @else { "The right code " }
+                @if found.whole { "This code " } @else { "The correct code " }
                 @match (owner, sold.is_void) {
-                    (None, false) => "is valid, and nobody has used it.",
-                    (None, true) => "is void: it was voided, or a new code took its place.",
-                    (Some((device, _)), false) if sold.is_top_up => { "is used: it has extended the license on " (link(device)) "." }
-                    (Some((device, _)), false) => { "is used: its license is on " (link(device)) "." }
-                    (Some((device, _)), true) => { "has ended, because its license on " (link(device)) " got a new code." }
+                    (None, false) => "is valid and has not been used.",
+                    (None, true) => "is void: it was voided or replaced by a new code.",
+                    (Some((device, _)), false) if sold.is_top_up => { "has been used to extend the license on " (link(device)) "." }
+                    (Some((device, _)), false) => { "has been used. Its license is on " (link(device)) "." }
+                    (Some((device, _)), true) => { "is no longer valid, because its license on " (link(device)) " was issued a new code." }
                 }
             }
             @match (owner, &sold.refused_by) {
                 (None, Some(device)) => {
-                    p { "It was typed at " (link(device)) ", which already has a license." }
+                    p { "It was entered on " (link(device)) ", which already has a license." }
                     @if let Some(next) = next { (next.open(forms, true)) }
                 }
                 (None, None) if sold.is_void => {}
-                (None, None) => p { strong { "Next: " } "The customer types it at the terminal. If that fails, find the device by its label." },
+                (None, None) => p { strong { "Next: " } "Ask the customer to enter it on the terminal. If that fails, search for the device by its label." },
                 (Some(_), _) if sold.is_top_up => {
-                    p { strong { "Next: " } "Ask whether that device is the caller's. If not, undo the top-up on its page, and the code is unused again." }
+                    p { strong { "Next: " } "Ask whether that device belongs to the caller. If not, undo the top-up on the device page, which makes the code usable again." }
                 }
                 (Some((device, license)), _) => {
-                    p { strong { "Next: " } "Ask whether that device is the caller's. If not, somebody else has the license: check the proof of purchase before you move it." }
+                    p { strong { "Next: " } "Ask whether that device belongs to the caller. If not, someone else holds the license. Check the proof of purchase before you move it." }
                     (LicenseActs { forms, device: device.device, license }.transfer().open(forms, true))
                 }
             }
@@ -124,7 +124,7 @@ fn acts(forms: &Forms, code: LicenseId, sold: &FoundLicense) -> Vec<Act> {
     let target = html! {
         @match &sold.refused_by {
             Some(device) => (hidden("to", device.device)),
-            None => label { "To device" input name="to" value=(apply.value("to", "")) required placeholder="label or id" autocomplete="off"; },
+            None => label { "To device" input name="to" value=(apply.value("to", "")) required placeholder="label or ID" autocomplete="off"; },
         }
         (apply.reason())
     };
@@ -134,21 +134,21 @@ fn acts(forms: &Forms, code: LicenseId, sold: &FoundLicense) -> Vec<Act> {
             "code-apply",
             "Apply the code",
             Right::License,
-            "Adds the code's time to the license of the device, and uses the code up.",
+            "Redeems the code and adds its time to the license of the device.",
             target,
         ),
         act(
             "code-replace",
             "Send a new code",
             Right::License,
-            "This code ends, and the next page shows the new one, once. Check the proof of purchase first.",
+            "Invalidates this code. The next page shows the new code once. Check the proof of purchase first.",
             proof,
         ),
         act(
             "code-void",
             "Void the code",
             Right::Void,
-            "Nobody can redeem it any more. It can be restored on this page.",
+            "The code can no longer be redeemed. You can restore it on this page.",
             forms.fields("code-void").reason(),
         ),
     ]

@@ -67,7 +67,7 @@ fn screen(forms: &Forms, detail: &DeviceDetail, story: &Story, plans: &[Plan], n
                 h1 { @match &summary.label { Some(label) => (label), None => "Device" } }
                 @if is_key_refused { (badge(Some(ServiceReason::HardwareKey), "hardware key missing")) } @else { (device_status(summary)) }
                 code.whole { (device) }
-                @if forms.may(Right::Read) { a.aside href={ "/changes?device=" (device) } { "Who did what" } }
+                @if forms.may(Right::Read) { a.aside href={ "/changes?device=" (device) } { "Audit log" } }
             }
             @if let Some(why) = &detail.explanation { (explained(why, next.as_ref().map(|next| next.show(forms)), summary, now)) }
             @for case in open.into_iter().rev() { (open_case(forms, device, case)) }
@@ -106,7 +106,7 @@ fn explained(why: &Explanation, next: Option<Markup>, summary: &DeviceSummary, n
             p.lead { "This device is " (with_times(&why.sentence)) "." }
             @if let Some(service) = &summary.service { (customer_view(service)) }
             @if let Some(refused) = refused {
-                p { strong { "Refused " (since(refused.last, now)) ": " } (refusal(&refused.reason)) "." }
+                p { strong { "Rejected " (since(refused.last, now)) ": " } (refusal(&refused.reason)) "." }
             }
             @if let Some(update) = &why.update { (unfinished(update, now)) }
             @if let Some(next) = next { (next) }
@@ -120,7 +120,7 @@ fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Markup {
         p {
             strong { "Update to firmware " (update.firmware) ": " }
             @match &update.failure { Some(failure) => (words(&failure.to_lowercase())), None => (super::rollout::named(update.state)) } "."
-            @if let (Some(_), Some(at)) = (&update.words, update.said_at) { " The device said " (since(at, now)) ":" }
+            @if let (Some(_), Some(at)) = (&update.words, update.said_at) { " The device reported " (since(at, now)) ":" }
         }
         @if let Some(said) = &update.words { p { samp { (said) } } }
     }
@@ -141,8 +141,8 @@ fn open_case(forms: &Forms, device: DeviceId, case: &CaseView) -> Markup {
             h2 { "Case " (case.case) }
             p { strong { (case.reason) } }
             @if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
-            @if let Some(ask) = ask { p { "Approval needed: " strong { (words(ask.kind.as_str())) } ". The request ends " (time(ask.until)) "." } }
-            @if !case.way_back.is_empty() && !is_copied { p { "To restore it: " (prose(&case.way_back)) "." } }
+            @if let Some(ask) = ask { p { "Approval needed: " strong { (words(ask.kind.as_str())) } ". The request expires at " (time(ask.until)) "." } }
+            @if !case.way_back.is_empty() && !is_copied { p { "To restore service: " (prose(&case.way_back)) "." } }
             @if let Some(decision) = &case.decision { p { (decided(decision)) } }
             @if (ask.is_some() || case.decision.is_none()) && forms.may(right) {
                 form method="post" action="/act/decide" {
@@ -215,7 +215,7 @@ fn history(story: &Story, flags: &[FlagView]) -> Markup {
 fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp) -> Markup {
     html! {
         dl {
-            dt { "Last heard" } dd { (since(summary.last_heard, now)) }
+            dt { "Last seen" } dd { (since(summary.last_heard, now)) }
             dt { "Heartbeats" } dd { (thousands(summary.heartbeats)) @if summary.spooled > 0 { ", " (thousands(summary.spooled)) " late" } }
             dt { "Source" } dd { @match &summary.source { Some(source) => (source_link(source)), None => "none" } }
             dt { "Firmware" } dd { (summary.firmware) }
@@ -227,7 +227,7 @@ fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp)
             summary { "Technical details" }
             dl {
                 dt { "Session" } dd { "epoch " (summary.epoch) ", agent start " (summary.boot_count) }
-                dt { "Burned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
+                dt { "Provisioned" } dd { (time(summary.burned_at)) ", unit " (summary.unit) }
                 dt { "Station" } dd { (summary.station) }
                 @if let Some(key) = key { dt { "Public hardware key" } dd { code.whole { (key.key) } } }
             }
@@ -247,7 +247,7 @@ fn usage(why: Option<&Explanation>, now: Timestamp) -> Markup {
         }
     });
     let items: Vec<_> = items.collect();
-    html! { @if !items.is_empty() { (list_panel("Use of the service", items)) } }
+    html! { @if !items.is_empty() { (list_panel("Service usage", items)) } }
 }
 
 fn refusals(why: Option<&Explanation>, now: Timestamp) -> Markup {
@@ -260,7 +260,7 @@ fn refusals(why: Option<&Explanation>, now: Timestamp) -> Markup {
                 }
         }
     };
-    list_panel("Refused messages", why.iter().flat_map(|why| &why.refusals).map(item).collect())
+    list_panel("Rejected messages", why.iter().flat_map(|why| &why.refusals).map(item).collect())
 }
 
 fn flags(flags: &[FlagView], label: Option<&str>) -> Markup {
@@ -311,7 +311,7 @@ mod tests {
         assert!(!shown(&forms, "clone").contains("value=\"reversed\""), "it would serve the copy too");
         assert!(!shown(&Forms::example(&[], ""), "tamper").contains("<form"));
         let open = shown(&forms, "tamper");
-        assert!(open.contains("This ends <strong><time datetime=\"2026-09-22T14:13:20.000Z\""), "{open}");
+        assert!(open.contains("This expires at <strong><time datetime=\"2026-09-22T14:13:20.000Z\""), "{open}");
         assert!(open.contains("The device takes software updates") && open.contains(CONFIRM), "{open}");
         assert!(open.contains("value=\"reversed\"") && open.contains("value=\"upheld\""), "{open}");
 
@@ -319,7 +319,7 @@ mod tests {
             json!({ "decision": "upheld", "index": 9, "at": 0, "by": "<b>kim</b>", "reason": "seen" });
         let endless = example_case(json!({ "decision": decision, "until": 0 }));
         let decided = open_case(&forms, device, &endless).into_string();
-        assert!(decided.contains("This has no end.") && decided.contains("&lt;b&gt;kim"), "{decided}");
+        assert!(decided.contains("This does not expire.") && decided.contains("&lt;b&gt;kim"), "{decided}");
         assert!(!decided.contains("<button"), "a case is decided once: {decided}");
     }
 }

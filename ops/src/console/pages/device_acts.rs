@@ -12,32 +12,32 @@ use projector::view::{DeviceSummary, HardwareKeyView, ServiceReason};
 type Order = (&'static str, &'static str, &'static str);
 
 pub(super) const REINSTATE: Order =
-    ("reinstate", "Reinstate", "Restores its service. Automation does nothing to the device for an hour.");
+    ("reinstate", "Reinstate", "Restores service. Automation takes no action against the device for one hour.");
 pub(super) const REINSTATE_BOTH: Order = (
     "reinstate",
     "Reinstate both",
-    "Both terminals get their service back, also a pirate's copy. Use it only if you know that both are the customer's.",
+    "Restores service to both terminals, even if one is a pirated copy. Use this only if you know that both belong to the customer.",
 );
 pub(super) const ASK_FOR_CODE: Order = (
     "challenge-code",
     "Ask for the activation code",
-    "The screen of the device asks for it. Only the owner has the code, so this tells the real device from a full copy.",
+    "The terminal prompts for the code. Only the owner has it, so this distinguishes the genuine terminal from a full copy.",
 );
 pub(super) const RESTRICT: Order =
-    ("restrict", "Restrict", "Stops its service. The device accepts only software updates.");
+    ("restrict", "Restrict", "Stops service. The device accepts only software updates.");
 const CHALLENGE: Order = (
     "challenge",
     "Challenge",
-    "The device must prove that it has its factory secrets. A genuine device answers by itself.",
+    "The device must prove that it has its factory secrets. A genuine device responds automatically.",
 );
 const REKEY: Order = (
     "rekey",
     "Renew keys",
-    "Starts a new session, so a copy of the old one stops working. The customer notices nothing.",
+    "Starts a new session, which invalidates any copy of the old one. The customer is not affected.",
 );
 const KEEP: Order =
-    ("restrict", "Restrict without end", "The restriction lasts until somebody reinstates the device.");
-const REVOKE: Order = ("revoke", "Revoke", "Stops all service until somebody reinstates the device.");
+    ("restrict", "Restrict indefinitely", "The restriction lasts until someone reinstates the device.");
+const REVOKE: Order = ("revoke", "Revoke", "Stops all service until someone reinstates the device.");
 
 /// The most likely act first. `ends`: the restriction ends by itself. `is_copied`: several terminals use the identity.
 pub(super) fn device_acts(forms: &Forms, summary: &DeviceSummary, ends: bool, is_copied: bool) -> Vec<Act> {
@@ -66,11 +66,11 @@ fn mark_stolen(forms: &Forms, summary: &DeviceSummary) -> Act {
         name: "Mark as stolen",
         right: Right::Assist,
         is_risky: true,
-        effect: html! { "The device stops and accepts no code. Only an operator can lift the mark, so check the proof of purchase first." },
+        effect: html! { "The device loses service and accepts no activation codes. Only an operator can undo this, so check the proof of purchase first." },
         fields: html! {
             (hidden("device", summary.device))
             @if summary.license.is_some() && forms.may(Right::License) {
-                label { "Move the license to" input name="to" value=(fields.value("to", "")) placeholder="label or id; empty: later" autocomplete="off"; }
+                label { "Move the license to" input name="to" value=(fields.value("to", "")) placeholder="label or ID (optional)" autocomplete="off"; }
             }
             (fields.reason())
         },
@@ -83,12 +83,12 @@ pub(super) fn change_binding(forms: &Forms, device: DeviceId, key: &HardwareKeyV
         true => (
             "unbind",
             "Unbind the hardware key",
-            "The device plays without its chip, and so would a copy of it. Check the proof of purchase first.",
+            "The device works without its security chip, and so does any copy of it. Check the proof of purchase first.",
         ),
         false => (
             "bind",
             "Bind the hardware key",
-            "The device gets no session without the key that it has proven, so copies of it stop working.",
+            "The device needs its proven hardware key to start a session, so copies of it stop working.",
         ),
     };
     Act {
@@ -106,10 +106,10 @@ pub(super) fn mark_found(forms: &Forms, device: DeviceId) -> Act {
     Act {
         id: "found",
         action: "found",
-        name: "Lift the stolen mark",
+        name: "Mark as found",
         right: Right::Operate,
         is_risky: true,
-        effect: html! { "The device accepts codes again, and plays if it still has its license." },
+        effect: html! { "The device accepts activation codes again, and regains service if it still has its license." },
         fields: html! { (hidden("device", device)) (forms.fields("found").reason()) },
     }
 }
@@ -139,7 +139,7 @@ pub(super) fn let_in(
         name,
         right: Right::Assist,
         is_risky: false,
-        effect: html! { "Ends the ban for all devices on this connection. The device comes back by itself, or at once after a restart." },
+        effect: html! { "Lifts the ban for all devices that use this source. The device reconnects automatically, or immediately if it is restarted." },
         fields: html! { (hidden("device", device)) (how) (forms.fields("let-in").reason()) },
     }
 }
@@ -152,7 +152,7 @@ pub(super) fn approve(forms: &Forms, device: DeviceId, case: &str) -> Act {
         name: "Approve",
         right: Right::Operate,
         is_risky: true,
-        effect: html! { "Automation takes the step that case " (case) " asks for." },
+        effect: html! { "Automation performs the step that case " (case) " requests." },
         fields: html! {
             (hidden("device", device)) (hidden("case", case)) (hidden("decision", "approve"))
             (forms.fields("approve").reason())
@@ -167,7 +167,7 @@ pub(super) fn retry_update(forms: &Forms, device: DeviceId, rollout: &str) -> Ac
         name: "Retry the update",
         right: Right::Operate,
         is_risky: true,
-        effect: html! { "All devices on which " a href={ "/rollouts/" (rollout) } { "this rollout" } " failed get the offer again, also if it was aborted." },
+        effect: html! { "All devices on which " a href={ "/rollouts/" (rollout) } { "this rollout" } " failed receive the offer again, even if the rollout was aborted." },
         fields: html! {
             (hidden("device", device)) (hidden("rollout", rollout)) (hidden("do", "retry"))
             (forms.fields("retry").reason())
@@ -184,10 +184,10 @@ fn label(forms: &Forms, summary: &DeviceSummary) -> Act {
         name: "Change the label",
         right: Right::Name,
         is_risky: false,
-        effect: html! { "The search finds the device by it." },
+        effect: html! { "You can search for the device by its label." },
         fields: html! {
             (hidden("device", summary.device)) (fields.id())
-            label { "Label on the case" input name="label" value=(label) maxlength="64" placeholder="leave empty to delete"; }
+            label { "Label printed on the terminal" input name="label" value=(label) maxlength="64" placeholder="leave empty to delete"; }
         },
     }
 }

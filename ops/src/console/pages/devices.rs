@@ -74,10 +74,10 @@ fn screen(
         @if devices.is_empty() {
             div.nothing {
                 h2 { "No devices found" @if more.is_some() { " yet" } }
-                p.quiet { @if more.is_some() { "There are more devices to search." } @else { "Remove a condition of the filter, or search by the label on the case." } }
+                p.quiet { @if more.is_some() { "There are more devices to search." } @else { "Remove a filter, or search for the label printed on the terminal." } }
             }
         } @else {
-            section.panel { (table(&["Device", "Status", "Source.minor", "Last heard", "Heartbeats.number.minor", "Firmware.number.minor", "Flags.number"], devices.iter().map(|device| row(device, now)))) }
+            section.panel { (table(&["Device", "Status", "Source.minor", "Last seen", "Heartbeats.number.minor", "Firmware.number.minor", "Flags.number"], devices.iter().map(|device| row(device, now)))) }
         }
         @if let Some(more) = more { p.more { a.button.plain href=(more) { "More devices" } } }
     }
@@ -99,7 +99,7 @@ fn filter(conditions: &Conditions) -> Markup {
     html! {
         form.filter method="get" action="/device" {
             (choice("may_play", "May play", vec!["true", "false"]))
-            (choice("reason", "Why not", ServiceReason::ALL.iter().filter(|reason| **reason != ServiceReason::HardwareKey).map(|reason| reason.as_str()).collect()))
+            (choice("reason", "Reason", ServiceReason::ALL.iter().filter(|reason| **reason != ServiceReason::HardwareKey).map(|reason| reason.as_str()).collect()))
             (choice("legitimacy", "Legitimacy", Legitimacy::ALL.iter().map(|state| state.as_str()).collect()))
             (choice("license", "License", vec!["active", "suspended", "expired"]))
             (choice("flag", "Open flag", FlagKind::ALL.iter().map(|kind| kind.as_str()).collect()))

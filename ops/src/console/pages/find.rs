@@ -86,7 +86,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
         } @else {
             @if answer.similar.is_empty() { div.nothing { h2 { "No match" } (advice(answer.why.as_deref())) } }
             @else {
-                p { strong { "No exact match." } " These differ by a typing error or two:" }
+                p { strong { "No exact match." } " These differ by one or two typos:" }
                 (list(&answer.similar))
             }
         }
@@ -98,7 +98,7 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
 fn advice(why: Option<&str>) -> Markup {
     html! {
         @if let Some(why) = why { p { (sentence(why)) } }
-        p.quiet { "You can search for a part of the label on the case or of an order, for a whole activation code, or for the case number on the screen of the device." }
+        p.quiet { "You can search for part of a terminal label or an order reference, a complete activation code, or the case number that the terminal displays." }
     }
 }
 

@@ -37,19 +37,19 @@ pub(in crate::console) async fn show(State(console): Shared, Path(flag): Path<St
 pub(super) const fn attack(kind: FlagKind) -> &'static str {
     match kind {
         FlagKind::Clone => "Copied devices",
-        FlagKind::Replay => "Messages sent a second time",
+        FlagKind::Replay => "Replayed messages",
         FlagKind::Forgery => "Forged messages",
-        FlagKind::Flood => "Far too many messages",
-        FlagKind::Zombie => "Devices that do not obey",
-        FlagKind::Simulator => "Programs that pretend to be devices",
-        FlagKind::LotLeak => "Leaked secrets of a lot",
+        FlagKind::Flood => "Message floods",
+        FlagKind::Zombie => "Devices that ignore commands",
+        FlagKind::Simulator => "Simulated devices",
+        FlagKind::LotLeak => "Leaked lot secrets",
         FlagKind::CodeBruteforce => "Guessed activation codes",
-        FlagKind::CodeReuse => "Activation codes used again",
-        FlagKind::ImpossibleTravel => "Devices in use in several places at once",
-        FlagKind::Rollback => "Older software than before",
-        FlagKind::Tamper => "Altered hardware or records",
-        FlagKind::Silence => "Devices that fell silent",
-        FlagKind::Downgrade => "Requests for outdated encryption",
+        FlagKind::CodeReuse => "Reused activation codes",
+        FlagKind::ImpossibleTravel => "Devices used in several places at once",
+        FlagKind::Rollback => "Software rollbacks",
+        FlagKind::Tamper => "Tampered hardware or records",
+        FlagKind::Silence => "Devices that went silent",
+        FlagKind::Downgrade => "Encryption downgrade attempts",
     }
 }
 
@@ -69,7 +69,7 @@ pub(super) fn standing_on(ladder: &LadderView) -> Markup {
     let is_told = ladder.steps.iter().any(|step| step.is_here && step.kind == OperationKind::Notify);
     html! {
         p {
-            @if is_told { "Muster told people. " } @else { (sentence(&ladder.now)) " " }
+            @if is_told { "Muster sent a notification. " } @else { (sentence(&ladder.now)) " " }
             strong { "Next: " } (prose(&ladder.next)) "."
         }
     }
@@ -86,7 +86,7 @@ fn screen(forms: &Forms, detail: &FlagDetail, labels: &Labels, now: Timestamp) -
             }
             @if !ladders.is_empty() || case.is_some() || !detail.steps.is_empty() {
                 section.panel {
-                    h2 { "Reaction" }
+                    h2 { "Response" }
                     @if let Some(case) = case {
                         p {
                             "Case "
@@ -102,7 +102,7 @@ fn screen(forms: &Forms, detail: &FlagDetail, labels: &Labels, now: Timestamp) -
                 }
             }
             div.beside {
-                div { (took_part(detail)) (named(devices, now)) @if members.is_empty() && devices.is_empty() { section.panel { p.quiet { "Nobody else took part." } } } }
+                div { (took_part(detail)) (named(devices, now)) @if members.is_empty() && devices.is_empty() { section.panel { p.quiet { "No other participants." } } } }
                 div { (facts(flag, *right, labels, now)) }
             }
         }
@@ -147,7 +147,7 @@ fn took_part(detail: &FlagDetail) -> Markup {
     html! {
         @if !others.is_empty() {
             section.panel {
-                h2 { "Took part" }
+                h2 { "Participants" }
                 ul.plainlist { @for member in others.iter().take(SHOWN) { li { (participant(&member.who)) " " small { "log index " (member.index) } } } }
                 @if others.len() > SHOWN { p.quiet { "and " (others.len() - SHOWN) " more: " code { "muster flag show " (detail.flag.id) " --json" } } }
             }
@@ -160,8 +160,8 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
     html! {
         @if !devices.is_empty() {
             section.panel {
-                h2 { (devices.len()) @if devices.len() == 1 { " device" } @else { " devices" } " took part, " (paying) " with a license" }
-                (table(&["Device", "Status", "Source.minor", "Last heard"], devices.iter().take(SHOWN).map(|device| html! { tr { (first_cells(device, now)) } })))
+                h2 { (devices.len()) @if devices.len() == 1 { " device" } @else { " devices" } " involved, " (paying) " with a license" }
+                (table(&["Device", "Status", "Source.minor", "Last seen"], devices.iter().take(SHOWN).map(|device| html! { tr { (first_cells(device, now)) } })))
                 @if devices.len() > SHOWN { p.quiet { "and " (devices.len() - SHOWN) " more" } }
             }
         }
@@ -175,21 +175,21 @@ fn facts(flag: &FlagView, right: Option<bool>, labels: &Labels, now: Timestamp) 
             h2 { "Flag" }
             dl {
                 dt { "Kind" } dd { a href={ "/cases?kind=" (flag.kind) } { (words(flag.kind.as_str())) } }
-                dt { "About" } dd { (subject(&flag.subject, labels.get(flag.subject.device()))) }
+                dt { "Subject" } dd { (subject(&flag.subject, labels.get(flag.subject.device()))) }
                 dt { "Raised" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
                 @if flag.last_seen > flag.raised_at { dt { "Last seen" } dd { (since(flag.last_seen, now)) } }
                 dt { "Evidence" } dd { "log index " (joined(&flag.evidence, ", ")) }
-                dt { "Found by" }
+                dt { "Detected by" }
                 dd {
                     @match &flag.found {
-                        None => "the protocol, which proves it",
-                        Some(found) => { "scenario " a href="/scenarios" { (found.scenario) } @if found.reports_only { " (on trial: nothing follows)" } }
+                        None => "protocol proof",
+                        Some(found) => { "rule " a href="/scenarios" { (found.scenario) } @if found.reports_only { " (experimental: no automated action)" } }
                     }
                 }
-                @if let Some(found) = flag.found.as_ref().filter(|found| !found.honest.is_empty()) { dt { "Innocent causes" } dd { (found.honest.join("; ")) } }
+                @if let Some(found) = flag.found.as_ref().filter(|found| !found.honest.is_empty()) { dt { "Benign causes" } dd { (found.honest.join("; ")) } }
                 @if let Some(confirmed) = &flag.confirmed { dt { "Confirmed" } dd { (judged(confirmed)) } }
                 @if let Some(cleared) = &flag.cleared { dt { "Closed" } dd { (judged(cleared)) } }
-                @if let Some(right) = right { dt { "Counts as" } dd { @if right { "right" } @else { "wrong" } } }
+                @if let Some(right) = right { dt { "Counts as" } dd { @if right { "true positive" } @else { "false positive" } } }
             }
         }
     }
@@ -201,17 +201,17 @@ fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
     html! {
         @if (is_open || right != Some(true)) && forms.may(Right::Detect) {
             section.panel {
-                h2 { "Was that right?" }
+                h2 { "Is this flag correct?" }
                 form method="post" action="/act/decide" {
                     input type="hidden" name="flag" value=(flag.id);
                     (forms.fields(&flag.id.to_string()).reason())
                     @if right != Some(true) { button name="decision" value="confirm" { "Confirm" } }
                     @if is_open {
                         button.plain name="decision" value="settle" { "Confirm and close" }
-                        button.plain name="decision" value="clear" { "Close as wrong" }
+                        button.plain name="decision" value="clear" { "Close as false positive" }
                     }
                 }
-                @if is_open { p.quiet { "Automation goes on while the flag is open. If you close it, nothing more follows." } }
+                @if is_open { p.quiet { "Automation continues while the flag is open. After you close it, no further steps are taken." } }
             }
         }
     }
@@ -256,7 +256,7 @@ mod tests {
         )
         .into_string();
         assert!(
-            shown.contains("Muster told people.") && shown.contains("<strong>ban source</strong> for 1h"),
+            shown.contains("Muster sent a notification.") && shown.contains("<strong>ban source</strong> for 1h"),
             "{shown}"
         );
         assert!(shown.contains("&lt;b&gt;shop&lt;/b&gt;") && !shown.contains("<b>shop"), "{shown}");
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn only_a_device_is_called_a_terminal() {
         let lot = detail(json!({ "lot": LotId::from_bytes([1; 4]) }), json!(null));
-        assert_eq!(title(&lot.flag, None), "Altered hardware or records");
+        assert_eq!(title(&lot.flag, None), "Tampered hardware or records");
         let device = events::ids::DeviceId::from_bytes([1; 16]);
         let device = detail(json!({ "device": device }), json!(null));
         assert_eq!(title(&device.flag, None), "Parts of this terminal were changed.");

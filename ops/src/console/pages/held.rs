@@ -41,11 +41,11 @@ pub(super) fn held_form(
         @if shown > 0 {
             form.decide #held method="post" action="/act/held" {
                 div.listhead {
-                    h2 { "Held by the breaker " span.count { (thousands(held.count)) } }
+                    h2 { "Held by the circuit breaker " span.count { (thousands(held.count)) } }
                     @if u64::from(held.count) > shown { span.quiet { "showing the first " (thousands(shown)) } }
                     @if choice.may { (choose) }
                 }
-                @if choice.may { p.ways { "“Release” lets automation take the step now. “Drop” closes the flag as wrong, so that nothing follows." } }
+                @if choice.may { p.ways { "“Release” lets automation perform the step now. “Drop” closes the flag as a false positive, so no further steps are taken." } }
                 @for step in &held.steps { (one(step, labels, &choice, now)) }
                 (choice.bar(&html! {}, &html! {
                     button name="do" value="release" { "Release" }
@@ -67,9 +67,9 @@ fn one(held: &HeldStep, labels: &Labels, choice: &Choice, now: Timestamp) -> Mar
                     (subject(&held.subject, labels.get(held.subject.device())))
                     span { "step " strong { (words(held.step.as_str())) } }
                     span { (words(held.kind.as_str())) }
-                    span { "found " (since(held.found_at, now)) }
+                    span { "detected " (since(held.found_at, now)) }
                     span { "policy " (held.policy) }
-                    @if let Some(scenario) = &held.scenario { span { "scenario " a href="/scenarios" { (scenario) } } }
+                    @if let Some(scenario) = &held.scenario { span { "rule " a href="/scenarios" { (scenario) } } }
                     @if held.licensed { strong { "has a license" } } @else { span { "no license" } }
                 }
             }

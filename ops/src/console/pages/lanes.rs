@@ -38,7 +38,7 @@ pub(super) fn lanes(holders: &[HolderView]) -> Markup {
                     rect.rest x="0" y="6" width=(WIDTH) height="4" {}
                     rect.lane.now[is_suspicious(holder)] x=(from) y="3" width=(to.saturating_sub(from) + WIDTH_MIN) height="10" {}
                     @for &began in &holder.sessions {
-                        rect.session x=(place(began)) y="0" width="3" height="16" { title { "session begun " (began) } }
+                        rect.session x=(place(began)) y="0" width="3" height="16" { title { "session started " (began) } }
                     }
                 }
             }

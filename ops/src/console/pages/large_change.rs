@@ -38,22 +38,22 @@ pub(in crate::console) fn question(
     path: &str,
     form: &str,
 ) -> Html<String> {
-    let button = if impact.needs_second_person { "Ask a second person" } else { "Do it now" };
+    let button = if impact.needs_second_person { "Request approval" } else { "Apply the change" };
     let main = html! {
         div.alone {
             h1 { (impact.says) }
             section.panel {
-                p { "Nothing was changed yet." }
+                p { "Nothing has been changed yet." }
                 (warning_list(impact))
-                @if impact.irreversible().next().is_none() { p { "It can be undone under " a href="/orders" { "Commands" } "." } }
+                @if impact.irreversible().next().is_none() { p { "You can undo it under " a href="/orders" { "Commands" } "." } }
                 form method="post" action=(path) {
                     (hidden(ASKED, form))
                     (hidden("shown", impact.count))
-                    label { "Type " (impact.count) " to go on"
+                    label { "Type " (impact.count) " to continue"
                         input name="number" required autofocus inputmode="numeric" autocomplete="off";
                     }
                     button.plain.danger { (button) }
-                    a.button.plain href="/" { "Leave it" }
+                    a.button.plain href="/" { "Cancel" }
                 }
             }
         }
@@ -65,7 +65,7 @@ pub(in crate::console) async fn show(State(console): Shared, Path(id): Path<LogI
     let change: LargeChangeView = console.api.get(&format!("/v1/large-changes/{id}")).await?;
     let labels = Labels::of(&console.api, change.impact.devices.iter().copied().collect()).await;
     let main = screen(&change, &labels, &Reader::of(&console));
-    Ok(page(&console, "/cases", &format!("Large change {id}"), &main))
+    Ok(page(&console, "/cases", &format!("Bulk change {id}"), &main))
 }
 
 fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup {
@@ -75,15 +75,15 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
     let impact = &change.impact;
     html! {
         div.live data-live="" {
-            div.title { h1 { "Large change " (change.id) ": " (change.what) } (standing(change)) }
+            div.title { h1 { "Bulk change " (change.id) ": " (change.what) } (standing(change)) }
             section.panel {
                 h2 { (says(change)) }
-                @if let Some(now) = &change.impact_now { p { strong { "If it is confirmed now: " (now.says) "." } } }
+                @if let Some(now) = &change.impact_now { p { strong { "If confirmed now: " (now.says) "." } } }
                 @for what in &change.changed_since { p { strong { "Since the request: " } (what) } }
                 @if !change.steps.is_empty() { ul { @for step in &change.steps { li { (step) } } } }
                 (warning_list(impact))
                 dl {
-                    (step("Asked", &change.asked))
+                    (step("Requested", &change.asked))
                     @if let Some(confirmed) = &change.confirmed { (step("Confirmed", confirmed)) }
                     @if let Some(ended) = &change.ended {
                         (step(if change.standing == LargeChangeStanding::Undone { "Undone" } else { "Rejected" }, ended))
@@ -92,10 +92,10 @@ fn screen(change: &LargeChangeView, labels: &Labels, reader: &Reader) -> Markup 
                 }
                 (buttons(change, reader))
             }
-            @if let Some(rules) = &change.rules { section.panel { h2 { "The rules" } pre { (rules) } } }
+            @if let Some(rules) = &change.rules { section.panel { h2 { "Rules" } pre { (rules) } } }
             @if !impact.devices.is_empty() {
                 section.panel {
-                    h2 { @if impact.devices.len() < impact.total() as usize { "The first devices" } @else { "The devices" } }
+                    h2 { @if impact.devices.len() < impact.total() as usize { "Affected devices (partial list)" } @else { "Affected devices" } }
                     ul.plainlist { @for device in &impact.devices { li { (labels.link(*device)) } } }
                 }
             }
@@ -114,7 +114,7 @@ pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<Lar
 pub(super) fn current(changes: &[LargeChangeView], reader: &Reader, now: Timestamp) -> Markup {
     html! {
         @if !changes.is_empty() {
-            ul.troubles aria-label="Large changes" {
+            ul.troubles aria-label="Bulk changes" {
                 @for change in changes {
                     li.warn[change.waits_until.is_some() || !change.impact.takes_service()] {
                         strong { (link(change, &says(change))) } " " (standing(change))
@@ -145,8 +145,8 @@ pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp)
     html! {
         @if !changes.is_empty() {
             section.panel #large-changes {
-                h2 { "Large changes" }
-                (table(&["Asked", "Change", "Hits.number", "Standing", "Reason"], changes.iter().map(row)))
+                h2 { "Bulk changes" }
+                (table(&["Requested", "Change", "Affected.number", "Status", "Reason"], changes.iter().map(row)))
             }
         }
     }
@@ -156,8 +156,8 @@ pub(super) fn list(changes: &[LargeChangeView], reader: &Reader, now: Timestamp)
 pub(super) fn says(change: &LargeChangeView) -> String {
     match change.standing {
         LargeChangeStanding::Done | LargeChangeStanding::Undone => change.impact.says.clone(),
-        LargeChangeStanding::Waiting => format!("If it is confirmed, {}", change.impact.says),
-        _ => format!("It was not made. It said: {}", change.impact.says),
+        LargeChangeStanding::Waiting => format!("If confirmed, {}", change.impact.says),
+        _ => format!("Not applied. Expected impact: {}", change.impact.says),
     }
 }
 
@@ -194,8 +194,8 @@ fn link(change: &LargeChangeView, text: &str) -> Markup {
 
 fn standing(change: &LargeChangeView) -> Markup {
     match change.standing {
-        LargeChangeStanding::Waiting => html! { span.state.suspect { "waits for a second person" } },
-        LargeChangeStanding::Done if change.can_be_undone => html! { span.state.restricted { "in force" } },
+        LargeChangeStanding::Waiting => html! { span.state.suspect { "awaiting approval" } },
+        LargeChangeStanding::Done if change.can_be_undone => html! { span.state.restricted { "in effect" } },
         standing => html! { span.state { (name_of(&standing)) } },
     }
 }

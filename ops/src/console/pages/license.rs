@@ -9,7 +9,7 @@ pub(super) fn license_facts(license: &LicenseView) -> Markup {
     html! {
         dl {
             dt { "Status" } dd { (license_state(license)) @if let Some(until) = license.paused_until { " until " (time(until)) } }
-            dt { "Ends" } dd { (time(license.expires)) }
+            dt { "Expires" } dd { (time(license.expires)) }
             @if let Some(paid) = license.paid_until() { dt { "Paid until" } dd { (time(paid)) } }
             @if let Some(cancelled) = &license.cancellation {
                 dt { "Cancelled" } dd { (time(cancelled.stamp)) " by " bdi { (cancelled.by) } ": " bdi { (cancelled.reason) } }
@@ -25,7 +25,7 @@ pub(super) fn license_facts(license: &LicenseView) -> Markup {
         }
         @if !license.moves.is_empty() {
             details.technical {
-                summary { "Changes of this license" }
+                summary { "License history" }
                 ul.plainlist {
                     @for done in license.moves.iter().rev() {
                         li { (with_times(&done.summary())) br; small { (time(done.stamp)) " by " bdi { (done.by) } ": " bdi { (done.reason) } } }

@@ -50,12 +50,12 @@ impl LicenseActs<'_> {
         let fields = html! {
             label.short { "New plan" input name="plan" list="plans" value=(fields.value("plan", "")) required maxlength="64" autocomplete="off"; }
             (plan_list(plans))
-            label { "Entitlements" input name="entitlements" value=(fields.value("entitlements", "")) placeholder="empty: those of the plan" autocomplete="off"; }
-            label.short { "From (empty: now)" input type="date" name="starts" value=(fields.value("starts", "")); }
+            label { "Entitlements" input name="entitlements" value=(fields.value("entitlements", "")) placeholder="default: the plan's entitlements" autocomplete="off"; }
+            label.short { "Start date (optional)" input type="date" name="starts" value=(fields.value("starts", "")); }
             (fields.reason())
         };
         let effect =
-            html! { "The device gets the plan with its next heartbeat. The end of the license stays." };
+            html! { "The device receives the plan at its next heartbeat, unless you set a start date. The license expiry does not change." };
         self.act("license-plan", "Change the plan", effect, &fields)
     }
 
@@ -65,19 +65,19 @@ impl LicenseActs<'_> {
             label { "Code" input name="code" required maxlength="64" autocomplete="off"; }
             (self.forms.fields("license-top-up").reason())
         };
-        let effect = html! { "Adds the time of any unused code to this license, and uses the code up." };
+        let effect = html! { "Redeems any unused code and adds its time to this license." };
         self.act("license-top-up", "Top up with a code", effect, &fields)
     }
 
     pub(super) fn apply_code(&self, UnusedCode { code, plan, .. }: &UnusedCode) -> Act {
         let fields = html! { (hidden("code_id", code)) (self.forms.fields("license-apply").reason()) };
-        let effect = html! { "Adds the code's time (" (term_text(plan)) ") to the license, and uses the code up. Ask first whether it is meant for another terminal." };
+        let effect = html! { "Redeems the code and adds its time (" (term_text(plan)) ") to the license. Ask first whether the code is meant for another terminal." };
         Act { action: "license-top-up", ..self.act("license-apply", "Apply the code", effect, &fields) }
     }
 
     fn pause(&self) -> Act {
-        let effect = html! { "The device stops now, and plays again by itself when this day begins (UTC). The license ends that much later." };
-        self.act("license-pause", "Pause", effect, &self.day("license-pause", "Plays again on"))
+        let effect = html! { "Service stops now and resumes automatically at the start of the selected day (UTC). The license is extended by the length of the pause." };
+        self.act("license-pause", "Pause", effect, &self.day("license-pause", "Resume on"))
     }
 
     fn end_now(&self, runs: bool) -> Act {
@@ -87,29 +87,29 @@ impl LicenseActs<'_> {
                 label { "Remaining paid time"
                     select name="rest" {
                         option value="code" { "becomes a new code" }
-                        option value="none" selected[fields.has("rest", "none")] { "is not used" }
+                        option value="none" selected[fields.has("rest", "none")] { "is not converted" }
                     }
                 }
             } @else { (hidden("rest", "code")) }
             (fields.reason())
         };
         let effect = html! {
-            @if runs { "The device stops with its next heartbeat, and its next owner can type another code. " }
-            "The next page shows the new code, once. It is worth money, so check the proof of purchase first."
+            @if runs { "Service stops at the next heartbeat, and the next owner of the device can enter another code. " }
+            "The next page shows the new code once. It has monetary value, so check the proof of purchase first."
         };
-        let name = if runs { "End the license now" } else { "Turn the paid time into a code" };
+        let name = if runs { "End the license now" } else { "Convert the paid time to a code" };
         Act { is_risky: true, ..self.act("license-end", name, effect, &fields) }
     }
 
     fn undo(&self, license: &LicenseView) -> Option<Act> {
         let change = license.moves.iter().find(|done| Some(done.index) == license.undoable)?;
         let fields = html! { (hidden("change", change.index)) (self.forms.fields("license-undo").reason()) };
-        let effect = html! { "Takes back: " strong { (with_times(&change.summary())) } ", by " bdi { (change.by) } " at " (time(change.stamp)) "." };
+        let effect = html! { "Reverts: " strong { (with_times(&change.summary())) } ", by " bdi { (change.by) } " at " (time(change.stamp)) "." };
         Some(self.act("license-undo", "Undo the last change", effect, &fields))
     }
 
     pub(super) fn new_code(&self) -> Act {
-        let effect = html! { "The old code ends, and the next page shows the new one, once. Whoever has the code owns the license, so check the proof of purchase first." };
+        let effect = html! { "Invalidates the old code. The next page shows the new code once. Whoever has the code owns the license, so check the proof of purchase first." };
         let fields = self.forms.fields("license-reissue").reason_called("Proof of purchase that you checked");
         self.act("license-reissue", "Send a new code", effect, &fields)
     }
@@ -117,46 +117,46 @@ impl LicenseActs<'_> {
     pub(super) fn transfer(&self) -> Act {
         let fields = self.forms.fields("license-transfer");
         let fields = html! {
-            label { "To device" input name="to" value=(fields.value("to", "")) required placeholder="label or id" autocomplete="off"; }
+            label { "To device" input name="to" value=(fields.value("to", "")) required placeholder="label or ID" autocomplete="off"; }
             (fields.reason())
         };
-        let effect = html! { "The other device gets the license, and this one loses its service." };
+        let effect = html! { "The other device receives the license, and this device loses service." };
         Act { is_risky: true, ..self.act("license-transfer", "Move the license", effect, &fields) }
     }
 
     pub(super) fn renew(&self, license: &LicenseView) -> Act {
         let effect = html! {
-            "The license is valid until the end of this day (UTC)."
-            @if license.cancellation.is_some() { " This takes the cancellation back." }
-            @if let Some(paid) = license.paid_until() { " The end that the customer has paid for: " strong { (time(paid)) } "." }
+            "The license is valid until the end of the selected day (UTC)."
+            @if license.cancellation.is_some() { " This reverts the cancellation." }
+            @if let Some(paid) = license.paid_until() { " The customer has paid until " strong { (time(paid)) } "." }
         };
         self.act("license-renew", "Renew", effect, &self.day("license-renew", "Valid until"))
     }
 
     pub(super) fn resume(&self, license: &LicenseView) -> Act {
         let effect = html! {
-            "The device plays again after its next heartbeat."
-            @if license.paused_until.is_some() { " The end of the license moves back by the rest of the pause." }
+            "Service resumes at the next heartbeat."
+            @if license.paused_until.is_some() { " The expiry moves earlier by the unused part of the pause." }
         };
         self.act("license-resume", "Resume", effect, &self.forms.fields("license-resume").reason())
     }
 
     fn cancel(&self) -> Act {
-        let effect = html! { "The device plays until the end of this day (UTC). “Undo the last change” takes a cancellation back." };
+        let effect = html! { "Service continues until the end of the selected day (UTC). To revert a cancellation, use “Undo the last change”." };
         Act {
             is_risky: true,
             ..self.act(
                 "license-cancel",
                 "Cancel the license",
                 effect,
-                &self.day("license-cancel", "End it on"),
+                &self.day("license-cancel", "Last day of service"),
             )
         }
     }
 
     fn suspend(&self) -> Act {
         let effect =
-            html! { "The device stops playing with its next heartbeat, until somebody resumes the license." };
+            html! { "Service stops at the next heartbeat, until someone resumes the license." };
         let fields = self.forms.fields("license-suspend").reason();
         Act { is_risky: true, ..self.act("license-suspend", "Suspend", effect, &fields) }
     }
@@ -168,7 +168,7 @@ impl LicenseActs<'_> {
             (fields.id())
             label { "Customer or order" input name="reference" value=(reference) maxlength="64" placeholder="leave empty to delete"; }
         };
-        let effect = html! { "The search finds the license by it." };
+        let effect = html! { "You can search for the license by its reference." };
         Act { right: Right::Name, ..self.act("license-reference", "Change the reference", effect, &fields) }
     }
 
@@ -192,10 +192,10 @@ pub(super) fn move_here(forms: &Forms, device: DeviceId) -> Act {
         name: "Move the license",
         right: Right::License,
         is_risky: true,
-        effect: html! { "This device gets the license of the other one, which loses its service." },
+        effect: html! { "This device receives the license, and the other device loses service." },
         fields: html! {
             (hidden("device", device))
-            label { "From device" input name="from" value=(fields.value("from", "")) required placeholder="label or id" autocomplete="off"; }
+            label { "From device" input name="from" value=(fields.value("from", "")) required placeholder="label or ID" autocomplete="off"; }
             (fields.reason())
         },
     }

@@ -30,7 +30,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
         @if console.may(Right::Administer) {
             section.panel {
                 h2 { "Revoke or restore a login" }
-                p.quiet { "All nodes refuse a revoked name at once, and its sessions end. Somebody who has only read so far is not in the list: type the name." }
+                p.quiet { "All nodes reject a revoked login immediately, and its sessions end. Users who have never made a change are not listed, so type their name." }
                 form method="post" action="/logins" {
                     label { "Name" input name="name" value=(fields.value("name", "")) list="names" required maxlength="200" autocomplete="off"; }
                     datalist #names { @for login in &logins { option value=(login.name) {} } }
@@ -48,13 +48,13 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
 pub(in crate::console) async fn switch(State(console): Shared, body: Bytes) -> Redirect {
     let form = Form::read(&body);
     let (verb, result) =
-        if form.get("do") == "restore" { ("restore", "may log in") } else { ("revoke", "is revoked") };
+        if form.get("do") == "restore" { ("restore", "was restored") } else { ("revoke", "was revoked") };
     let (name, reason) = (form.get("name").to_owned(), form.get("reason").to_owned());
     let request = SwitchLogin { name, by: Some(console.by.clone()), reason };
     let done = console.api.post::<_, Done>(&format!("/v1/logins/{verb}"), &request).await;
     let said = done.map(|done| {
-        let but = done.warning.map_or_else(String::new, |warning| format!(" But {warning}."));
-        format!("The name {} {result}.{but}", request.name).into()
+        let but = done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}."));
+        format!("The login {} {result}.{but}", request.name).into()
     });
     console.answer(said, Some(form));
     Redirect::to("/logins")

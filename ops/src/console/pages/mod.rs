@@ -68,13 +68,13 @@ impl IntoResponse for PageError {
 
 /// Path, name and icon. The number of each is its access key.
 const SCREENS: [(&str, &str, &str); 8] = [
-    ("/", "Now", "now"),
+    ("/", "Overview", "now"),
     ("/cases", "Cases", "cases"),
     ("/device", "Devices", "devices"),
-    ("/scenarios", "Scenarios", "scenarios"),
+    ("/scenarios", "Rules", "scenarios"),
     ("/rollouts", "Rollouts", "rollouts"),
     ("/report", "Report", "report"),
-    ("/changes", "Changes", "changes"),
+    ("/changes", "Audit", "changes"),
     ("/sales", "Sales", "sales"),
 ];
 
@@ -97,7 +97,7 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
                     p { (parts::sentence(&text)) }
                     @if let Some(code) = code { p { code.newcode { (code.0.as_str()) } } }
                 }
-                @for warning in warnings { p.said.warn role="alert" { strong { "Check this: " } (parts::with_times(&warning)) "." } }
+                @for warning in warnings { p.said.warn role="alert" { strong { "Warning: " } (parts::with_times(&warning)) "." } }
             }
             (main)
         },
@@ -116,11 +116,11 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
             } @else if !names.is_empty() {
                 p.said.warn {
                     @if names.len() == 1 { "Node " } @else { "Nodes " } strong { (names.join(", ")) }
-                    " did not answer in time. This page comes from another node."
+                    " did not respond in time. Another node served this page."
                 }
             }
             @for kind in control::unknown_kinds::left_out().keys() {
-                p.said.warn { "The cluster is newer than this console, which leaves out all of the kind " strong { (kind) } "." }
+                p.said.warn { "The cluster is newer than this console, which hides all items of the unknown kind " strong { (kind) } "." }
             }
         }
     }
@@ -129,7 +129,7 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
 /// The links to the screens, and the search.
 fn navigation(path: &str, words: &str) -> Markup {
     html! {
-        nav aria-label="Screens" {
+        nav aria-label="Main navigation" {
             @for (at, (to, name, picture)) in SCREENS.into_iter().enumerate() {
                 a href=(to) accesskey=(at + 1) aria-current=[(to == path).then_some("page")] { (icon(picture)) (name) }
             }
@@ -137,7 +137,7 @@ fn navigation(path: &str, words: &str) -> Markup {
         form.find method="post" action="/find" role="search" {
             (icon("find"))
             input #words type="search" name="words" value=(words) required maxlength="200" autocomplete="off" accesskey="f"
-                aria-label="Find a device, a license or a case" placeholder="Label, id, code, order, case…";
+                aria-label="Find a device, a license or a case" placeholder="Label, ID, code, order, case…";
             button { "Find" }
         }
     }
@@ -161,7 +161,7 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
                 a.skip href="#main" { "Skip to content" }
                 header { a.brand href="/" { (mark()) "muster" } (head) (login::account()) }
                 main #main {
-                    p.said.bad #old role="alert" hidden { "This page is old: there is no answer since " time {} "." }
+                    p.said.bad #old role="alert" hidden { "This page is out of date: no response since " time {} "." }
                     (main)
                 }
                 footer { "All times are UTC." }

@@ -12,15 +12,15 @@ pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
             form method="post" action="/rollouts" enctype="multipart/form-data" {
                 div.columns {
                     label { "Signed offer" input type="file" name="offer" required; small { "from " code { "muster update sign" } } }
-                    label { "Public update key" input type="file" name="key" required; small { "the one that the devices have" } }
-                    label { "Phases" input name="phases" value=(fields.value("phases", "1%:24h, 10%:24h, 50%:24h, 100%:0h")) required maxlength="200"; small { "share of the devices, and how long" } }
+                    label { "Public update key" input type="file" name="key" required; small { "the key that the devices trust" } }
+                    label { "Phases" input name="phases" value=(fields.value("phases", "1%:24h, 10%:24h, 50%:24h, 100%:0h")) required maxlength="200"; small { "share of devices and duration of each phase" } }
                     @if !groups.is_empty() {
-                        label { "First, for a day" select name="group" {
+                        label { "Pilot group (first day)" select name="group" {
                             option value="" { "no group" }
                             @for group in groups { option value=(group.group) selected[fields.has("group", &group.group)] { (group.group) " (" (thousands(group.count)) " devices)" } }
                         } }
                     }
-                    label { "Hours of installation" input name="window" value=(fields.value("window", "")) placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the local time of the device" } }
+                    label { "Installation window" input name="window" value=(fields.value("window", "")) placeholder="any, or mon-fri 22:00-06:00" maxlength="600"; small { "in the device's local time" } }
                     label { "Start" input name="start" value=(fields.value("start", "")) placeholder="now, or tomorrow 22:00" maxlength="40"; small { "in UTC" } }
                 }
                 (fields.reason())

@@ -33,7 +33,7 @@ impl NextStep {
             Some(match next.action {
                 Kind::UnbanSource => {
                     let how = html! { (hidden("source", next.source.as_ref()?)) (hidden("do", "unban")) };
-                    let_in(forms, device, ("source", "Let it in again"), &how)
+                    let_in(forms, device, ("source", "Lift the ban"), &how)
                 }
                 Kind::ReverseCase => {
                     let how = html! { (hidden("case", next.case?)) (hidden("decision", "reversed")) };
@@ -57,7 +57,7 @@ impl NextStep {
         };
         let acts: Vec<_> = why.actions.iter().filter_map(act).collect();
         // A device whose update failed works, so the cluster has no text for that action.
-        let retry = "it runs its earlier firmware; once the cause is gone, offer the update again";
+        let retry = "the device is still running its previous firmware; fix the cause, then retry the update";
         let words = why.next_step.clone().or_else(|| (!acts.is_empty()).then(|| retry.to_owned()))?;
         Some(NextStep { words, is_copied, acts })
     }
@@ -74,7 +74,7 @@ impl NextStep {
         html! {
             p { strong { "Next: " } (sentence(&self.words)) }
             @if self.is_copied {
-                p.question { small { "The caller may hold the copy. Ask first:" } q { "Please type your activation code at the terminal." } }
+                p.question { small { "The caller might have the copy. Ask this first:" } q { "Please type your activation code at the terminal." } }
             }
             @for (at, act) in open.into_iter().enumerate() { (act.open(forms, at == 0)) }
             @if folded.iter().any(|act| forms.may(act.right)) { div.acts { @for act in folded { (act.folded(forms)) } } }

@@ -24,7 +24,7 @@ use projector::view::{BreakerView, LargeChangeView, PLAYS, ServiceReason};
 const CHANGES_SHOWN: usize = 5;
 /// For this time a loss of service is the headline.
 const NEWS_MILLIS: u64 = 3_600_000;
-const ALL_IS_WELL: &str = "All is well";
+const ALL_IS_WELL: &str = "No issues";
 
 pub(in crate::console) async fn show(State(console): Shared) -> Page {
     let now = console.reader.lock().await.read().await?;
@@ -69,8 +69,8 @@ fn news(changes: &[LargeChangeView], now: Timestamp) -> Option<String> {
     };
     let waiting = match changes.iter().filter(|change| change.waits_until.is_some()).count() {
         0 => None,
-        1 => Some("1 change waits for a second person".to_owned()),
-        count => Some(format!("{count} changes wait for a second person")),
+        1 => Some("1 change needs a second approver".to_owned()),
+        count => Some(format!("{count} changes need a second approver")),
     };
     changes.iter().find(is_news).map(large_change::says).or(waiting)
 }
@@ -80,8 +80,8 @@ fn headline(now: &Overview, attacks: &[Attack]) -> Option<String> {
     let count_of = |count: usize, one: &str, many: &str| {
         (count > 0).then(|| format!("{count} {}", if count == 1 { one } else { many }))
     };
-    let problems = count_of(now.troubles.len(), "problem", "problems");
-    let attacks = count_of(attacks::serious(attacks, now.log_time), "kind of attack", "kinds of attack");
+    let problems = count_of(now.troubles.len(), "health issue", "health issues");
+    let attacks = count_of(attacks::serious(attacks, now.log_time), "attack type", "attack types");
     let bad: Vec<_> = problems.into_iter().chain(attacks).collect();
     if !bad.is_empty() {
         return Some(bad.join(", "));
@@ -149,7 +149,7 @@ fn service(now: &Overview) -> Markup {
             section.tile #service {
                 h2 { "May play" }
                 p.big { a href="/device?may_play=true" { (thousands(counts.get(PLAYS).copied().unwrap_or(0))) } }
-                @if dark().next().is_none() { p.quiet { "All devices may play." } } @else { p.quiet { "and why the others may not" } }
+                @if dark().next().is_none() { p.quiet { "All devices may play." } } @else { p.quiet { "other devices, by reason" } }
                 table {
                     @for (reason, &count) in dark() {
                         tr {
@@ -240,17 +240,17 @@ fn automation(now: &Overview, forms: &Forms) -> Markup {
                 @else { span.state.restricted { "stopped for " (parts.join(", ")) } }
             }
             p {
-                "Devices that it restricted, and at how many it stops by itself: " strong { (now.breaker.counts()) }
-                ". While it is stopped, it raises flags but restricts nothing."
+                "Devices restricted by automation, and the circuit breaker limits: " strong { (now.breaker.counts()) }
+                ". While automation is stopped, it raises flags but restricts nothing."
             }
             @if open && !tripped {
-                p { "It reached the limit for " strong { (period) } @if until > Timestamp::ZERO { ", and goes on by itself at " (time(until)) } "." }
+                p { "Automation reached the limit for " strong { (period) } @if until > Timestamp::ZERO { ", and resumes automatically at " (time(until)) } "." }
             }
-            @for stopped in &now.stopped_parts { p { "It reached the limit for " strong { (stopped.period) } " in " (stopped.part) "." } }
+            @for stopped in &now.stopped_parts { p { "Automation reached the limit for " strong { (stopped.period) } " in " (stopped.part) "." } }
             @if forms.may(Right::Operate) {
                 form method="post" action="/act/automation" {
                     (forms.fields("automation").reason())
-                    @if is_stopped || !parts.is_empty() { button name="do" value="reset" { "Let automation go on" } }
+                    @if is_stopped || !parts.is_empty() { button name="do" value="reset" { "Resume automation" } }
                     @if !is_stopped { button.plain.danger name="do" value="trip" { "Stop automation" } }
                 }
             }
@@ -262,7 +262,7 @@ fn nodes(now: &Overview) -> Markup {
     html! {
         section.panel {
             h2 { "Nodes" }
-            (table(&["Node", "Region", "Role", "Log index.number.minor", "Behind.number", "Version.minor"], now.nodes.iter().map(|node| row(node, now.applied))))
+            (table(&["Node", "Region", "Role", "Log index.number.minor", "Lag.number", "Version.minor"], now.nodes.iter().map(|node| row(node, now.applied))))
             p.quiet { "Cluster " code { (now.cluster) } }
         }
     }
@@ -277,7 +277,7 @@ fn row(node: &NodeState, newest: u64) -> Markup {
                 @match node.role {
                     Some(Role::Leader) => span.state.legitimate { "leader" },
                     Some(role) => (format!("{role:?}").to_lowercase()),
-                    None => span.state.restricted { "no answer" },
+                    None => span.state.restricted { "no response" },
                 }
             }
             td.number.minor { @if let Some(applied) = node.applied { (thousands(applied)) } }

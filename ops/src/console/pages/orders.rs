@@ -48,7 +48,7 @@ fn screen(changes: &Markup, orders: &OperationPage, labels: &Labels, now: Timest
             div.title { h1 { "Commands" } (tabs("/orders", None)) }
             (changes)
             @if orders.operations.is_empty() {
-                div.nothing { h2 { "No commands for single devices" } p.quiet { "Here you see the commands of automation and people, and whether the devices obeyed." } }
+                div.nothing { h2 { "No commands for individual devices" } p.quiet { "Commands from automation and operators appear here, with their results." } }
             } @else {
                 section.panel { (table(&["Sent", "Command", "Device", "Result", "Reason"], orders.operations.iter().map(|order| row(order, labels, now)))) }
             }

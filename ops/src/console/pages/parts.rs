@@ -126,7 +126,7 @@ pub(super) fn words(name: &str) -> String {
 /// The buttons that do the same as a command, and the screen that shows the same, with its place if that is on another page.
 const BUTTONS: [(&str, &str, &str); 20] = [
     ("muster case decide", "Restore service", ""),
-    ("muster source unban", "Let it in again", ""),
+    ("muster source unban", "Lift the ban", ""),
     ("muster device challenge", "Ask for the activation code", ""),
     ("muster device reinstate", "Reinstate", ""),
     ("muster device restrict", "Restrict", ""),
@@ -137,10 +137,10 @@ const BUTTONS: [(&str, &str, &str); 20] = [
     ("muster update retry", "Retry the update", ""),
     ("muster license renew", "Renew", ""),
     ("muster license top-up", "Apply the code", ""),
-    ("muster device mark-found", "Lift the stolen mark", ""),
+    ("muster device mark-found", "Mark as found", ""),
     ("muster license resume", "Resume", ""),
     ("muster license show", "History", ""),
-    ("muster operation reset-breaker", "Let automation go on", "/#automation"),
+    ("muster operation reset-breaker", "Resume automation", "/#automation"),
     ("muster operation held", "Cases", "/cases#held"),
     ("muster operation approve", "Approve", ""),
     ("muster operation release", "Release", ""),
@@ -175,12 +175,12 @@ pub(super) fn prose(text: &str) -> Markup {
 
 /// Beginnings of history lines that use terms of the protocol, and what a page says in their place.
 const PLAIN_EVENTS: [(&str, &str); 8] = [
-    ("burned at ", "made in the factory"),
+    ("burned at ", "provisioned at the factory"),
     ("activated: epoch ", "activated with a code"),
-    ("re-keyed: epoch ", "got new keys"),
+    ("re-keyed: epoch ", "renewed its keys"),
     ("resumed from epoch ", "started a new session"),
     ("spoke under epoch ", "used its new session"),
-    ("fork: epoch ", "an old session was used again"),
+    ("fork: epoch ", "an old session was reused"),
     ("epoch ", "a terminal proved its identity"),
     (
         "the other terminal with its identity, of epoch ",
@@ -214,16 +214,16 @@ pub(super) fn cause(cause: &Cause) -> Markup {
 /// Why messages of a device were refused, for people who do not know the protocol.
 pub(super) fn refusal(reason: &str) -> &str {
     match reason {
-        "MALFORMED" => "Not readable",
+        "MALFORMED" => "Malformed message",
         "NOT_AUTHENTIC" => "Not signed by this device",
-        "REPLAYED" => "Sent a second time",
-        "TICKET_REFUSED" => "The login was too old",
+        "REPLAYED" => "Replayed message",
+        "TICKET_REFUSED" => "Login expired or invalid",
         "CODE_REFUSED" => "Activation code not accepted",
         "RATE_EXCEEDED" => "Too many messages",
         "DOWNGRADE" => "Outdated encryption",
-        "REPLY_SUBJECT" => "Asked for an answer to another device",
-        "OVERSIZED" => "Too large",
-        "UNAVAILABLE" => "The cluster could not answer",
+        "REPLY_SUBJECT" => "Reply addressed to another device",
+        "OVERSIZED" => "Message too large",
+        "UNAVAILABLE" => "Cluster unavailable",
         "EPOCH_STALE" => "Used an old session",
         "NOT_LICENSED" => "No license",
         other => other,
@@ -330,7 +330,7 @@ mod tests {
         let button = prose(&format!("`muster device reinstate {device}`")).into_string();
         assert!(button.contains(&format!("<a href=\"/device/{device}#next\">Reinstate")), "{button}");
         let pressed = prose("run `muster operation reset-breaker --reason …`").into_string();
-        assert_eq!(pressed, "press <strong><a href=\"/#automation\">Let automation go on</a></strong>");
+        assert_eq!(pressed, "press <strong><a href=\"/#automation\">Resume automation</a></strong>");
         let next = prose("`ban-source` for 1h").into_string();
         assert_eq!(next, "<strong>ban source</strong> for 1h");
         let held = prose("then `muster operation release` or `drop` it").into_string();

@@ -12,9 +12,9 @@ pub(super) fn policies(policies: &Policies) -> Markup {
         section.panel #policies {
             h2 { "Policies" }
             @match &policies.adopted {
-                None => p { "None are adopted: a proven clone is restricted until a person reinstates it." },
+                None => p { "No policies are adopted. A proven clone is restricted until an operator reinstates it." },
                 Some(adopted) => {
-                    p.quiet { "They decide what automation does about open flags. Adopted " (time(adopted.at)) " by " bdi { (adopted.by) } "; " code { "muster policy adopt" } " changes them." }
+                    p.quiet { "Policies define how automation responds to open flags. Adopted " (time(adopted.at)) " by " bdi { (adopted.by) } "; " code { "muster policy adopt" } " changes them." }
                     div.columns.policies {
                         @for policy in &adopted.policies {
                             section {
@@ -22,7 +22,7 @@ pub(super) fn policies(policies: &Policies) -> Markup {
                                 p.quiet { "for " (answers(policy)) }
                                 ol { @for rung in &policy.ladder { li { (sentence(&rung.to_string())) } } }
                                 @for (step, count) in adopted.simulated.get(&policy.name).into_iter().flatten() {
-                                    p { "Would have ordered " strong { (words(step.as_str())) } " " (thousands(*count)) " times." }
+                                    p { "Would have issued " strong { (words(step.as_str())) } " " (thousands(*count)) " times." }
                                 }
                             }
                         }
@@ -39,7 +39,7 @@ fn answers(policy: &Policy) -> String {
     let mut text =
         if kinds.len() == FlagKind::ALL.len() { "every flag".to_owned() } else { kinds.join(", ") };
     if let Some(scenarios) = &policy.scenarios {
-        text.push_str(&format!(" of the scenarios {}", scenarios.join(", ")));
+        text.push_str(&format!(" from the rules {}", scenarios.join(", ")));
     }
     if let Some(lots) = &policy.lots {
         text.push_str(&format!(" in {}", joined(lots, ", ")));
@@ -62,6 +62,6 @@ mod tests {
             scenarios: Some(vec!["rush".to_owned()]),
             ..clone.clone()
         };
-        assert_eq!(answers(&all), "every flag of the scenarios rush");
+        assert_eq!(answers(&all), "every flag from the rules rush");
     }
 }

@@ -14,10 +14,10 @@ use projector::view::{FindingCounts, MonthReport, ReportRow};
 use serde::Deserialize;
 
 const TILES: [Figure; 4] = [
-    ("Found", |counts| thousands(counts.found)),
-    ("Wrong", |counts| thousands(counts.wrong)),
-    ("Customers wrongly hit", |counts| thousands(counts.honest_customers_hit)),
-    ("From attack to decision", median_to_decision),
+    ("Flags raised", |counts| thousands(counts.found)),
+    ("False positives", |counts| thousands(counts.wrong)),
+    ("Customers wrongly affected", |counts| thousands(counts.honest_customers_hit)),
+    ("Time from attack to decision", median_to_decision),
 ];
 
 /// A part of a chart: its name, its colour, and its value.
@@ -29,7 +29,7 @@ const VERDICTS: [ChartPart; 3] = [
     ("undecided", 4, |counts| counts.undecided),
 ];
 const HITS: [ChartPart; 2] = [
-    ("honest", 2, |counts| counts.honest_hit),
+    ("legitimate", 2, |counts| counts.honest_hit),
     ("others", 0, |counts| counts.hit.saturating_sub(counts.honest_hit)),
 ];
 
@@ -55,7 +55,7 @@ fn screen(report: &MonthReport) -> Markup {
     html! {
         div.report {
             div.title {
-                h1 { "Findings of " (month.in_words()) }
+                h1 { "Detections in " (month.in_words()) }
                 form action="/report" {
                     (link(month.before()))
                     @if month < this { (link(month.after())) }
@@ -63,7 +63,7 @@ fn screen(report: &MonthReport) -> Markup {
                     button { "Show" }
                 }
             }
-            p.quiet { "A finding counts in the month in which it was raised, with all that was decided until " (time(report.made_at)) "." }
+            p.quiet { "A flag counts toward the month in which it was raised. The report includes decisions made up to " (time(report.made_at)) "." }
             @if !report.missing.is_empty() { p.said.warn { @for missing in &report.missing { (sentence(missing)) " " } } }
             div.tiles {
                 @for (name, value) in TILES {
@@ -71,14 +71,14 @@ fn screen(report: &MonthReport) -> Markup {
                 }
             }
             div.charts {
-                (whole_chart(&series(report, "Findings per day", "findings", &VERDICTS), &format!("{} confirmed", thousands(total.confirmed))))
-                (whole_chart(&series(report, "Hits per day", "terminals", &HITS), &format!("{} honest", thousands(report.days.iter().map(|day| day.honest_hit).sum::<u32>()))))
+                (whole_chart(&series(report, "Flags per day", "flags", &VERDICTS), &format!("{} confirmed", thousands(total.confirmed))))
+                (whole_chart(&series(report, "Affected terminals per day", "terminals", &HITS), &format!("{} legitimate", thousands(report.days.iter().map(|day| day.honest_hit).sum::<u32>()))))
             }
             section.panel {
                 (table(&["", &format!("{}.number", month.name()), &format!("{}.number", month.before().name())], FIGURES.iter().map(|(name, value)| html! {
                     tr { td { (name) } td.number { (value(total)) } td.number.quiet { (value(before)) } }
                 })))
-                p.quiet { small { "A terminal was honest if people found its finding wrong, or if it was restricted with its copy and then proved itself. Times are medians." } }
+                p.quiet { small { "A terminal counts as legitimate if its flag was closed as a false positive, or if it was restricted along with its copy and then proved its identity. Times are medians." } }
             }
             @for (noun, rows) in tables(report) { @if !rows.is_empty() { (breakdown(noun, rows, month)) } }
         }
@@ -98,7 +98,7 @@ fn series(report: &MonthReport, title: &'static str, unit: &'static str, parts: 
 
 fn breakdown(noun: &str, rows: &[ReportRow], month: Month) -> Markup {
     let most = shown(rows).map(|row| row.total.found).max().unwrap_or_default();
-    let numbers = ["found", month.before().name()].into_iter().chain(COLUMNS.map(|(name, _)| name));
+    let numbers = ["raised", month.before().name()].into_iter().chain(COLUMNS.map(|(name, _)| name));
     let heads: Vec<_> = [noun.to_owned(), ".minor".to_owned()]
         .into_iter()
         .chain(numbers.map(|name| format!("{name}.number")))
@@ -120,7 +120,7 @@ fn breakdown(noun: &str, rows: &[ReportRow], month: Month) -> Markup {
         section.panel.breakdown {
             h2 { "By " (noun) }
             (table(&heads.iter().map(String::as_str).collect::<Vec<_>>(), shown(rows).map(row)))
-            @if more > 0 { p.quiet { (thousands(more)) " more; " code { "muster flag report --month " (month) " --json" } " has all." } }
+            @if more > 0 { p.quiet { (thousands(more)) " more; " code { "muster flag report --month " (month) " --json" } " lists them all." } }
         }
     }
 }
@@ -150,8 +150,8 @@ mod tests {
         };
         let page = screen(&report).into_string();
         for part in [
-            "Findings of December 2026",
-            "31 Dec: 3 findings (wrong 1, undecided 2)",
+            "Detections in December 2026",
+            "31 Dec: 3 flags (wrong 1, undecided 2)",
             "&lt;b&gt;Büro",
             "/report?month=2027-01",
         ] {

@@ -76,7 +76,7 @@ fn screen(
                     }
                 }
                 @if devices.devices.is_empty() { p.quiet { "No devices." } } @else {
-                    (table(&["Device", "Status", "Last report", "Firmware.number.minor", "Last heard.minor"], devices.devices.iter().map(|device| row(device, labels, now))))
+                    (table(&["Device", "Status", "Last report", "Firmware.number.minor", "Last seen.minor"], devices.devices.iter().map(|device| row(device, labels, now))))
                 }
                 @if let Some(Cursor(after)) = &devices.next { (more(view, state, after)) }
             }
@@ -125,15 +125,15 @@ fn plan(view: &RolloutView) -> Markup {
         section.panel {
             h2 { "Plan" }
             dl {
-                dt { "For" } dd { (view.scope) }
+                dt { "Scope" } dd { (view.scope) }
                 dt { "Started" } dd { (time(view.created_at)) " by " bdi { (view.by) } ": " (view.reason) }
                 @if let Some(plan) = &view.plan {
                     @if plan.not_before > Timestamp::ZERO { dt { "Starts" } dd { (time(plan.not_before)) " UTC" } }
-                    @if !plan.windows.is_empty() { dt { "Installs" } dd { (windows_text(&plan.windows)) ", local time of the device" } }
+                    @if !plan.windows.is_empty() { dt { "Installs" } dd { (windows_text(&plan.windows)) ", in the device's local time" } }
                 }
-                dt { "Goes on" } dd { "once " (rules.success_permille / 10) " % of the devices with the offer run it" }
-                dt { "Abort" } dd { "when more than " (rules.failure_permille / 10) "." (rules.failure_permille % 10) " % fail, after at least " (rules.sample_min) " results" }
-                dt { "Offer" } dd { (view.kind) ", " (thousands(view.size)) " bytes, void after " (time(view.not_after)) }
+                dt { "Advances" } dd { "when " (rules.success_permille / 10) " % of the notified devices run the update" }
+                dt { "Aborts" } dd { "when more than " (rules.failure_permille / 10) "." (rules.failure_permille % 10) " % fail, after at least " (rules.sample_min) " results" }
+                dt { "Offer" } dd { (view.kind) ", " (thousands(view.size)) " bytes, expires at " (time(view.not_after)) }
                 @if view.attempt > 1 { dt { "Attempt" } dd { (view.attempt) } }
                 @if let Some(end) = &view.end { dt { "Ended" } dd { (time(end.at)) " by " bdi { (end.by) } ": " (end.reason) } }
             }

@@ -43,7 +43,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
             @if running.is_empty() {
                 div.nothing {
                     h2 { "No active rollouts" }
-                    p.quiet { code { "muster update sign" } " signs an update where the key is. Then start its rollout below." }
+                    p.quiet { code { "muster update sign" } " signs an update on the machine that holds the update key. Then start the rollout below." }
                 }
             }
             @for update in &running {
@@ -55,7 +55,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
             }
             @if forms.may(Right::Operate) { (new_rollout(forms.fields("start"), &groups)) }
             @if !ended.is_empty() { (over(&ended, now)) }
-            @if updates.left_out > 0 { p.quiet { (thousands(updates.left_out)) " older ones are not shown." } }
+            @if updates.left_out > 0 { p.quiet { (thousands(updates.left_out)) " older rollouts are not shown." } }
             @if !orders.operations.is_empty() { (unsettled(&orders, &labels, now)) }
         }
     };
@@ -87,7 +87,7 @@ pub(super) fn progress(update: &RolloutView) -> Markup {
         ol.phases {
             @if let Some(first) = first {
                 li aria-current=[(update.phase == 0).then_some("step")] {
-                    @match &first.group { Some(group) => (group), None => "chosen devices" }
+                    @match &first.group { Some(group) => (group), None => "selected devices" }
                     small { (thousands(first.devices.len())) " devices" }
                 }
             }
@@ -106,7 +106,7 @@ pub(super) fn progress(update: &RolloutView) -> Markup {
             p.said.bad { (thousands(fault.devices)) " cannot download " bdi { (fault.reason) } }
         }
         @if let Some(since) = update.stalled {
-            p.said.bad { "Stopped since " (time(since)) ": too few devices installed the update. Check the failed ones, then retry, start the next phase anyway, or abort." }
+            p.said.bad { "Stalled since " (time(since)) ": too few devices installed the update. Check the failed devices, then retry, start the next phase anyway, or abort." }
         } @else if update.awaits_results {
             p.quiet { "The next phase starts when more devices run the new version." }
         }
@@ -170,8 +170,8 @@ fn over(ended: &[&RolloutView], now: Timestamp) -> Markup {
 fn unsettled(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
     html! {
         section.panel {
-            h2 { "Commands that devices have not confirmed yet" }
-            (table(&["Operation", "Device", "Sent", "Reason"], orders.operations.iter().map(|order| html! {
+            h2 { "Commands that devices have not acknowledged" }
+            (table(&["Command", "Device", "Sent", "Reason"], orders.operations.iter().map(|order| html! {
                 tr {
                     td { strong { (words(order.directive.kind.as_str())) } }
                     td { (labels.link(order.device)) }

@@ -56,7 +56,7 @@ pub(in crate::console) async fn reference_of(api: &Api, code: &str) -> Result<(L
     let id: LicenseId = code.parse()?;
     let found = search(api, &id.to_string()).await?.found;
     let reference = found.into_iter().find_map(|found| found.license?.reference);
-    Ok((id, reference.with_context(|| format!("{id} belongs to no order"))?))
+    Ok((id, reference.with_context(|| format!("{id} is not part of an order"))?))
 }
 
 pub(in crate::console) async fn order(
@@ -78,7 +78,7 @@ pub(in crate::console) async fn order(
             }
             (list(&console, &forms, ("sale", &id.to_string()), &codes, (next, is_whole)).await)
             @if let Some(act) = void(&forms, id, &reference, &codes, is_whole).filter(|act| forms.may(act.right)) {
-                section.panel { h2 { "Refunded?" } (act.open(&forms, false)) }
+                section.panel { h2 { "Refund" } (act.open(&forms, false)) }
             }
         }
     };
@@ -136,10 +136,10 @@ async fn list(
         }
     });
     let every =
-        if is_whole { format!("All {}", codes.len()) } else { "All, also those on other pages".to_owned() };
+        if is_whole { format!("All {}", codes.len()) } else { "All, including other pages".to_owned() };
     html! {
         form.decide.sold method="post" action="/act/selection" aria-label="Change the selection" {
-            (table(&["Select", "Device or code", "Status", "Service", "Plan.minor", "Ends"], rows))
+            (table(&["Select", "Device or code", "Status", "Service", "Plan.minor", "Expires"], rows))
             @if may_change {
                 div.bar {
                     (hidden(kind, id))
@@ -196,8 +196,8 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
         is_risky: true,
         effect: html! {
             "This voids " strong { (counted(unused, "unused code")) } ", and ends " strong { (counted(running, "license")) } " now."
-            @if top_ups > 0 { " It takes back the time of " strong { (counted(top_ups, "top-up")) } "." }
-            @if !is_whole { strong { " It does the same to all codes of the order that this page does not show." } }
+            @if top_ups > 0 { " It removes the time added by " strong { (counted(top_ups, "top-up")) } "." }
+            @if !is_whole { strong { " This also applies to the order's codes on other pages." } }
         },
         fields: html! { (hidden("sale", id)) (hidden("reference", reference)) (forms.fields("sale-void").reason()) },
     })

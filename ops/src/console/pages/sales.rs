@@ -58,15 +58,15 @@ pub(in crate::console) async fn show(State(console): Shared, Query(selection): Q
             a.aside href=(address("/sales.csv", own())) download { @if own().is_some() { "Batches as CSV" } @else { "Resellers as CSV" } }
         }
         @if resellers.is_empty() {
-            div.nothing { h2 { "No codes were issued" } p.quiet { "Codes come from " code { "muster code issue" } ", or from a shop through the API." } }
+            div.nothing { h2 { "No codes have been issued" } p.quiet { "Codes come from " code { "muster code issue" } ", or from a shop through the API." } }
         } @else {
             section.panel #resellers {
-                h2 { @if own().is_some() { "All its codes" } @else { "Resellers" } }
+                h2 { @if own().is_some() { "Totals" } @else { "Resellers" } }
                 (table(&["Reseller", "Batches.number.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], resellers.iter().take(RESELLERS_SHOWN).map(reseller_row)))
-                p.quiet { "A reissued code counts once." @if resellers.len() > RESELLERS_SHOWN { " The CSV file also has the smaller resellers." } }
+                p.quiet { "A reissued code counts once." @if resellers.len() > RESELLERS_SHOWN { " The CSV file also includes smaller resellers." } }
             }
             section.panel #batches {
-                h2 { "Batches, the latest first" }
+                h2 { "Batches, newest first" }
                 (table(&["Batch", "Plan", "Kind.minor", "Reseller.minor", "Issued.number", "Used.number", "Void.number.minor", "Unused.number"], batches.iter().map(batch_row)))
             }
         }

@@ -68,7 +68,7 @@ pub(in crate::console) async fn show(State(console): Shared) -> Page {
     };
     // Nodes of an earlier version have no policies.
     let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions)) } };
-    Ok(page(&console, "/scenarios", "Scenarios", &main))
+    Ok(page(&console, "/scenarios", "Detection rules", &main))
 }
 
 /// Tests the edited set on the log and on the honest fleet, and adopts nothing.
@@ -91,7 +91,7 @@ pub(in crate::console) async fn try_out(State(console): Shared, body: Bytes) -> 
     };
     let draft = Draft { text, honest_fleet, since: form.get("since").parse().ok(), report };
     let main = screen(&Forms::of(&console), &known, &charts.unwrap_or_default(), Some(&draft));
-    Ok(page(&console, "/scenarios", "Scenarios", &main))
+    Ok(page(&console, "/scenarios", "Detection rules", &main))
 }
 
 /// Whom a set would hit among honest terminals, with the policies in force.
@@ -106,9 +106,9 @@ async fn on_honest_fleet(
     let rows = fleet.rows(|rule| before.get(rule) != scenarios.get(rule));
     Ok(html! {
         section.panel #honest-fleet {
-            h2 { "On the honest fleet" }
+            h2 { "Simulation with legitimate terminals" }
             p.said.bad[fleet.hit > 0].warn[fleet.hit == 0 && fleet.findings() > 0] { (sentence(&fleet.verdict())) }
-            @if !rows.is_empty() { (table(&["Rule", "Findings", "Honest terminals", "What follows"], rows.iter().map(|row| html! { tr { @for cell in row { td.free { (cell) } } } }))) }
+            @if !rows.is_empty() { (table(&["Rule", "Flags", "Legitimate terminals", "Response"], rows.iter().map(|row| html! { tr { @for cell in row { td.free { (cell) } } } }))) }
             @if let Some(limit) = fleet.limit() { p.quiet { (sentence(&limit)) } }
         }
     })
@@ -125,17 +125,17 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
     let text = draft.map(|draft| draft.text).or(adopted.map(|adopted| adopted.text.as_str()));
     html! {
         div.title {
-            h1 { "Scenarios" }
+            h1 { "Detection rules" }
             @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " (prose(&adopted.reason)) } }
         }
         @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < adopted_at(known))) {
             p.said.warn role="alert" {
-                "Other scenarios were adopted while you edited yours, by " bdi { (newer.by) } ". Nothing of yours is adopted yet. "
-                "If you adopt your text as it is, you undo that change."
+                "While you were editing, other rules were adopted by " bdi { (newer.by) } ". Your version has not been adopted. "
+                "If you adopt your version unchanged, you overwrite that change."
             }
             details.panel.edit {
-                summary { "The scenarios in force now" }
-                textarea readonly rows="22" aria-label="The scenarios in force now" { (newer.text) }
+                summary { "Currently active rules" }
+                textarea readonly rows="22" aria-label="Currently active rules" { (newer.text) }
             }
         }
         @if let Some(honest_fleet) = draft.and_then(|draft| draft.honest_fleet.as_ref()) { (honest_fleet) }
@@ -143,20 +143,20 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
             Some((text, Ok(report))) => (test_result(fields, report, text, adopted_at(known))),
             Some((text, Err(untested))) => {
                 p.said.bad role="alert" { (sentence(&untested.why)) }
-                @if untested.may_be_adopted { section.panel { (adoption(fields, text, adopted_at(known), "Adopt it without a test")) } }
+                @if untested.may_be_adopted { section.panel { (adoption(fields, text, adopted_at(known), "Adopt without testing")) } }
             }
             None => {}
         }
-        section.panel { (table(&["Scenario", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, charts)))) }
+        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number", "Open.number", "Precision.number", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, charts)))) }
         details.panel.edit open[draft.is_some()] {
-            summary { "Edit scenarios" }
+            summary { "Edit rules" }
             form method="post" action="/scenarios" {
                 input type="hidden" name="since" value=(adopted_at(known));
-                label { "Scenarios as TOML; a scenario that is missing here is no longer in force"
+                label { "Rules (scenarios) in TOML. A rule that you remove here is deactivated."
                     textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (text.unwrap_or_default()) }
                 }
-                button { "Test it on the log" }
-                p.quiet { "The honest fleet is judged by them, too. A test changes nothing." }
+                button { "Test against the log" }
+                p.quiet { "The rules are also tested against a simulated fleet of legitimate terminals. Testing changes nothing." }
             }
         }
         (left_alone(&known.allowed))
@@ -197,7 +197,7 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
     let mut values = vec![0; DAYS - newest.len()];
     values.extend_from_slice(newest);
     let sum: u64 = newest.iter().sum();
-    small_chart(&values, &format!("{} flags {} in {DAYS} days", thousands(sum), words(kind)))
+    small_chart(&values, &format!("{} flags ({}) in {DAYS} days", thousands(sum), words(kind)))
 }
 
 /// The result of the test, and the button that adopts the same text.
@@ -207,7 +207,7 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
             @if count > 0 {
                 h3 { (thousands(count)) " " (head) }
                 ul.plainlist { @for (kind, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (words(kind.as_str())) } " " (subject) } } }
-                @if count as usize > FINDINGS_SHOWN { p.quiet { "More are not shown." } }
+                @if count as usize > FINDINGS_SHOWN { p.quiet { "Further flags are not shown." } }
             }
         }
     };
@@ -217,17 +217,17 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
             p.lead { (thousands(report.gained_count)) " new flags, " (thousands(report.lost_count)) " missing, " (thousands(report.same_count)) " unchanged." }
             p { (sentence(&steps_in_words(report))) }
             div.columns {
-                div { (findings("only with the new scenarios", report.gained_count, report.gained.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
-                div { (findings("found before, but not by the new set", report.lost_count, report.lost.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
+                div { (findings("raised only by the new rules", report.gained_count, report.gained.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
+                div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.kind, &flag.subject)).collect())) }
             }
-            (adoption(fields, text, since, "Adopt the new set"))
+            (adoption(fields, text, since, "Adopt the new rules"))
         }
     }
 }
 
 /// Without `fields` the reader may only test.
 fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Markup {
-    let Some(fields) = fields else { return html! { p.quiet { "An analyst or an operator can adopt it." } } };
+    let Some(fields) = fields else { return html! { p.quiet { "An analyst or an operator can adopt these rules." } } };
     html! {
         form method="post" action="/act/scenarios" {
             input type="hidden" name="text" value=(text);
@@ -254,10 +254,10 @@ fn built_in(charts: &Charts) -> Markup {
     let hits = kinds.map(|kind| (kind, flags_of(charts, kind).iter().rev().take(DAYS).sum::<u64>()));
     let hits: Vec<_> = hits.filter(|(_, count)| *count > 0).collect();
     html! {
-        div.title { h1 { "Scenarios" } }
+        div.title { h1 { "Detection rules" } }
         div.nothing {
-            h2 { "No scenarios are adopted" }
-            p.quiet { "The built-in detection finds clones, replays, guessed codes and tampering. " code { "muster scenario adopt" } " adopts the shipped set." }
+            h2 { "No rules are adopted" }
+            p.quiet { "Built-in detection covers clones, replays, guessed codes and tampering. " code { "muster scenario adopt" } " adopts the default rules." }
         }
         @if !hits.is_empty() {
             section.panel {

@@ -39,14 +39,14 @@ pub(super) fn badge(reason: Option<ServiceReason>, text: &str) -> Markup {
 pub(super) fn customer_view(service: &Service) -> Markup {
     let Some(action) = service.action else { return html! {} };
     let advice = match action {
-        CustomerAction::EnterCode => "type an activation code",
-        CustomerAction::Renew => "renew, or type a new code",
+        CustomerAction::EnterCode => "enter an activation code",
+        CustomerAction::Renew => "renew, or enter a new code",
         CustomerAction::Wait => "wait",
         CustomerAction::ContactSupport | CustomerAction::Other => "contact support",
     };
     html! {
         p data-action=(action) {
-            strong { "For the customer: " } "the terminal does not play (" (service_text(Some(service)))
+            strong { "For the customer: " } "the terminal has no service (" (service_text(Some(service)))
             @if let Some(until) = service.until { " until " (time(until)) }
             "), and the next step is to " (advice) "."
         }

@@ -16,7 +16,7 @@ const FLAGS_SHOWN: usize = 5;
 
 /// How long a ban can last, in seconds; nothing is without end.
 const LASTS: [(&str, &str); 4] =
-    [("3600", "for an hour"), ("86400", "for a day"), ("604800", "for a week"), ("", "without end")];
+    [("3600", "for an hour"), ("86400", "for a day"), ("604800", "for a week"), ("", "indefinitely")];
 
 /// Nothing if the list is not about one source of one region.
 pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp) -> Markup {
@@ -39,12 +39,12 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
     let fields = forms.fields("source");
     html! {
         section.panel {
-            h2 { "Source " (source) " " @if ban.is_some() { span.state.restricted { "banned" } } }
+            h2 { "Source (NATS user) " (source) " " @if ban.is_some() { span.state.restricted { "banned" } } }
             (accused(&flags, now))
             @if let Some(ban) = ban {
-                p { "Nobody connects from it since " (since(ban.at, now)) @if ban.until > Timestamp::ZERO { ", until " (time(ban.until)) } ": " (cause(&ban.cause)) "." }
+                p { "Banned " (since(ban.at, now)) @if ban.until > Timestamp::ZERO { ", until " (time(ban.until)) } ": " (cause(&ban.cause)) "." }
             } @else {
-                p.quiet { "A ban ends the connections of all its devices. If they are more than a few, the next page says how many." }
+                p.quiet { "A ban disconnects all devices that use this source. If it affects more than a few, the next page shows how many." }
             }
             @if forms.may(if ban.is_some() { Right::Assist } else { Right::Operate }) {
                 form method="post" action="/act/source" {
@@ -57,7 +57,7 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
                         }
                     }
                     (fields.reason())
-                    @if ban.is_some() { button name="do" value="unban" { "Let it in again" } } @else { button.plain.danger name="do" value="ban" { "Ban this source" } }
+                    @if ban.is_some() { button name="do" value="unban" { "Lift the ban" } } @else { button.plain.danger name="do" value="ban" { "Ban this source" } }
                 }
             }
         }

@@ -40,11 +40,11 @@ impl Claims {
 
     pub fn person(&self, config: &OidcConfig) -> Result<Person> {
         let Some(name) = self.get(config.name_claim()).and_then(Value::as_str) else {
-            bail!("the provider sent no claim `{}`; check `scopes` and `name_claim`", config.name_claim());
+            bail!("the identity provider did not send the claim `{}`; check `scopes` and `name_claim`", config.name_claim());
         };
         ensure!(
             !config.needs_verified_email() || self.email_verified() == Some(true),
-            "the provider does not say that your e-mail address is verified"
+            "the identity provider does not report your email address as verified"
         );
         let groups = match self.get(config.groups_claim()) {
             Some(Value::Array(groups)) => groups.iter().collect(),
@@ -64,8 +64,9 @@ impl Claims {
                 .is_some_and(|names| names.get(config.groups_claim()).is_some());
         ensure!(
             !(jobs.is_empty() && has_overage),
-            "you are in too many groups for the provider to list them in an ID token (group overage). An admin can let it send \
-             only the groups that are assigned to this application, or use app roles with `groups_claim = \"roles\"`"
+            "you are in too many groups for the identity provider to list them in an ID token (group overage). An \
+             administrator can configure it to send only the groups that are assigned to this application, or use \
+             app roles with `groups_claim = \"roles\"`"
         );
         Person::new(name, jobs).map_err(|why| anyhow!("your account cannot use this console: {why}"))
     }

@@ -89,16 +89,16 @@ impl TeamConfig {
         }
         ensure!(
             self.takes_tokens() || self.oidc.is_some(),
-            "nobody can log in: expected `tokens = true` or `[oidc]`"
+            "no login method is configured: expected `tokens = true` or `[oidc]`"
         );
         if let Some(oidc) = &self.oidc {
             ensure!(
                 oidc.issuer.url().scheme() == "https",
-                "`oidc.issuer`: expected an address with https://"
+                "`oidc.issuer`: expected an https:// URL"
             );
             ensure!(
                 !oidc.groups.is_empty() || !oidc.people.is_empty(),
-                "nobody has a job: expected `[oidc.groups]` or `[oidc.people]`"
+                "no roles are assigned: expected `[oidc.groups]` or `[oidc.people]`"
             );
         }
         Ok(())

@@ -50,11 +50,11 @@ async fn show(State(team): Shared, query: RawQuery) -> Response {
 
 async fn with_token(State(team): Shared, headers: HeaderMap, body: Bytes) -> Response {
     let form = Form::read(&body);
-    let api = team.for_tokens.as_ref().context("this console takes no tokens").and_then(|api| {
+    let api = team.for_tokens.as_ref().context("token login is disabled on this console").and_then(|api| {
         let token = bare(form.get("token"));
         ensure!(
             !token.is_empty() && !token.contains(|c: char| !c.is_ascii() || c.is_ascii_control()),
-            "this is no token"
+            "this is not a valid token"
         );
         Ok(api.with_token(Zeroizing::new(token.to_owned())))
     });
@@ -86,13 +86,13 @@ async fn from_provider(State(team): Shared, headers: HeaderMap, query: RawQuery)
     let mut begun = cookies(&headers, &name).filter_map(|value| value.split_once('.'));
     let begun = begun.find(|(secret, _)| same(&Provider::state(secret), query.get("state")));
     let (Some((provider, service)), Some((secret, next))) = (&team.provider, begun) else {
-        let why = "this login was not begun in this browser, or more than 10 minutes ago; log in again";
+        let why = "this login was started in another browser or more than 10 minutes ago; log in again";
         return team.login_page(StatusCode::UNAUTHORIZED, "/", Some(why));
     };
     let api = async {
         if query.get("code").is_empty() {
             bail!(
-                "the provider refused the login: {} {}",
+                "the identity provider rejected the login: {} {}",
                 query.get("error"),
                 query.get("error_description")
             );
@@ -132,7 +132,7 @@ impl Team {
         let opened = async {
             let api = api?.for_pages();
             let identity = api.identity().await?;
-            ensure!(identity.may(Right::Support), "the role {} may not look at devices", identity.role);
+            ensure!(identity.may(Right::Support), "the role {} is not allowed to view devices", identity.role);
             self.session(headers).inspect(|earlier| earlier.end());
             say(&format!("{} ({}) logged in", identity.name, identity.role));
             Ok(self.sessions.open(api, identity))

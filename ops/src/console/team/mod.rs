@@ -118,7 +118,7 @@ impl Team {
 /// A node of an earlier version ignores the person. With any other role, everybody would have that role there.
 async fn check_service(service: &Api) -> Result<()> {
     let what_to_do =
-        "a login by OpenID Connect needs a context with the role console, and nodes of this version";
+        "OpenID Connect login requires a context with the role console, and nodes of this version";
     match service.identity().await {
         Ok(own) if !own.is_person && own.role == AccessRole::Console.as_str() => Ok(()),
         Ok(own) => Err(usage(format!("the context has the role {}; {what_to_do}", own.role))),
@@ -134,7 +134,7 @@ async fn admit(State(team): State<Arc<Team>>, request: Request, next: Next) -> R
     let host = host.strip_suffix(":443").unwrap_or(host);
     let foreign = match team.origin.eq_ignore_ascii_case(&format!("https://{host}")) {
         true => foreign_origin(request.method(), request.headers(), &team.origin).map(ToOwned::to_owned),
-        false => Some(format!("this console answers only as {}", team.origin)),
+        false => Some(format!("this console accepts requests only at {}", team.origin)),
     };
     let mut response = protected(match foreign {
         Some(why) => refused(StatusCode::FORBIDDEN, &why),
@@ -159,7 +159,7 @@ async fn page(State(team): State<Arc<Team>>, request: Request) -> Response {
             return team.login_page(
                 StatusCode::UNAUTHORIZED,
                 "/",
-                Some("your session has ended, and nothing was changed"),
+                Some("your session has ended; nothing was changed"),
             );
         }
     };

@@ -76,14 +76,14 @@ impl Provider {
             let roots = reqwest::Certificate::from_pem_bundle(read_pem(file)?.as_bytes()).unwrap_or_default();
             ensure!(
                 !roots.is_empty(),
-                usage(format!("`oidc.ca_file`: {} holds no certificate", file.display()))
+                usage(format!("`oidc.ca_file`: {} contains no certificate", file.display()))
             );
             http = http.tls_certs_only(roots);
         }
         Ok(Provider {
             client_secret: config.client_secret_file.as_deref().map(read_one_secret).transpose()?,
             redirect: RedirectUrl::new(redirect)?,
-            http: http.build().context("preparing the HTTPS client for the provider")?,
+            http: http.build().context("creating the HTTPS client for the identity provider")?,
             metadata: Mutex::default(),
             keys_read: Mutex::default(),
             config,
@@ -112,14 +112,14 @@ impl Provider {
         let (client, send) = (self.client().await?, |request| send(self.http.clone(), request));
         let request = client.exchange_code(AuthorizationCode::new(code.to_owned()))?;
         let tokens = request.set_pkce_verifier(verifier(secret)).request_async(&send).await;
-        let tokens = tokens.context("the provider did not accept the code of this login")?;
-        let id_token = tokens.id_token().context("the provider sent no ID token")?;
+        let tokens = tokens.context("the identity provider did not accept the authorization code")?;
+        let id_token = tokens.id_token().context("the identity provider sent no ID token")?;
         let mut subject = self.verify(&client, id_token, secret);
         if matches!(subject, Err(ClaimsVerificationError::SignatureVerification(_))) {
             self.forget_keys();
             subject = self.verify(&self.client().await?, id_token, secret);
         }
-        let subject = subject.context("the provider's ID token is not valid")?;
+        let subject = subject.context("the identity provider's ID token is not valid")?;
         let payload =
             BASE64URL_NOPAD.decode(id_token.to_string().split('.').nth(1).unwrap_or_default().as_bytes())?;
         let mut claims = Claims { signed: serde_json::from_slice(&payload)?, user_info: Map::new() };
@@ -129,12 +129,12 @@ impl Provider {
                 Ok(more) => {
                     ensure!(
                         more.get("sub") == claims.signed.get("sub"),
-                        "the provider's user info is about somebody else"
+                        "the identity provider's user info is for a different subject"
                     );
                     claims.user_info = more;
                 }
                 // The ID token may be enough.
-                Err(error) => failure = Some(error.context("the provider's user info cannot be read")),
+                Err(error) => failure = Some(error.context("cannot read the identity provider's user info")),
             }
         }
         let person = claims.person(&self.config).map_err(|why| match failure {
@@ -157,7 +157,7 @@ impl Provider {
         let claims = id_token.claims(&checks, &Nonce::new(derived("nonce", secret)))?;
         let is_for_us = claims.authorized_party().is_some_and(|party| **party == self.config.client_id);
         if claims.audiences().len() > 1 && !is_for_us {
-            let why = "it has further audiences, and `azp` is not this client";
+            let why = "it has additional audiences, and `azp` is not this client";
             return Err(ClaimsVerificationError::InvalidAudience(why.to_owned()));
         }
         Ok(claims.subject().to_string())
@@ -188,7 +188,7 @@ impl Provider {
                 let (issuer, send) = (&self.config.issuer, |request| send(self.http.clone(), request));
                 let read = CoreProviderMetadata::discover_async(issuer.clone(), &send).await;
                 let read =
-                    read.with_context(|| format!("the provider {} cannot be used", issuer.as_str()))?;
+                    read.with_context(|| format!("cannot use the identity provider {}", issuer.as_str()))?;
                 self.metadata.lock().insert((Instant::now(), read)).1.clone()
             }
         };
@@ -226,7 +226,7 @@ async fn body_of(mut response: reqwest::Response) -> io::Result<Vec<u8>> {
     while let Some(part) = response.chunk().await.map_err(io::Error::other)? {
         body.extend(part);
         if body.len() > ANSWER_BYTES_MAX {
-            return Err(io::Error::other("the provider's answer is larger than 1 MiB"));
+            return Err(io::Error::other("the identity provider's response is larger than 1 MiB"));
         }
     }
     Ok(body)
