@@ -21,15 +21,15 @@ impl DeviceList {
         let read = read_devices(&read_list(file)?).map_err(|why| usage(format!("{name}, {why}")));
         let Devices { rows, comments, doubtful } = read?;
         for (lines, what) in [
-            (comments, "left out as a comment; put quotes around a first cell that begins with `#`"),
-            (doubtful, "read as a row; a comment begins with `#` and a blank"),
+            (comments, "skipped as a comment; quote a first cell that begins with `#`"),
+            (doubtful, "read as a row; a comment begins with `#` and a space"),
         ] {
             if !lines.is_empty() {
                 say(&format!("muster: {name}, {}: {what}", lines_in_words(&lines)));
             }
         }
         match rows.is_empty() {
-            true => Err(usage(format!("{name} lists no device"))),
+            true => Err(usage(format!("{name} lists no devices"))),
             false => Ok(DeviceList { file: file.to_owned(), devices: rows }),
         }
     }
@@ -48,7 +48,7 @@ impl DeviceList {
     pub fn explain(&self, refused: Error) -> Error {
         let why = in_words(&refused);
         let named = self.devices.iter().filter(|(_, device)| why.contains(&device.to_string()));
-        let lines: Vec<_> = named.map(|(line, device)| format!("{device} is in line {line}")).collect();
+        let lines: Vec<_> = named.map(|(line, device)| format!("{device} is on line {line}")).collect();
         match lines.is_empty() {
             true => refused,
             false => refused.context(format!("{}: {}", self.file.display(), lines.join(", "))),
@@ -67,7 +67,7 @@ mod tests {
         let list = DeviceList { file: "lab.txt".into(), devices: vec![(1, one), (4, other)] };
         let explained = list.explain(coded(REFUSED, format!("1 of 2 devices are unknown: {other}")));
         let said = in_words(&explained);
-        assert!(said.starts_with(&format!("lab.txt: {other} is in line 4: 1 of 2")), "{said}");
+        assert!(said.starts_with(&format!("lab.txt: {other} is on line 4: 1 of 2")), "{said}");
         assert_eq!(code_of(&explained), REFUSED);
     }
 }

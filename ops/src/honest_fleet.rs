@@ -26,7 +26,7 @@ impl HonestFleet {
             let _until_it_ends = turn;
             HonestFleet::of(&simulation::judge(&rules))
         });
-        judged.await.context("the simulation of the honest fleet ended without a report")
+        judged.await.context("the simulation of legitimate terminals ended without a report")
     }
 
     pub(crate) fn of(report: &Report) -> Self {
@@ -41,16 +41,16 @@ impl HonestFleet {
 
     /// The result in one sentence.
     pub(crate) fn verdict(&self) -> String {
-        let of = format!("of {} simulated honest terminals", self.terminals);
+        let of = format!("of {} simulated legitimate terminals", self.terminals);
         match (self.hit, self.findings()) {
-            (0, 0) => format!("{of}, no stable rule finds any, and none would lose anything"),
+            (0, 0) => format!("{of}, none is flagged by a stable rule, and none would be affected"),
             (0, findings) => format!(
-                "{of}, none would lose anything, but stable rules raise {}",
-                counted(findings, "wrong finding")
+                "{of}, none would be affected, but stable rules raise {}",
+                counted(findings, "false positive")
             ),
             (hit, findings) => format!(
-                "{of}, {hit} would lose something; stable rules raise {}",
-                counted(findings, "wrong finding")
+                "{of}, {hit} would be affected; stable rules raise {}",
+                counted(findings, "false positive")
             ),
         }
     }
@@ -59,7 +59,7 @@ impl HonestFleet {
     pub(crate) fn limit(&self) -> Option<String> {
         let names = joined(&self.not_judged, ", ");
         (!names.is_empty())
-            .then(|| format!("the honest fleet says little about {names}: it lacks the lots, devices or places that are named there"))
+            .then(|| format!("the simulation does not fully cover {names}: the simulated fleet lacks the lots, devices or locations named there"))
     }
 
     /// Name, findings, terminals and steps of each stable rule that finds somebody, and of those experimental ones that
@@ -80,7 +80,7 @@ impl HonestFleet {
     pub(crate) fn in_words(&self, is_wanted: impl Fn(&str) -> bool) -> String {
         let (rows, mut table) = (
             self.rows(is_wanted),
-            Table::with_head(&["rule", "findings", "honest terminals", "what follows"]),
+            Table::with_head(&["rule", "flags", "legitimate terminals", "response"]),
         );
         let is_empty = rows.is_empty();
         rows.into_iter().for_each(|row| table.row(row));
@@ -91,11 +91,11 @@ impl HonestFleet {
 
 fn what_follows(hits: &RuleHits) -> String {
     let mut steps: Vec<_> = hits.steps.iter().map(|(step, count)| format!("{step} for {count}")).collect();
-    steps.extend((hits.held > 0).then(|| format!("the breaker holds {} more", hits.held)));
-    steps.extend((hits.asked > 0).then(|| format!("people are asked in {}", counted(hits.asked, "case"))));
+    steps.extend((hits.held > 0).then(|| format!("the circuit breaker holds {} more", hits.held)));
+    steps.extend((hits.asked > 0).then(|| format!("approval requested in {}", counted(hits.asked, "case"))));
     match (steps.is_empty(), hits.stable) {
         (false, _) => steps.join(", "),
-        (true, true) => "nothing is taken".to_owned(),
-        (true, false) => "nothing: it is experimental".to_owned(),
+        (true, true) => "no loss of service".to_owned(),
+        (true, false) => "none (experimental rule)".to_owned(),
     }
 }

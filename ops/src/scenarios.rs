@@ -13,7 +13,7 @@ const CASES: &str = ".cases.toml";
 /// Reads one file, or all files of a folder and its subfolders, as one set.
 pub fn read(path: &Path) -> Result<ScenarioSet> {
     if holds_cases(path) && path.is_file() {
-        let what = format!("{} holds cases; name the file or the folder of their scenarios", path.display());
+        let what = format!("{} contains test cases; specify the file or directory of their scenarios", path.display());
         return Err(usage(what));
     }
     let files: Vec<_> = files(path)?.into_iter().filter(|file| !holds_cases(file)).collect();
@@ -32,8 +32,8 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
     })?;
     if set.is_empty() {
         let what = match files.len() {
-            0 => "it holds no .toml file; `muster scenario copy` writes some to begin with",
-            _ => "one begins with [scenario.NAME]",
+            0 => "it contains no .toml file; run `muster scenario copy` to get a starting set",
+            _ => "a scenario begins with [scenario.NAME]",
         };
         return Err(usage(format!("{} has no scenario: {what}", path.display())));
     }
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(cases(dir.path()).unwrap().len(), 1);
         assert_eq!(beside(&dir.path().join("codes/b.cases.toml")), dir.path().join("codes/b.toml"));
         let error = read(&dir.path().join("codes/b.cases.toml")).unwrap_err().to_string();
-        assert!(error.contains("holds cases"), "{error}");
+        assert!(error.contains("contains test cases"), "{error}");
     }
 
     #[test]

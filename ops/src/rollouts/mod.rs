@@ -80,10 +80,10 @@ pub(crate) async fn start(api: &Api, rollout: RolloutId, body: &CreateUpdate) ->
         done.update.as_ref().filter(|update| update.end.is_some()).map(|update| standing(update.standing));
     if let Some(ended) = ended.filter(|_| done.duplicate) {
         let what_to_do = match ended {
-            "aborted" => format!("go on with it: muster update retry {rollout} --reason …"),
+            "aborted" => format!("to continue it, run: muster update retry {rollout} --reason …"),
             _ => "sign the artifact again".to_owned(),
         };
-        return Err(coded(REFUSED, format!("{rollout} was started before and is {ended}; {what_to_do}")));
+        return Err(coded(REFUSED, format!("{rollout} was already started and is {ended}; {what_to_do}")));
     }
     Ok(done)
 }
@@ -101,7 +101,7 @@ fn name_sku(scope: &UpdateScope, refused: Error) -> Error {
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let time = times::time(text, now(), TimeRole::Since).map_err(|error| error.to_string())?;
     let is_past = now().millis_since(time) > 60_000;
-    if is_past { Err(format!("{time} has passed; `in 3h` is three hours from now")) } else { Ok(time) }
+    if is_past { Err(format!("{time} is in the past; for three hours from now, write `in 3h`")) } else { Ok(time) }
 }
 
 /// As [`standing`], but `complete` once every terminal has installed it.

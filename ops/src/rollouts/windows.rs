@@ -42,7 +42,7 @@ fn windows(mut tokens: &[Token]) -> Result<Vec<UpdateWindow>, String> {
     loop {
         tokens = match *tokens {
             [Token::Days(first), Token::To, Token::Days(last), ..] => {
-                days |= days_between(first, last).ok_or("a range is from one day to another")?;
+                days |= days_between(first, last).ok_or("a day range needs a first and a last day")?;
                 &tokens[3..]
             }
             [Token::Days(some), ..] => {
@@ -51,7 +51,7 @@ fn windows(mut tokens: &[Token]) -> Result<Vec<UpdateWindow>, String> {
             }
             [Token::Clock(from_minute), Token::To, Token::Clock(until_minute), ..] => {
                 if from_minute == until_minute || from_minute == MINUTES_OF_A_DAY {
-                    return Err("a window needs two times of a day; a whole day is 00:00-24:00".to_owned());
+                    return Err("a window needs a start time and an end time; a whole day is 00:00-24:00".to_owned());
                 }
                 if days == 0 && windows.iter().any(|window| window.days != EVERY_DAY) {
                     return Err("write the days before each window, or `daily`".to_owned());
@@ -63,7 +63,7 @@ fn windows(mut tokens: &[Token]) -> Result<Vec<UpdateWindow>, String> {
             [] if days == 0 && !windows.is_empty() => return Ok(windows),
             _ => {
                 return Err(
-                    "a window has its days first, then the time of its beginning and of its end".to_owned()
+                    "write a window as its days, then its start time and end time".to_owned()
                 );
             }
         };
@@ -102,7 +102,7 @@ fn tokens(mut text: &str) -> Result<Vec<Token>, String> {
             }
             _ => day(word).map(Token::Days).or_else(|| minute(word.trim_end_matches('.')).map(Token::Clock)),
         };
-        tokens.push(token.ok_or_else(|| format!("`{word}` is no day and no time of a day"))?);
+        tokens.push(token.ok_or_else(|| format!("`{word}` is neither a day nor a time of day"))?);
     }
     // `2-5pm` may begin at night or in the afternoon.
     let clocks = tokens.iter().filter(|token| matches!(token, Token::Clock(_))).count();
