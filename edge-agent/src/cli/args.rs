@@ -8,15 +8,17 @@ use events::span::{self, Unit};
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// The agent of a muster terminal: checks its hardware at boot, activates with a purchased code, sends heartbeats and
-/// obeys directives.
+/// The muster agent for terminals.
+///
+/// Checks the hardware at boot, activates the terminal with a purchased code, sends heartbeats, and applies commands
+/// from the cluster.
 #[derive(Debug, Parser)]
 #[command(name = "muster-agent", version, after_help = EXIT_CODES)]
 pub struct Args {
-    /// The agent's config (TOML).
+    /// Path to the agent's configuration file (TOML).
     #[arg(long, short, env = "MUSTER_AGENT_CONFIG", default_value = "/etc/muster/agent.toml", global = true)]
     pub config: PathBuf,
-    /// Answer in JSON; `run` prints one line per event.
+    /// Print JSON output; `run` prints one line per event.
     #[arg(long, global = true)]
     pub json: bool,
     #[command(subcommand)]
@@ -25,80 +27,89 @@ pub struct Args {
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  failed; the message says what
-  2  the command line, the config or a file that it names is wrong
-  3  no answer in time
-  4  refused, by the cluster, by an authorizer or by this terminal
-  5  the boot check ended restricted
-  6  another muster-agent works in the same state directory
+  0  success
+  1  failure; see the error message
+  2  invalid command line, configuration, or file named in the configuration
+  3  timed out waiting for a response
+  4  rejected by the cluster, an authorizer or this terminal
+  5  the boot check restricted this terminal
+  6  another muster-agent is using the same state directory
   7  doctor found a problem
 
-Logs go to stderr; MUSTER_LOG sets their level (for example `debug` or `edge_agent=trace`).";
+Logs go to stderr. MUSTER_LOG sets the log level (for example, `debug` or `edge_agent=trace`).";
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Boot, check the hardware, resume or activate, and send heartbeats until SIGTERM.
+    /// Run the agent until SIGTERM.
     ///
-    /// Every start is a boot: it takes a new epoch. Applications read the file that the config field `standing_file`
-    /// names: it says what the terminal may do, from the boot check on. `boot-check.json` in the state directory
-    /// holds the result of the boot check alone, for `status` and `doctor`; only the agent's user may read it.
+    /// The agent checks the hardware, resumes its session or activates, and sends heartbeats. Every start counts as a
+    /// boot and begins a new epoch (session key).
+    ///
+    /// To learn what the terminal is allowed to do, applications read the file set by `standing_file` in the config. It
+    /// is written from the boot check onward. `boot-check.json` in the state directory contains only the boot check
+    /// result, for `status` and `doctor`, and only the agent's user can read it.
     Run,
-    /// Compare OTP record and hardware, print the result, and end with 0 (full) or 5 (restricted). Sends nothing.
+    /// Check the hardware against the OTP record.
+    ///
+    /// Prints the result and exits with status 0 (full service) or 5 (restricted). Sends nothing over the network.
     BootCheck,
     /// Redeem an activation code.
     ///
-    /// If an agent is running, this command passes the code to it. Otherwise it boots, activates and ends, and the
-    /// next `run` resumes. The plain code is never written to flash.
+    /// If an agent is running, this command passes the code to it. Otherwise the command runs the boot check, activates
+    /// the terminal and exits, and the next `run` resumes the session. The code is never written to flash in plaintext.
     #[command(after_help = "Example:\n  sudo -u muster muster-agent activate < code.txt")]
     Activate(ActivateArgs),
-    /// Show the state of the terminal's software update; with --offer, install a signed offer from a file now.
+    /// Show the software update status, or install a signed offer from a file.
     ///
-    /// A running agent accepts offers by itself, also while it is restricted. --offer is for a terminal on a
-    /// workbench: the offer is checked in the same way, but against the terminal's own clock. The agent must not run
-    /// meanwhile.
+    /// A running agent accepts offers automatically, even while the terminal is restricted. Use --offer for a terminal
+    /// on a workbench, with the agent stopped. The offer is verified in the same way, but against the terminal's own
+    /// clock.
     #[command(after_help = "Example:\n  muster-agent update --json")]
     Update(UpdateArgs),
-    /// Check everything that an agent needs: config, keys, OTP, components, state, clock, license, hooks, NATS.
+    /// Diagnose problems with the agent's setup.
     ///
-    /// Every finding has a code and says what to do. Changes nothing; safe beside a running agent. Run it as the
-    /// agent's user. Ends with 7 if there is a problem.
+    /// Checks the config, keys, OTP, components, state, clock, license, hooks and NATS. Each result has a code, and each
+    /// problem comes with advice. The command changes nothing, so it is safe to use while an agent is running. Run it as
+    /// the agent's user. Exits with status 7 if it finds a problem.
     #[command(after_help = "Example:\n  sudo -u muster muster-agent doctor --newest-cluster cluster.json")]
     Doctor(DoctorArgs),
     /// Print the public hardware key, or sign a digest with it.
     ///
-    /// These are the two commands of a helper, so a factory station can bind a board with `--hardware-key 'muster-agent
-    /// hardware-key --tpm /dev/tpmrm0'`.
+    /// These subcommands implement the hardware key helper interface, so a factory station can bind a board with
+    /// `--hardware-key 'muster-agent hardware-key --tpm /dev/tpmrm0'`.
     #[command(after_help = "Example:\n  sudo -u muster muster-agent hardware-key public")]
     HardwareKey(HardwareKeyArgs),
-    /// Ask the running agent for the license token, as an app does, and check the proof.
+    /// Request the license token from the running agent, and verify its proof.
     ///
-    /// The agent's config must list the app with the user id that asks. Needs no config itself: apps cannot read it.
-    /// If it can be read, it says where the socket is.
+    /// The command makes the same request as an app. The agent's config must list the app with the caller's user ID.
+    /// The command itself needs no config, because apps cannot read it. If the config is readable, the socket path is
+    /// taken from it.
     #[command(after_help = "Example:\n  sudo -u player muster-agent license --app player --json")]
     License(LicenseArgs),
     /// Print an access token for a site that `muster authorizer` protects.
     ///
-    /// The token is stored in a file. Later calls print the stored token, and renew the same session when that is due.
-    /// Run it as the app's user, which the agent's config must list. Needs a running agent, but no config.
+    /// The token is stored in a file. Later calls print the stored token, and renew the same session when it is due.
+    /// Run this command as the app's user, which the agent's config must list. It needs a running agent, but no config.
     #[command(after_help = "Examples:\n  muster-agent access-token --url https://tv.example\n  \
                             muster-agent access-token --url https://tv.example --watch --file /run/player/token")]
     AccessToken(AccessTokenArgs),
-    /// Show what is on flash: device, epoch, standing, license. Reads only; safe beside a running agent.
+    /// Show the terminal's stored state: device, epoch, boot check result and license.
+    ///
+    /// The command is read-only, so it is safe to use while an agent is running.
     Status(StatusArgs),
 }
 
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
-    /// End with 3 unless a running agent answers within two seconds; an agent that hangs does not answer. For health
-    /// checks.
+    /// Exit with status 3 unless a running agent responds within two seconds. Use this in health checks to detect a
+    /// stopped or hung agent.
     #[arg(long)]
     pub running: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct HardwareKeyArgs {
-    /// Use this TPM 2.0, and read no config.
+    /// Use this TPM 2.0 device instead of reading the config.
     #[arg(long, value_name = "DEVICE")]
     pub tpm: Option<PathBuf>,
     #[command(subcommand)]
@@ -111,30 +122,30 @@ pub enum KeyOperation {
     Public,
     /// Print the ECDSA signature of a digest, in hexadecimal.
     Sign {
-        /// A SHA-256 in 64 hexadecimal digits.
+        /// A SHA-256 digest, as 64 hexadecimal digits.
         digest: Nonce,
     },
 }
 
 #[derive(Debug, clap::Args)]
 pub struct UpdateArgs {
-    /// A signed offer: what `muster update sign` writes, or the bytes of docs/protocol.md section 6.5.
+    /// Install this signed offer: a file from `muster update sign`, or the raw format in docs/protocol.md section 6.5.
     #[arg(long)]
     pub offer: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct ActivateArgs {
-    /// The code. Every process on the terminal can see it here: prefer --code-file or standard input.
+    /// The activation code. Every process on the terminal can see this argument, so prefer --code-file or standard input.
     #[arg(long, conflicts_with = "code_file")]
     pub code: Option<String>,
-    /// The code without `--code`, or the rest of one that was typed with blanks.
+    /// The code without `--code`, or the rest of a code that was typed with spaces.
     #[arg(hide = true, conflicts_with = "code_file")]
     pub words: Vec<String>,
-    /// A file that holds the code.
+    /// Read the activation code from this file.
     #[arg(long)]
     pub code_file: Option<PathBuf>,
-    /// How long to wait for the cluster's sealed answer: seconds, or a span such as 2min.
+    /// How long to wait for the cluster's response, in seconds or as a duration such as 2min.
     #[arg(long, default_value_t = 60, value_parser = timeout)]
     pub timeout: u64,
 }
@@ -156,33 +167,33 @@ impl ActivateArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct DoctorArgs {
-    /// A cluster file known to be current: doctor finds pinned keys that were retired since.
+    /// An up-to-date cluster file, used to detect pinned keys that have been retired.
     #[arg(long)]
     pub newest_cluster: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct LicenseArgs {
-    /// The app that asks.
+    /// The app name, as listed in the agent's config.
     #[arg(long)]
     pub app: AppName,
-    /// 64 hexadecimal digits, never used before; drawn at random if not given.
+    /// A single-use nonce of 64 hexadecimal digits. If omitted, a random nonce is generated.
     #[arg(long)]
     pub nonce: Option<Nonce>,
-    /// The agent's license socket [default: that of the config, or /run/muster/license.sock].
+    /// The agent's license socket [default: the path in the config, or /run/muster/license.sock].
     #[arg(long, env = "MUSTER_LICENSE_SOCKET")]
     pub socket: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct AccessTokenArgs {
-    /// The site, such as `https://tv.example`. The authorizer's routes are below URL/muster/.
+    /// The site's URL, such as `https://tv.example`. The authorizer's routes are under URL/muster/.
     #[arg(long)]
     pub url: Site,
-    /// The app that asks.
+    /// The app name, as listed in the agent's config.
     #[arg(long, default_value = "player")]
     pub app: AppName,
-    /// The agent's license socket [default: that of the config, or /run/muster/license.sock].
+    /// The agent's license socket [default: the path in the config, or /run/muster/license.sock].
     #[arg(long, env = "MUSTER_LICENSE_SOCKET")]
     pub socket: Option<PathBuf>,
     /// CA certificates (PEM) to trust instead of the system's.
@@ -198,10 +209,10 @@ pub struct AccessTokenArgs {
     /// Keep the token in the file fresh until SIGTERM, and do not print it.
     #[arg(long)]
     pub watch: bool,
-    /// Renew now. Use this after the site answered 401.
+    /// Renew the token now. Use this after the site responds with 401.
     #[arg(long)]
     pub renew: bool,
-    /// The time limit for one renewal: seconds, or a span such as 2min.
+    /// The timeout for one renewal, in seconds or as a duration such as 2min.
     #[arg(long, default_value_t = 10, value_parser = timeout)]
     pub timeout: u64,
 }

@@ -15,7 +15,7 @@ pub async fn run(wanted: &HardwareKeyArgs, config_file: &Path, output: Output) -
         None => Config::load(config_file).map_err(|error| Failure::new(USAGE, error))?.key_device(),
     };
     let device = device
-        .ok_or_else(|| Failure::new(USAGE, "the config has no [hardware_key]; add it, or give --tpm"))?;
+        .ok_or_else(|| Failure::new(USAGE, "the config has no [hardware_key]; add it, or pass --tpm"))?;
     let sign = async |digest| device.sign(digest).await.map_err(|error| Failure::new(FAILED, error));
     match wanted.operation {
         KeyOperation::Public => {

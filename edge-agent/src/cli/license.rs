@@ -19,7 +19,7 @@ pub fn show(wanted: &LicenseArgs, config_file: &Path, output: Output) -> Result<
         client::ask(&socket, &wanted.app, nonce).map_err(|error| Failure::new(exit_code(&error), error))?;
     output.answer(&answer, || {
         format!(
-            "token    {}\nlease    until {}\njudged   at {}\nproof    valid for this app and nonce, signed with the device key",
+            "token    {}\nlease    until {}\nchecked  at {}\nproof    valid for this app and nonce, signed with the device key",
             answer.token, answer.expires, answer.at
         )
     });

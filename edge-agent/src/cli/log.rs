@@ -54,7 +54,7 @@ where
             self.format.format_event(context, out.by_ref(), event)?;
         }
         if time == TIMES_MAX {
-            writeln!(out, "  (the line above is left out for up to an hour now)")?;
+            writeln!(out, "  (repeats of the previous line are suppressed for up to an hour)")?;
         }
         Ok(())
     }

@@ -113,7 +113,7 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
                 "activated, epoch {epoch}\nthis terminal keeps the license {license}; if the code was a top-up, its time was added"
             ),
             _ if status::stored_license(config).is_none() => format!(
-                "activated, epoch {epoch}\nthe code was accepted, but this terminal has no license token; `muster-agent status` says why"
+                "activated, epoch {epoch}\nthe code was accepted, but this terminal has no license token; run `muster-agent status` for the reason"
             ),
             _ => format!("activated, epoch {epoch}"),
         },
@@ -123,8 +123,8 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
         ActivationOutcome::Granted { .. } => Ok(()),
         ActivationOutcome::Refused { reason } if reason == RejectionReason::CodeRefused.as_str() => {
             // The cluster gives one answer for all causes, so that nobody can search for codes.
-            let why = "the code is unknown, void or already used (a top-up code counts once), or it is an ordinary code and this \
-                       terminal has a license";
+            let why = "the code is unknown, void or already used (a top-up code can be used only once), or it is \
+                       not a top-up code and this terminal already has a license";
             Err(Failure::new(exit::REFUSED, format!("{reason}: {why}")))
         }
         ActivationOutcome::Refused { reason } => Err(Failure::new(exit::REFUSED, reason)),
@@ -136,7 +136,7 @@ async fn examine(config_file: &Path, wanted: &DoctorArgs, output: Output) -> Res
     output.answer(&report, || report.to_string());
     match report.count(Level::Problem) {
         0 => Ok(()),
-        _ => Err(Failure::new(exit::PROBLEM, "doctor found a problem; each one above says what to do")),
+        _ => Err(Failure::new(exit::PROBLEM, "doctor found a problem; follow the advice above")),
     }
 }
 

@@ -33,7 +33,7 @@ impl Output {
     fn json_line(self, value: &impl Serialize) {
         match serde_json::to_string(value) {
             Ok(line) => write_line(&line),
-            Err(error) => tracing::error!(%error, "cannot print"),
+            Err(error) => tracing::error!(%error, "cannot write the output"),
         }
     }
 }

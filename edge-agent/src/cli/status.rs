@@ -43,7 +43,7 @@ pub fn show(config: &Config, wanted: &StatusArgs, output: Output) -> Result<(), 
     }
     output.answer(&status, || describe(&status));
     match wanted.running && !status.running {
-        true => Err(Failure::new(UNREACHABLE, "no running agent answers")),
+        true => Err(Failure::new(UNREACHABLE, "no running agent responded")),
         false => Ok(()),
     }
 }
@@ -90,10 +90,10 @@ fn describe(status: &Status) -> String {
         let why = found("explained").map(|why| format!(": {why}")).unwrap_or_default();
         text += &format!("boot check  {standing}{why}\n");
     }
-    let Some(state) = &status.state else { return text + "state       none yet: this terminal never ran\n" };
+    let Some(state) = &status.state else { return text + "state       none: the agent has never run on this terminal\n" };
     let epoch = match (state.epoch, state.epoch_proven) {
         (None, _) => "none: not activated".to_owned(),
-        (Some(epoch), true) => format!("{epoch}, proven by a verdict"),
+        (Some(epoch), true) => format!("{epoch}, confirmed by a verdict"),
         (Some(epoch), false) => format!("{epoch}, granted"),
     };
     text += &format!("device      {}\nboots       {}\nepoch       {epoch}\n", state.device, state.boot_count);
@@ -108,7 +108,7 @@ fn describe(status: &Status) -> String {
         }
     }
     if state.spooled > 0 {
-        text += &format!("spooled     heartbeats of an outage: {}\n", state.spooled);
+        text += &format!("spooled     heartbeats buffered during an outage: {}\n", state.spooled);
     }
     if state.restricted {
         text += "restricted  by the cluster: software update only\n";
@@ -119,12 +119,12 @@ fn describe(status: &Status) -> String {
         text += &format!("case        {}{end}: {}\n", case.number, case.reason);
     }
     if state.activation_lost {
-        text += "code        asked for: the cluster was restored from a backup, and has lost the activation (`muster-agent activate`)\n";
+        text += "code        required: the cluster was restored from a backup and lost the activation (run `muster-agent activate`)\n";
     } else if state.code_asked {
-        text += "code        asked for: the activation code shows whose terminal this is (`muster-agent activate`)\n";
+        text += "code        required: enter the activation code to prove ownership (run `muster-agent activate`)\n";
     }
     if state.activation_pending {
-        text += "activation  sealed, awaiting the cluster's answer\n";
+        text += "activation  pending: waiting for the cluster's response\n";
     }
     text
 }
@@ -146,8 +146,8 @@ fn describe_license(state: &StateSummary, token: Option<&Result<Claims, TokenErr
 fn describe_network(network: &NetworkState) -> String {
     let connection = match (network.connected, network.waits_seconds) {
         (true, _) => "connected to NATS".to_owned(),
-        (false, Some(seconds)) => format!("waits {} more for its turn to log in", in_words(seconds)),
-        (false, None) => "no NATS server is reached (`muster-agent doctor` says why)".to_owned(),
+        (false, Some(seconds)) => format!("waiting another {} for its turn to log in", in_words(seconds)),
+        (false, None) => "not connected to NATS (run `muster-agent doctor` for the reason)".to_owned(),
     };
     match network.answered_seconds_ago {
         Some(seconds) => format!("{connection}, the cluster answered {} ago", in_words(seconds)),

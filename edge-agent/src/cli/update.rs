@@ -44,7 +44,7 @@ pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
             Step::Downloading => "downloading",
             Step::Verified => "verified",
             Step::Installing { .. } => "installing",
-            Step::Installed { .. } => "installed: awaits the next start of the terminal",
+            Step::Installed { .. } => "installed: waiting for the terminal to restart",
         }),
         last_failure: kept.failed.and_then(|(_, number)| UpdateFailure::from_number(number)),
     };
@@ -55,7 +55,7 @@ pub(super) fn show(config: &Config, output: Output) -> Result<(), Failure> {
         };
         let failure = shown.last_failure.map_or("none", UpdateFailure::as_str);
         format!(
-            "running       {}\nfloor         {}\non its way    {way}\nlast failure  {failure}",
+            "running       {}\nfloor         {}\nin progress   {way}\nlast failure  {failure}",
             shown.running, shown.floor
         )
     });
@@ -111,15 +111,15 @@ pub(super) async fn install(config: &Config, file: &Path, output: Output) -> Res
 
 const fn explain(refusal: UpdateRefusal) -> &'static str {
     match refusal {
-        UpdateRefusal::Malformed => "the offer is damaged",
-        UpdateRefusal::NotAuthentic => "no key in `[update] keys` of the config signed the offer",
+        UpdateRefusal::Malformed => "the offer is malformed",
+        UpdateRefusal::NotAuthentic => "the offer is not signed by any key in `[update] keys`",
         UpdateRefusal::OtherLot => "the offer is for other lots or another SKU",
-        UpdateRefusal::NotNewer => "its version is not above the one that runs, `firmware` of the config",
-        UpdateRefusal::BelowFloor => "its version is below this terminal's floor; see `muster-agent update`",
-        UpdateRefusal::Expired => "the offer has ended, by this terminal's time",
-        UpdateRefusal::UnknownKind => "`[update.install]` of the config has no program for its kind",
-        UpdateRefusal::AlreadyFailed => "it failed on this terminal before; sign the artifact again",
-        UpdateRefusal::AlreadyTaken => "it is being installed, or waits for the terminal's next start",
+        UpdateRefusal::NotNewer => "its version is not newer than the running version (`firmware` in the config)",
+        UpdateRefusal::BelowFloor => "its version is below this terminal's minimum version (floor); see `muster-agent update`",
+        UpdateRefusal::Expired => "the offer has expired according to this terminal's time",
+        UpdateRefusal::UnknownKind => "`[update.install]` has no install hook for this kind of artifact",
+        UpdateRefusal::AlreadyFailed => "it already failed on this terminal; sign the artifact again",
+        UpdateRefusal::AlreadyTaken => "it is already being installed, or is waiting for the terminal to restart",
     }
 }
 

@@ -114,7 +114,7 @@ fn components(
             report.add_as(
                 ComponentUnreadable,
                 Level::Problem,
-                format!("{kind} is required and not in the config"),
+                format!("{kind} is required but missing from the config"),
             );
         }
     }

@@ -12,8 +12,8 @@ pub async fn examine(config: &Config, state: Option<&StateSummary>, report: &mut
         None => "the config has no [hardware_key]",
         Some(device) => match device.sign(digest_of(b"muster doctor")).await {
             Ok((key, _)) => {
-                report.add(HardwareKeyWorks, format!("it signs with {key}; `muster device explain` shows the key that the device is bound to"));
-                "the last request was not signed with it; if this stays, the chip has another key"
+                report.add(HardwareKeyWorks, format!("signs with {key}; `muster device explain` shows the key that the device is bound to"));
+                "the last request was not signed with it; if this persists, the chip holds a different key"
             }
             Err(error) => {
                 report.add(HardwareKeyFailed, error);

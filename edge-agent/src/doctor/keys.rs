@@ -31,15 +31,15 @@ pub fn cluster(config: &Config, newest: Option<&Path>, report: &mut Report) -> O
 
 fn compare(pinned: &ClusterPublic, newest: &ClusterPublic, report: &mut Report) {
     if pinned.cluster != newest.cluster {
-        let about = format!("pinned is {}, the file given belongs to {}", pinned.cluster, newest.cluster);
+        let about = format!("the pinned cluster is {}, but the given file belongs to {}", pinned.cluster, newest.cluster);
         return report.add(ClusterOther, about);
     }
     if pinned.cluster_key != newest.cluster_key {
         let (old, new) = (pinned.cluster_key.id, newest.cluster_key.id);
-        report.add(ClusterKeyRetired, format!("cluster key {old} is pinned, {new} is the newest"));
+        report.add(ClusterKeyRetired, format!("cluster key {old} is pinned, but {new} is the newest"));
     }
     if pinned.license_key != newest.license_key {
-        report.add(ClusterKeyRetired, "another license key is pinned than the newest");
+        report.add(ClusterKeyRetired, "the pinned license key is not the newest");
     }
 }
 

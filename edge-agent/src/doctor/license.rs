@@ -43,14 +43,14 @@ pub fn examine(
 ) {
     let Some((judged, at)) = verify(config, cluster, state, wall) else {
         let why = state.service.map(|service| format!("; the cluster's reason is `{}`", service.reason));
-        return report.add(LicenseNone, format!("the state holds none{}", why.unwrap_or_default()));
+        return report.add(LicenseNone, format!("the state contains no token{}", why.unwrap_or_default()));
     };
     match judged {
         Ok(claims) if claims.device == state.device => {
             report.add(LicenseHeld, format!("plan `{}`, lease until {}", claims.plan, claims.expires));
         }
-        Ok(claims) => report.add(LicenseNotAuthentic, format!("the token is of {}", claims.device)),
-        Err(TokenError::Expired(end)) => report.add(LicenseExpired, format!("at {end}, and it is {at}")),
+        Ok(claims) => report.add(LicenseNotAuthentic, format!("the token belongs to {}", claims.device)),
+        Err(TokenError::Expired(end)) => report.add(LicenseExpired, format!("expired at {end}; the current time is {at}")),
         Err(error) => report.add(LicenseNotAuthentic, error),
     }
 }
@@ -61,7 +61,7 @@ pub fn socket(config: &Config, report: &mut Report) {
     }
     let folder = config.license.socket.parent().unwrap_or(Path::new("/"));
     let Ok(metadata) = folder.metadata() else {
-        return report.add(LicenseSocketMissing, format!("`{}` is not there", folder.display()));
+        return report.add(LicenseSocketMissing, format!("`{}` does not exist", folder.display()));
     };
     let ours = metadata.uid() == 0 || metadata.uid() == agents_user(&config.state_dir);
     if metadata.mode() & 0o022 != 0 || !ours {

@@ -94,7 +94,7 @@ async fn connect(
                 ConnectErrorKind::AuthorizationViolation if no_node_decided(sent.take()) => {
                     return Err((
                         NatsNoNode,
-                        "the server reaches no node that could let this terminal in".to_owned(),
+                        "the server cannot reach a node to authenticate this terminal".to_owned(),
                     ));
                 }
                 ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => NatsRefused,
@@ -141,17 +141,17 @@ async fn hello(
     };
     match timeout(TIMEOUT, answer).await {
         Ok(Ok(Some(message))) if message.status == Some(StatusCode::NO_RESPONDERS) => {
-            (NatsNoNode, format!("nobody listens for region `{}`", config.region))
+            (NatsNoNode, format!("no node is subscribed for region `{}`", config.region))
         }
         Ok(Ok(Some(message))) => match Ticket::parse_answer(&message.payload) {
             Ok(ticket) => {
                 compare_clocks(&ticket, report);
                 (
                     NatsAnswered,
-                    format!("a ticket of generation {}, log index {}", ticket.generation, ticket.applied),
+                    format!("received a ticket of generation {}, log index {}", ticket.generation, ticket.applied),
                 )
             }
-            Err(_) => (NatsSilent, "an answer that is not a ticket".to_owned()),
+            Err(_) => (NatsSilent, "the response is not a ticket".to_owned()),
         },
         Ok(Ok(None)) => failed("the connection was closed".to_owned()),
         Ok(Err(complaint)) => (NatsForbidden, complaint),

@@ -25,12 +25,12 @@ pub fn examine(config: &Config, report: &mut Report) {
 fn why_unwritable(folder: &Path, user: u32) -> Option<String> {
     let found = match folder.metadata() {
         Err(error) => return Some(error.to_string()),
-        Ok(found) if !found.is_dir() => return Some("is no folder".to_owned()),
+        Ok(found) if !found.is_dir() => return Some("is not a directory".to_owned()),
         Ok(found) => found,
     };
     let (owner, mode) = (found.uid(), found.mode() & 0o777);
     let may_write = user == ROOT || (owner == user && mode & 0o200 != 0) || mode & 0o022 != 0;
     let who =
-        || format!("has mode {mode:04o} and belongs to {}, the agent is {}", name_of(owner), name_of(user));
+        || format!("has mode {mode:04o} and is owned by {}, but the agent runs as {}", name_of(owner), name_of(user));
     (!may_write).then(who)
 }

@@ -37,7 +37,7 @@ fn owners(state_dir: &Path, user: u32, report: &mut Report) {
             let (owner, user) = (name_of(owner), name_of(user));
             report.add(
                 StateOtherOwner,
-                format!("`{}` belongs to {owner}, the agent is {user}", file.display()),
+                format!("`{}` is owned by {owner}, but the agent runs as {user}", file.display()),
             );
         }
     }
@@ -53,12 +53,12 @@ fn look(file: &Path, forbidden: u32, user: u32, report: &mut Report) {
     let mode = metadata.mode() & 0o777;
     let excess = mode & forbidden;
     if excess != 0 {
-        let about = format!("`{}` has mode {mode:04o}: {excess:04o} is too much", file.display());
+        let about = format!("`{}` has mode {mode:04o}; remove the permission bits {excess:04o}", file.display());
         report.add(PermissionsTooWide, about);
     }
     if metadata.uid() != 0 && metadata.uid() != user {
         let (owner, user) = (name_of(metadata.uid()), name_of(user));
-        let about = format!("`{}` belongs to {owner}, neither root nor the agent ({user})", file.display());
+        let about = format!("`{}` is owned by {owner}, not by root or the agent's user ({user})", file.display());
         report.add(PermissionsTooWide, about);
     }
 }

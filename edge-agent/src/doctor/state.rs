@@ -35,7 +35,7 @@ pub fn examine(config: &Config, device: Option<DeviceId>, report: &mut Report) -
     if let Some(device) = device.filter(|device| *device != state.device) {
         report.add(
             StateOtherDevice,
-            format!("the state belongs to {}, this terminal is {device}", state.device),
+            format!("the state belongs to {}, but this terminal is {device}", state.device),
         );
     } else {
         tell(&state, report);
@@ -48,7 +48,7 @@ fn read(folder: &Path, report: &mut Report) -> Option<StateSummary> {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             report.add(
                 StateNone,
-                format!("`{}` does not exist: the agent never ran on this terminal", folder.display()),
+                format!("`{}` does not exist: the agent has never run on this terminal", folder.display()),
             );
             return None;
         }
@@ -66,7 +66,7 @@ fn read(folder: &Path, report: &mut Report) -> Option<StateSummary> {
     match &found.payload {
         Some(_) if damaged.is_empty() => {}
         Some(_) => report.add(StateDamaged, damaged),
-        None if damaged.is_empty() => report.add(StateNone, "no boot was counted yet"),
+        None if damaged.is_empty() => report.add(StateNone, "no boot has been recorded yet"),
         None => report.add(StateLost, damaged),
     }
     match StateSummary::parse(found.payload.as_ref()?) {
@@ -87,7 +87,7 @@ fn tell(state: &StateSummary, report: &mut Report) {
             "the cluster was restored from a backup that is older than this terminal's activation",
         );
     } else if state.activation_pending {
-        report.add(ActivationPending, "sealed, on flash");
+        report.add(ActivationPending, "the encrypted request is stored on flash");
     } else if state.epoch.is_none() {
         report.add(NotActivated, "there is no session");
     }
@@ -103,7 +103,7 @@ fn place(folder: &Path, report: &mut Report) {
     let mount = Mount::of(&folder, &mountinfo);
     if let Some(mount) = &mount {
         let about = format!(
-            "`{}` lies on {} ({}), mounted at `{}`",
+            "`{}` is on {} ({}), mounted at `{}`",
             folder.display(),
             mount.source,
             mount.kind,
@@ -126,7 +126,7 @@ fn place(folder: &Path, report: &mut Report) {
     if let FolderOrigin::Moved { born, here } = folder_origin::look(&folder)
         && lasting
     {
-        report.add(StateCopied, format!("`home` was written as inode {born} and is inode {here} now"));
+        report.add(StateCopied, format!("`home` was written as inode {born} but is now inode {here}"));
     }
 }
 

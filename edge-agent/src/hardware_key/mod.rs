@@ -41,12 +41,12 @@ pub enum KeyError {
     #[error("the chip or its helper did not answer within {} ms (`[hardware_key] timeout_ms`)", .0.as_millis())]
     Timeout(Duration),
     /// The chip works, so this is no failure of it.
-    #[error("the chip was busy with other signatures")]
+    #[error("the chip was busy with other signing requests")]
     Busy,
-    #[error("the TPM has another key than before")]
+    #[error("the TPM's key has changed")]
     Changed,
     #[error(
-        "the signature does not fit the public key; it must be ECDSA over the digest as given, without hashing it again"
+        "the signature does not match the public key; it must be ECDSA over the digest as given, without hashing it again"
     )]
     WrongSignature,
 }
@@ -153,7 +153,7 @@ impl KeyDevice {
             (HookEnd::Failed(Some(status)), _) => {
                 format!("exited with status {status}: {}", outcome.last_words)
             }
-            (HookEnd::Failed(None), _) => format!("was ended by a signal: {}", outcome.last_words),
+            (HookEnd::Failed(None), _) => format!("was terminated by a signal: {}", outcome.last_words),
         };
         Err(KeyError::Helper { command, why })
     }

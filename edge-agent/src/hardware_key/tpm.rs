@@ -38,9 +38,9 @@ pub enum TpmError {
     Io(#[from] io::Error),
     #[error("this is neither a character device nor a socket")]
     NoDevice,
-    #[error("it answered with the error code {0:#x}{meaning}", meaning = meaning(*.0))]
+    #[error("it returned error code {0:#x}{meaning}", meaning = meaning(*.0))]
     Code(u32),
-    #[error("its answer is malformed; it must be a TPM 2.0")]
+    #[error("its response is malformed; a TPM 2.0 is required")]
     Malformed,
 }
 
@@ -54,7 +54,7 @@ fn access_advice(error: &io::Error) -> &'static str {
 
 const fn meaning(code: u32) -> &'static str {
     match code {
-        0xa | 0x1e => ": it seems to be a TPM 1.2, and a TPM 2.0 is needed",
+        0xa | 0x1e => ": it appears to be a TPM 1.2, but a TPM 2.0 is required",
         0x101 => ": it has failed its self-test",
         0x185 => ": the endorsement hierarchy is disabled in the firmware settings",
         0x902 => ": it has no room for another key; use /dev/tpmrm0 instead of /dev/tpm0, or restart the TPM",

@@ -58,7 +58,7 @@ impl HookCommand {
     }
 }
 
-const EXPECTED: &str = "expected a list of a program's absolute path and its arguments, such as [\"/usr/lib/vendor/hook\", \"--now\"]";
+const EXPECTED: &str = "expected a list with the absolute path of an executable and its arguments, such as [\"/usr/lib/vendor/hook\", \"--now\"]";
 
 impl<'de> Deserialize<'de> for HookCommand {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {

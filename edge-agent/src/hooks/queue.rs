@@ -96,8 +96,8 @@ impl Worker {
         let outcome = run_hook(command, &occasion.environment(), limit).await;
         let (hook, output) = (occasion.name(), outcome.output.trim_end());
         match &outcome.end {
-            HookEnd::Done => tracing::info!(hook, ?output, "a hook is done"),
-            end => tracing::error!(hook, ?end, ?output, "a hook failed"),
+            HookEnd::Done => tracing::info!(hook, ?output, "hook finished"),
+            end => tracing::error!(hook, ?end, ?output, "hook failed"),
         }
         Some(outcome)
     }

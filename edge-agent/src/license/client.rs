@@ -20,11 +20,11 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("LICENSE_SOCKET: cannot ask `{}`: {source}; does the agent run, and does its config list an app?", path.display())]
+    #[error("LICENSE_SOCKET: cannot query `{}`: {source}; check that the agent is running and that its config lists an app", path.display())]
     Socket { path: PathBuf, source: io::Error },
-    #[error("LICENSE_ANSWER: the program that answered on `{}` is not a muster agent", .0.display())]
+    #[error("LICENSE_ANSWER: the process that responded on `{}` is not a muster agent", .0.display())]
     Answer(PathBuf),
-    #[error("LICENSE_PROOF: the proof is not valid for this app and nonce; the program that listens on `{}` is not the agent", .0.display())]
+    #[error("LICENSE_PROOF: the proof is not valid for this app and nonce; the process listening on `{}` is not the agent", .0.display())]
     Proof(PathBuf),
     #[error("{refused}: {explained}")]
     Refused { refused: LicenseRefusal, explained: String },

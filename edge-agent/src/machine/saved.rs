@@ -34,7 +34,7 @@ const LAYOUT_OF_ANOTHER_KIND: u8 = 128;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SavedError {
-    #[error("the state has layout {0}, which this version does not know")]
+    #[error("the state has format version {0}, which this agent does not support")]
     Layout(u8),
     #[error("the state is malformed")]
     Malformed,

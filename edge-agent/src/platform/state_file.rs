@@ -27,9 +27,9 @@ const TEMPORARY: &str = "state.tmp";
 
 #[derive(Debug, thiserror::Error)]
 pub enum StateFileError {
-    #[error("cannot {verb} `{file}` of the state directory: {source}")]
+    #[error("cannot {verb} `{file}` in the state directory: {source}")]
     Io { verb: &'static str, file: &'static str, source: io::Error },
-    #[error("an earlier write of the state file failed; start the agent again")]
+    #[error("an earlier write to the state file failed; restart the agent")]
     Poisoned,
     #[error("a state of {0} bytes does not fit into the state file")]
     TooLarge(usize),

@@ -22,13 +22,13 @@ pub enum ActivateError {
     #[error("this is not an activation code: {0}")]
     Code(String),
     #[error(
-        "no sealed answer within {0} s: `muster-agent doctor` finds out why. The sealed code is on flash, and the next \
-         `run` goes on with it"
+        "no authenticated response within {0} s; run `muster-agent doctor` to find the cause. The encrypted code \
+         is stored on flash, and the next `run` continues the activation"
     )]
     NoAnswer(u64),
     #[error(
-        "the cluster was not reached within {0} s: `muster-agent doctor` finds out why. The code was neither used nor \
-         stored: give it again"
+        "could not reach the cluster within {0} s; run `muster-agent doctor` to find the cause. The code was \
+         neither used nor stored, so enter it again"
     )]
     NotSent(u64),
     #[error(transparent)]

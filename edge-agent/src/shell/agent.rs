@@ -91,14 +91,14 @@ impl Agent {
         match free_space_for_state(&config.state_dir) {
             Ok(false) => {}
             Ok(true) => tracing::warn!(
-                "the disk is full: removed the artifact of an update, which is fetched again later"
+                "the disk is full; removed an update artifact, which will be downloaded again later"
             ),
             Err(error) => tracing::warn!(%error, "cannot free disk space for the agent's state"),
         }
         let check = boot::check(config)?;
         if !check.is_full() {
             let why = check.report().explained;
-            tracing::warn!(why, "the boot check restricts this terminal to software update");
+            tracing::warn!(why, "the boot check restricts this terminal to software updates");
         }
         boot::publish(&check, &config.state_dir).map_err(dir_error)?;
         if let FolderOrigin::Moved { born, here } =
@@ -107,7 +107,7 @@ impl Agent {
             tracing::warn!(
                 born,
                 here,
-                "this state was copied here; see STATE_COPIED of `muster-agent doctor`"
+                "this state was copied here; see STATE_COPIED in `muster-agent doctor`"
             );
         }
         let (state, found) = StateFile::open(flash)?;
@@ -135,7 +135,7 @@ impl Agent {
         let address = Address { device: check.device(), lot: check.lot };
         let login = GateLogin::of(&check);
         for file in found.damaged {
-            tracing::warn!(file, "a copy of the state is damaged; the other one is used");
+            tracing::warn!(file, "one copy of the state is damaged; using the other copy");
         }
         let persisted = found.payload.as_ref().map(|payload| payload.as_slice());
         let machine = machine_from(config, boot::cluster(config)?, check, persisted);

@@ -46,7 +46,7 @@ impl Announcer {
     pub fn standing(&mut self, standing: TerminalStanding) {
         let is_new = self.told.as_ref() != Some(&standing);
         if let Some(file) = self.standing_file.as_ref().filter(|_| is_new || self.is_file_behind) {
-            let failed = |error: &io::Error| tracing::error!(file = %file.display(), %error, "cannot write the standing file");
+            let failed = |error: &io::Error| tracing::error!(file = %file.display(), %error, "cannot write the status file (`standing_file`)");
             self.is_file_behind = write(file, &standing).inspect_err(failed).is_err();
         }
         if is_new {

@@ -61,7 +61,7 @@ pub async fn await_hardware(config: &Config, waiting: impl FnOnce(Duration)) {
     let (until, mut waiting) = (Instant::now() + timeout, Some(waiting));
     while look(config).is_ok_and(|check| check.awaits_hardware()) && Instant::now() < until {
         if let Some(waiting) = waiting.take() {
-            tracing::warn!(?timeout, "hardware cannot be read yet; the boot check waits for it");
+            tracing::warn!(?timeout, "hardware cannot be read yet; the boot check is waiting for it");
             waiting(timeout);
         }
         sleep(POLL_INTERVAL).await;

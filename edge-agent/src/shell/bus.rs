@@ -42,7 +42,7 @@ pub enum BusError {
     Authorities { file: PathBuf, source: std::io::Error },
     #[error("cannot use the NATS servers {servers}: {why}")]
     Connect { servers: String, why: String },
-    #[error("the NATS connection was closed for good")]
+    #[error("the NATS connection was closed permanently")]
     Closed,
     #[error("cannot write spans to `{}`: {source}; see `traces_file`", file.display())]
     Spans { file: PathBuf, source: std::io::Error },
@@ -208,7 +208,7 @@ impl Bus {
         payload: Bytes,
     ) -> bool {
         if !self.is_connected() {
-            tracing::debug!(subject, "a request found no connection");
+            tracing::debug!(subject, "cannot send a request: not connected");
             return false;
         }
         let published = timeout(QUEUE_TIMEOUT, async {
@@ -223,7 +223,7 @@ impl Bus {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => tracing::debug!(%error, "a request was not published; it will be retried"),
             Err(_elapsed) => {
-                tracing::warn!("the NATS connection accepts nothing; the request will be retried")
+                tracing::warn!("the NATS connection is not accepting messages; the request will be retried")
             }
         }
         false
@@ -248,7 +248,7 @@ impl Bus {
                 let was_unheard = self.unheard.swap(unheard, Ordering::Relaxed);
                 if unheard {
                     if !was_unheard {
-                        tracing::warn!("no node listens behind this NATS server");
+                        tracing::warn!("no node is subscribed on this NATS server");
                     }
                     return Ok((request, None));
                 }

@@ -39,7 +39,7 @@ pub enum ConfigError {
 fn advice(error: &std::io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::PermissionDenied => "; run this as the agent's user (sudo -u muster muster-agent ...)",
-        ErrorKind::NotFound => "; --config FILE names another",
+        ErrorKind::NotFound => "; use --config FILE to specify another path",
         _ => "",
     }
 }
@@ -165,13 +165,13 @@ impl Config {
         self.update.check()?;
         self.hardware_key.iter().try_for_each(HardwareKeyConfig::check)?;
         if self.nats.user.is_some() && self.source.is_none() {
-            return Err("field `source`: expected the name of the source that `[nats] user` is, got none");
+            return Err("field `source`: expected the name of the source that corresponds to `[nats] user`, got none");
         }
         match (self.otp.profile, &self.otp.fuse_secret) {
             (ProfileName::Seed, None) => Err("table `[otp]`: profile `seed` needs `fuse_secret`"),
-            (ProfileName::Full, Some(_)) => Err("table `[otp]`: profile `full` has no `fuse_secret`"),
+            (ProfileName::Full, Some(_)) => Err("table `[otp]`: profile `full` does not use `fuse_secret`"),
             (ProfileName::Full, None) if self.otp.fuse_offset.is_some() => {
-                Err("table `[otp]`: profile `full` has no `fuse_offset`")
+                Err("table `[otp]`: profile `full` does not use `fuse_offset`")
             }
             _ => Ok(()),
         }
@@ -248,7 +248,7 @@ impl Config {
 
 /// After a power cut some file systems have a file without its contents, or with zero bytes in their place.
 const EMPTY: &str =
-    "the file is empty: perhaps the power was cut, or the disk was full, while it was written";
+    "the file is empty, possibly because of a power loss or a full disk while it was being written";
 
 #[cfg(test)]
 mod tests {
@@ -325,7 +325,7 @@ reply_timeout_ms = 700
     fn a_user_without_a_password_and_a_password_without_a_user_are_refused() {
         for half in ["user = \"shop-7\"", "password = \"secret-word\""] {
             let said = refused(&GOOD.replace(&format!("{half}\n"), ""));
-            assert!(said.contains("[nats]") && said.contains("one of the two"), "{said}");
+            assert!(said.contains("[nats]") && said.contains("only one of them"), "{said}");
             assert!(!said.contains("secret-word"));
         }
         Config::parse(&GOOD.replace("password = \"secret-word\"", "password_file = \"nats.password\""))

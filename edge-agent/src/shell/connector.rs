@@ -100,7 +100,7 @@ fn tls_by(clock: &CertificateClock, nats: &NatsConfig) -> Option<ClientConfig> {
     if !errors.is_empty() {
         tracing::warn!(
             ?errors,
-            "cannot read the system's certificates: checking servers against the system's clock"
+            "cannot read the system CA certificates; checking server certificates against the system clock"
         );
         return None;
     }

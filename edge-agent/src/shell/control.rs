@@ -41,14 +41,14 @@ pub enum ControlError {
     #[error("cannot use the control socket `{}`: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "the running agent has no answer of the cluster yet; it keeps trying while it runs, see `muster-agent status`. \
-         After many refused codes the next one waits for some minutes. If the agent ends before it reaches the cluster, \
-         give the code again"
+        "the running agent has not received a response from the cluster yet and keeps trying; see `muster-agent \
+         status`. After many rejected codes, the next attempt is delayed by several minutes. If the agent exits \
+         before it reaches the cluster, enter the code again"
     )]
     NoAnswer,
     #[error(
-        "the agent ended, or got another code, before the cluster answered. Give this code again, unless `muster-agent \
-         status` shows a license or a pending activation"
+        "the agent exited or received another code before the cluster responded. Enter this code again, unless \
+         `muster-agent status` shows a license or a pending activation"
     )]
     Dropped,
 }
@@ -124,7 +124,7 @@ impl ControlSocket {
                     Ok((stream, _)) => drop(tokio::spawn(serve(stream, sender.clone()))),
                     // Probably there are too many open files. The socket must keep working afterwards.
                     Err(error) => {
-                        tracing::warn!(%error, "the control socket accepts no connections for now");
+                        tracing::warn!(%error, "the control socket temporarily cannot accept connections");
                         tokio::time::sleep(ACCEPT_AGAIN_AFTER).await;
                     }
                 }

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 pub enum HardwareError {
     #[error("cannot read the fuse secret `{}`: {source}", file.display())]
     FuseSecret { file: PathBuf, source: io::Error },
-    #[error("the fuse secret `{}` has {got} bytes at the offset given, expected 32", file.display())]
+    #[error("the fuse secret `{}` has {got} bytes at the configured offset, expected 32", file.display())]
     FuseSecretLength { file: PathBuf, got: usize },
 }
 
@@ -58,7 +58,7 @@ impl Hardware {
                     unread.push((HardwareSource::Component(*kind), format!("`{}`: {error}", file.display())));
                 }
                 Err(error) => {
-                    tracing::warn!(component = %kind, file = %file.display(), %error, "a component is none");
+                    tracing::warn!(component = %kind, file = %file.display(), %error, "cannot identify a component; treating it as absent");
                 }
             }
         }

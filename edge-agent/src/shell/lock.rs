@@ -8,7 +8,7 @@ const NAME: &str = "lock";
 
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    #[error("another muster-agent already uses `{}`", .0.display())]
+    #[error("another muster-agent is already using `{}`", .0.display())]
     Held(PathBuf),
     #[error("cannot lock `{}`: {source}", file.display())]
     Io { file: PathBuf, source: io::Error },

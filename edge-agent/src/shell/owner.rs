@@ -22,7 +22,7 @@ pub fn check(state_dir: &Path) -> Result<(), NotOwner> {
             // Somebody ran the agent as root before the service's first start.
             let user = name_of(geteuid().as_raw());
             let give =
-                || format!(", or give it to the agent's user: chown -R {user}: {}", state_dir.display());
+                || format!(", or make the agent's user its owner: chown -R {user}: {}", state_dir.display());
             let or = if found.uid() == 0 { give() } else { String::new() };
             Err(NotOwner { folder: state_dir.to_owned(), owner: name_of(found.uid()), or })
         }

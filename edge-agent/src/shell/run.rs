@@ -69,7 +69,7 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
     if let Err(why) = crate::update::time_zone() {
         tracing::warn!(
             why,
-            "the time zone is unknown: the hours in which updates are installed count in UTC"
+            "the time zone is unknown; update installation windows are interpreted in UTC"
         );
     }
     let mut supervisor = Supervisor::from_environment();
@@ -78,7 +78,7 @@ pub async fn run(config: &Config, mut report: impl FnMut(&AgentEvent)) -> Result
         () = ending.wanted() => return Ok(()),
     }
     while let StopReason::Recovered(what) = live(config, &mut ending, &mut supervisor, &mut report).await? {
-        tracing::info!("{what}: the agent starts again");
+        tracing::info!("{what}; restarting the agent");
     }
     Ok(())
 }
@@ -92,7 +92,7 @@ async fn live(
 ) -> Result<StopReason, RunError> {
     let (mut agent, mut told) = match start(Agent::boot(config)).await {
         Err(error) if unwritable::is_cause_of(&error) => {
-            tracing::error!(%error, "the state cannot be written: the agent sends nothing until it can");
+            tracing::error!(%error, "cannot write the state; the agent sends nothing until it can");
             start(Agent::boot_read_only(config)).await?
         }
         started => started?,
@@ -181,8 +181,8 @@ async fn live(
                     }
                 }
             },
-            () = &mut hardware => break StopReason::Recovered("hardware that could not be read can be read now"),
-            () = &mut writable, if is_read_only => break StopReason::Recovered("the state can be written"),
+            () = &mut hardware => break StopReason::Recovered("previously unreadable hardware is now readable"),
+            () = &mut writable, if is_read_only => break StopReason::Recovered("the state is writable again"),
             () = ending.wanted() => break StopReason::Signal,
         }
         told.extend(agent.settle().await?);
@@ -215,7 +215,7 @@ fn make_folders(config: &Config) {
 /// Without its socket the terminal still beats, obeys and updates.
 fn listen_for_apps(config: &Config, agent: &Agent) -> Option<LicenseSocket> {
     let listening = LicenseSocket::listen(&config.license, agent.key_device());
-    listening.inspect_err(|error| tracing::error!(%error, "apps get no answer; trying again")).ok()?
+    listening.inspect_err(|error| tracing::error!(%error, "cannot serve requests from apps; retrying")).ok()?
 }
 
 fn open_updates(config: &Config, agent: &Agent) -> Result<Updater, RunError> {

@@ -142,12 +142,12 @@ impl ServerOrder {
             None => tracing::info!(%server, "cannot use a NATS server: its name cannot be resolved"),
             Some(_) if is_refused && no_node_decided(waited) => tracing::warn!(
                 %server,
-                "this NATS server reaches no node that could let this terminal in; the terminal is not at fault"
+                "this NATS server cannot reach a node to authenticate this terminal; this is not a problem with the terminal"
             ),
             Some(error) if is_refused && self.by_own_key => tracing::warn!(
                 %server,
                 error,
-                "the cluster does not let this terminal in: was its manifest imported, and is it not banned?"
+                "the cluster rejected this terminal's login; check that its manifest was imported and that it is not banned"
             ),
             Some(error) => tracing::info!(%server, error, "cannot use a NATS server"),
         }

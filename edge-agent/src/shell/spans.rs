@@ -77,7 +77,7 @@ impl<K: Ord + Copy> Spans<K> {
         let mut line = span.to_otlp(self.service, nanos(), status).to_string();
         line.push('\n');
         if let Err(error) = self.write(line.as_bytes()) {
-            tracing::warn!(%error, file = %self.path.display(), "spans are no longer written");
+            tracing::warn!(%error, file = %self.path.display(), "stopped writing trace spans");
             self.file = None;
         }
     }

@@ -62,7 +62,7 @@ impl Supervisor {
         if let Some(socket) = &self.socket
             && let Err(error) = socket.send(what.as_bytes())
         {
-            tracing::debug!(%error, what, "the service manager does not listen");
+            tracing::debug!(%error, what, "cannot notify the service manager");
         }
     }
 }

@@ -60,7 +60,7 @@ impl UpdateConfig {
             return Err("table `[update]`: expected `proxy` or `proxy_file`, got both");
         }
         if self.delivery.keys().any(|kind| !self.install.contains_key(kind)) {
-            return Err("table `[update.delivery]`: expected only kinds that `[update.install]` has");
+            return Err("table `[update.delivery]`: expected only kinds that are listed in `[update.install]`");
         }
         Ok(())
     }
@@ -123,7 +123,7 @@ impl TryFrom<String> for OfferUrl {
     fn try_from(url: String) -> Result<Self, String> {
         let expected = "`[update] offer_url`: expected http://host/path or https://host/path";
         if url.contains('@') {
-            return Err(format!("{expected}, without a login: offers are public"));
+            return Err(format!("{expected}, without credentials, because offers are public"));
         }
         match http::can_fetch(&url) {
             true => Ok(OfferUrl(url)),

@@ -86,7 +86,7 @@ impl<'a> Download<'a> {
 
     /// An attempt ended while `have` bytes were on flash.
     fn interrupted(&self, url: &str, have: u64, why: impl std::fmt::Display) {
-        tracing::info!(url, have, %why, "a download is tried again");
+        tracing::info!(url, have, %why, "retrying the download");
         let percent = u128::from(have) * 100 / u128::from(self.offer.size.max(1));
         let beyond = if have > 0 { format!("beyond {percent} % ") } else { String::new() };
         self.set_fault(Some(format!("{beyond}from {}: {why}", host_of(url))));
@@ -118,7 +118,7 @@ impl<'a> Download<'a> {
                     mirrors.is_wrong(place);
                 }
                 Assembly::InParts => {
-                    tracing::warn!("a resumed download does not match: starting again");
+                    tracing::warn!("the resumed download does not match; starting over");
                     mirrors.turn();
                 }
             }
@@ -183,7 +183,7 @@ impl<'a> Download<'a> {
     /// Waits for free disk space. It deletes the artifact if the agent's own state needs the space.
     async fn wait_for_room(&self, full: &mut u32) -> Result<(), UpdateFailure> {
         *full += 1;
-        tracing::warn!(tries = *full, "the disk is full: waiting with the update");
+        tracing::warn!(tries = *full, "the disk is full; postponing the update");
         self.set_fault(Some("to a full disk".to_owned()));
         if *full >= FULL_TRIES_MAX {
             return Err(UpdateFailure::NoSpace);

@@ -17,13 +17,13 @@ const LAYOUT_WITHOUT_PLANS: u8 = 4;
 
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    #[error("cannot use the folder of updates: {0}")]
+    #[error("cannot use the update directory: {0}")]
     Folder(std::io::Error),
-    #[error("the journal of updates: {0}")]
+    #[error("update journal: {0}")]
     File(#[from] StateFileError),
-    #[error("the update worker ended: {0}")]
+    #[error("the update worker stopped: {0}")]
     Ended(String),
-    #[error("the journal of updates cannot be encoded: {0}")]
+    #[error("cannot encode the update journal: {0}")]
     Encode(postcard::Error),
 }
 
@@ -87,7 +87,7 @@ impl<F: Flash> Journal<F> {
     pub fn open(flash: F) -> Result<Self, JournalError> {
         let (file, found) = StateFile::open(flash)?;
         for copy in found.damaged {
-            tracing::warn!(copy, "a copy of the journal of updates is damaged; the other one is used");
+            tracing::warn!(copy, "one copy of the update journal is damaged; using the other copy");
         }
         let kept = found.payload.as_deref().and_then(|payload| decode(payload)).unwrap_or_default();
         Ok(Journal { file, kept })

@@ -454,12 +454,12 @@ fn kernel_boot() -> String {
 async fn fetch_offer(http: &mut HttpClient, url: &str) -> Option<Vec<u8>> {
     let mut offer = Vec::new();
     let mut response =
-        http.get(url, 0).await.inspect_err(|error| tracing::info!(url, %error, "no offer")).ok()?;
+        http.get(url, 0).await.inspect_err(|error| tracing::info!(url, %error, "cannot fetch an offer")).ok()?;
     while let Some(piece) = response.piece().await.ok()? {
         offer.extend_from_slice(&piece);
         if offer.len() > OFFER_FILE_BYTES_MAX {
             return None;
         }
     }
-    offer_in_file(&offer).inspect_err(|error| tracing::info!(url, %error, "no offer")).ok()
+    offer_in_file(&offer).inspect_err(|error| tracing::info!(url, %error, "cannot read the offer")).ok()
 }

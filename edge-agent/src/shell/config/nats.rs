@@ -52,7 +52,7 @@ impl NatsConfig {
         let has_password = self.password.is_some() || self.password_file.is_some();
         if self.user.is_some() != has_password {
             return Err(
-                "table `[nats]`: expected `user` with `password` or `password_file`, got one of the two",
+                "table `[nats]`: expected `user` together with `password` or `password_file`, got only one of them",
             );
         }
         Ok(())
@@ -120,13 +120,13 @@ fn server(text: &str) -> Result<ServerAddr, String> {
         |why: &str| format!("`[nats] url`: expected nats://host:port, tls://host:port or wss://host: {why}");
     let server: ServerAddr = text.parse().map_err(|error: std::io::Error| refused(&error.to_string()))?;
     if server.has_user_pass() || server.password().is_some() {
-        return Err("`[nats] url`: URLs are logged; give the login as `user` and `password_file`".to_owned());
+        return Err("`[nats] url`: URLs are logged, so put the credentials in `user` and `password_file`".to_owned());
     }
     if server.scheme() == "ws" {
         return Err(refused("a WebSocket must be encrypted"));
     }
     if server.host().is_empty() {
-        return Err(refused("it names no host"));
+        return Err(refused("it has no host"));
     }
     Ok(server)
 }

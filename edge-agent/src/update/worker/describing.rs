@@ -46,7 +46,7 @@ impl Worker {
         let target = Target { kinds: vec![&signed.unverified().kind], ..self.target() };
         match judge(bytes, &target) {
             Ok(offer) => self.described(Some(offer)),
-            Err(reason) => tracing::warn!(%reason, "the hook `update` is not told of this offer"),
+            Err(reason) => tracing::warn!(%reason, "not passing this offer to the `update` hook"),
         }
     }
 

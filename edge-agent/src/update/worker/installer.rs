@@ -23,12 +23,12 @@ pub(super) async fn lock_installer(folder: &Path, time_limit: Duration) -> io::R
             Ok(()) => return Ok(lock),
             Err(TryLockError::Error(error)) => return Err(error),
             Err(TryLockError::WouldBlock) if Instant::now() >= until => {
-                tracing::warn!("an installer of an earlier start does not end: starting the next one");
+                tracing::warn!("an installer from a previous run has not exited; starting a new one");
                 std::fs::remove_file(&file)?;
             }
             Err(TryLockError::WouldBlock) => {
                 if !std::mem::replace(&mut is_told, true) {
-                    tracing::info!("an installer of an earlier start still runs: waiting for it");
+                    tracing::info!("an installer from a previous run is still running; waiting for it");
                 }
                 sleep(POLL_INTERVAL).await;
             }

@@ -141,11 +141,11 @@ impl Worker {
                 Ok(())
             }
             HookEnd::Failed(Some(EXIT_TRY_LATER)) => {
-                tracing::info!(output, again = ?self.config.not_now(), "the update hook answered: not now");
+                tracing::info!(output, again = ?self.config.not_now(), "the update hook postponed the installation");
                 self.install_later(offer, last_words)
             }
             HookEnd::TimedOut => {
-                tracing::error!(output, "the update hook took too long and was killed");
+                tracing::error!(output, "the update hook timed out and was killed");
                 self.fail(UpdateFailure::HookTimeout, &last_words)
             }
             end @ (HookEnd::Failed(_) | HookEnd::NotStarted(_)) => {

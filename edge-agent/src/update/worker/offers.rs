@@ -109,7 +109,7 @@ impl Worker {
     }
 
     fn refuse(&self, reason: UpdateRefusal) {
-        tracing::warn!(%reason, "an update offer is refused");
+        tracing::warn!(%reason, "rejected an update offer");
         self.tell(UpdateEvent::Refused { reason });
     }
 

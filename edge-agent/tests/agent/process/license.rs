@@ -149,8 +149,8 @@ async fn on_a_full_disk_hooks_run_and_apps_get_the_token_and_nothing_is_sent() {
     std::fs::write(terminal.path("state/ballast"), vec![1; 256 << 10]).unwrap_err();
 
     let running = terminal.run_logging(&[]);
-    let log = terminal.logged("a hook is done").await;
-    assert!(log.contains("the state cannot be written"), "{log}");
+    let log = terminal.logged("hook finished").await;
+    assert!(log.contains("cannot write the state"), "{log}");
     terminal.logged("connected").await;
     ask(&socket, &"player".parse().unwrap(), Nonce([1; 32])).unwrap();
     let code = bus.cluster.lock().unwrap().issue_code().to_string();

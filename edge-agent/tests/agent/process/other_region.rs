@@ -28,7 +28,7 @@ async fn a_terminal_that_no_node_lets_in_uses_the_next_server_and_does_not_blame
     terminal.with_nats(&format!("url = [\"{}\", \"{}\"]", home.url, bus.url));
     let mut running = terminal.run_logging(&[]);
     timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
-    let log = terminal.logged("reaches no node").await;
+    let log = terminal.logged("cannot reach a node").await;
     assert!(!log.contains("manifest"), "{log}");
     running.terminate().await;
     let report = String::from_utf8(terminal.command(&["doctor"]).await.stdout).unwrap();
@@ -46,7 +46,7 @@ async fn a_terminal_that_no_node_lets_in_uses_the_next_server_and_does_not_blame
     });
     terminal.with_nats(&format!("url = \"{}\"", home.url));
     let _running = terminal.run_logging(&[]);
-    terminal.logged("was its manifest imported").await;
+    terminal.logged("its manifest was imported").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,7 +58,7 @@ async fn a_connected_terminal_that_no_node_hears_moves_only_to_a_server_where_on
     terminal.with_nats(&format!("url = [\"{}\", \"{}\", \"{}\"]", home.url, no_better.url, bus.url));
     let mut running = terminal.run_logging(&[]);
     timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
-    let log = terminal.logged("no node listens behind this NATS server").await;
+    let log = terminal.logged("no node is subscribed on this NATS server").await;
     assert!(log.contains(&bus.url) && !log.contains(&no_better.url), "{log}");
     running.terminate().await;
 }

@@ -107,12 +107,12 @@ async fn activate_says_whether_a_code_without_an_answer_is_kept_or_must_be_given
     bus.cluster.lock().unwrap().opens_activations = false;
     let said = activate("3").await;
     let is_kept = terminal.status().await["state"]["activation_pending"] == true;
-    assert_eq!(said.contains("The sealed code is on flash"), is_kept, "{said}");
+    assert_eq!(said.contains("The encrypted code is stored on flash"), is_kept, "{said}");
 
     bus.stop_server();
     std::fs::remove_dir_all(terminal.path("state")).unwrap();
     let said = activate("1").await;
-    assert!(said.contains("neither used nor stored: give it again"), "{said}");
+    assert!(said.contains("neither used nor stored, so enter it again"), "{said}");
 
     let uid = rustix::process::getuid().as_raw();
     terminal.configure(&format!("[license]\nsocket = \"license.sock\"\nmay_activate = [{uid}]\n"));
@@ -126,5 +126,5 @@ async fn activate_says_whether_a_code_without_an_answer_is_kept_or_must_be_given
         running.terminate().await;
     };
     let (said, ()) = tokio::join!(activate("60"), end_the_agent);
-    assert!(said.contains("Give this code again") && !said.contains("keeps trying"), "{said}");
+    assert!(said.contains("Enter this code again") && !said.contains("keeps trying"), "{said}");
 }
